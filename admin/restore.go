@@ -65,7 +65,7 @@ const (
 type RestoreState struct {
 	ID    string `json:"id"` // also the restored store's epoch
 	Phase string `json:"phase"`
-	// Stage, Done and Total are the progress of planning.
+	// Stage, Done and Total are the progress of planning, and of the work before the restart.
 	Stage string `json:"stage,omitempty"`
 	Done  int64  `json:"done,omitempty"`
 	Total int64  `json:"total,omitempty"`
@@ -163,7 +163,12 @@ func (l *Local) ConfirmRestore(ctx context.Context, a RestoreDecision) (RestoreS
 		return RestoreState{}, err
 	}
 	err := l.o.Restores.confirm(ctx, a, func(r *restoreRequest) {
-		l.log.Info("restarting to restore a backup", "actor", a.Actor, "file", r.state.Receipt.Source)
+		if r.state.Phase == RestoreFailed {
+			l.log.Error("the requested restore failed; keeping the old store", "actor", a.Actor, "err", r.state.Error)
+			l.logRestore(context.WithoutCancel(ctx), "restore-failed", r)
+			return
+		}
+		l.log.Info("preparing to restore a backup", "actor", a.Actor, "file", r.state.Receipt.Source)
 		l.logRestore(ctx, "restore-request", r)
 	})
 	if err != nil {

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,6 +39,12 @@ type RestorePlan interface {
 	Discard()
 }
 
+// RestorePreparer is a [RestorePlan] that has work to do between its confirmation and Restart.
+type RestorePreparer interface {
+	// Prepare runs while the relay serves. If it fails, the plan is discarded without a restart.
+	Prepare(ctx context.Context, actor string) error
+}
+
 // Restores has the requests to restore a running relay. A process passes the same one to each
 // of its relays. It is only in memory, so neither a crash nor a snapshot can repeat a request.
 // The zero value is ready to use.
@@ -46,7 +53,7 @@ type Restores struct {
 	recent    []*restoreRequest // oldest first
 	confirmed *restoreRequest   // until the relay has restarted
 	stopped   bool
-	planning  chan struct{} // closed when the newest plan has been made; nil before the first
+	planning  chan struct{} // closed when the newest plan has been made or prepared; nil before the first
 }
 
 type restoreRequest struct {
@@ -54,16 +61,20 @@ type restoreRequest struct {
 	action Action
 	force  bool
 	polled time.Time               // when its state was last read
-	cancel context.CancelCauseFunc // ends the planning
-	plan   RestorePlan             // nil unless it awaits confirmation
-	expiry *time.Timer             // of plan
+	cancel context.CancelCauseFunc // ends the planning or the preparation
+	ctx    context.Context
+	log    *slog.Logger
+	plan   RestorePlan // nil unless it awaits confirmation
+	expiry *time.Timer // of plan
 }
 
 func (r *restoreRequest) fail(err error) {
 	r.state.Phase, r.state.Error, r.state.Code = RestoreFailed, err.Error(), Kind(err)
 }
 
-// drop ends a request that has not been confirmed.
+func (r *restoreRequest) clearProgress() { r.state.Stage, r.state.Done, r.state.Total = "", 0, 0 }
+
+// drop ends a request, unless the relay is already stopping for it.
 func (r *restoreRequest) drop(why string) {
 	err := &kindError{ErrRefused, why + "; nothing was restored"}
 	r.cancel(err)
@@ -117,31 +128,41 @@ func (s *Restores) begin(a RestoreAction, log *slog.Logger, makePlan planFunc) (
 	}
 	ctx, cancel := context.WithCancelCause(context.Background())
 	id := uuid.NewString()
-	r := &restoreRequest{state: RestoreState{ID: id, Phase: RestorePlanning}, action: a.Action, force: a.Force, polled: time.Now(), cancel: cancel}
+	r := &restoreRequest{state: RestoreState{ID: id, Phase: RestorePlanning}, action: a.Action, force: a.Force, polled: time.Now(), cancel: cancel, ctx: ctx, log: log}
 	s.recent = append(s.recent, r)
-	ended := make(chan struct{})
-	s.planning = ended
-	go func() {
-		defer close(ended)
-		defer func() {
-			if p := recover(); p != nil { // a malformed backup must not end the relay
-				log.Error("checking a restore panicked", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
-				s.endPlanning(ctx, r, nil, a.DryRun, errors.New("internal error: see the relay's log"))
-			}
-		}()
-		plan, err := makePlan(ctx, id, func(stage string, done, total int64) {
+	var plan RestorePlan
+	s.runCheck(log, func() (err error) {
+		plan, err = makePlan(ctx, id, func(stage string, done, total int64) {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			r.state.Stage, r.state.Done, r.state.Total = stage, done, total
 		})
-		s.endPlanning(ctx, r, plan, a.DryRun, err)
-	}()
+		return err
+	}, func(err error) { s.endPlanning(ctx, r, plan, a.DryRun, err) })
 	return r.state, nil
 }
 
+// runCheck runs check in the background, and passes its result to end with s.mu held.
+func (s *Restores) runCheck(log *slog.Logger, check func() error, end func(error)) {
+	ended := make(chan struct{})
+	s.planning = ended
+	go func() {
+		defer close(ended)
+		var err error
+		defer func() {
+			if p := recover(); p != nil { // a malformed backup must not end the relay
+				log.Error("checking a restore panicked", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+				err = errors.New("internal error: see the relay's log")
+			}
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			end(err)
+		}()
+		err = check()
+	}()
+}
+
 func (s *Restores) endPlanning(ctx context.Context, r *restoreRequest, plan RestorePlan, dryRun bool, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	id := r.state.ID
 	r.state = RestoreState{ID: id}
 	if err == nil {
@@ -159,7 +180,8 @@ func (s *Restores) endPlanning(ctx context.Context, r *restoreRequest, plan Rest
 	}
 }
 
-// confirm calls record and restarts the relay, if the plan awaits that.
+// confirm calls record and restarts the relay, if the plan awaits that. It calls record again if
+// the plan then fails without a restart.
 func (s *Restores) confirm(ctx context.Context, a RestoreDecision, record func(*restoreRequest)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -184,22 +206,43 @@ func (s *Restores) confirm(ctx context.Context, a RestoreDecision, record func(*
 	}
 	s.confirmed, r.action, r.state.Phase = r, a.Action, RestoreRestarting
 	record(r)
-	plan.Restart(a.Actor, func(receipt backup.RestoreReceipt, err error) {
+	preparer, ok := plan.(RestorePreparer)
+	if !ok {
+		s.restart(r, plan)
+		return nil
+	}
+	s.runCheck(r.log, func() error { return preparer.Prepare(r.ctx, a.Actor) }, func(err error) {
+		r.clearProgress()
+		if err := cmp.Or(context.Cause(r.ctx), err); err != nil {
+			plan.Discard()
+			r.fail(err)
+			record(r)
+			s.confirmed = nil
+			return
+		}
+		s.restart(r, plan)
+	})
+	return nil
+}
+
+func (s *Restores) restart(r *restoreRequest, plan RestorePlan) {
+	r.log.Info("restarting to restore a backup", "actor", r.action.Actor, "file", r.state.Receipt.Source)
+	plan.Restart(r.action.Actor, func(receipt backup.RestoreReceipt, err error) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
+		r.clearProgress()
 		if err != nil {
 			r.fail(err)
 		} else {
 			r.state.Phase, r.state.Receipt = RestoreDone, &receipt
 		}
 	})
-	return nil
 }
 
 func (s *Restores) cancel(id, why string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if r := s.find(id); r != nil {
+	if r := s.find(id); r != nil && r != s.confirmed {
 		r.drop(why)
 	}
 }
@@ -220,7 +263,7 @@ func (s *Restores) stateOf(id string) (RestoreState, bool) {
 	return RestoreState{}, false
 }
 
-// Stop discards the plans that have not been confirmed, and refuses new ones until
+// Stop discards the plans that the relay is not stopping for, and refuses new ones until
 // [Local.Started] is called. Call it before the store is closed.
 func (s *Restores) Stop() {
 	s.mu.Lock()

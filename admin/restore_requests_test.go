@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync/atomic"
 	"testing"
@@ -110,4 +111,56 @@ func TestStopOutlastsAHungRestorePlan(t *testing.T) {
 		s.Stop()
 		share <- errors.New("timed out")
 	})
+}
+
+// preparingPlan prepares until it receives a result.
+type preparingPlan struct {
+	countingPlan
+	result chan error
+}
+
+func (p *preparingPlan) Prepare(ctx context.Context, _ string) error {
+	select {
+	case err := <-p.result:
+		return err
+	case <-ctx.Done():
+		return nil
+	}
+}
+
+func TestARelayRestartsOnlyAfterAPreparedRestore(t *testing.T) {
+	for _, tt := range []struct {
+		name     string
+		end      func(s *Restores, result chan<- error)
+		recorded string
+		restarts int32
+		isIdle   bool
+	}{
+		{"prepared", func(_ *Restores, result chan<- error) { result <- nil }, "[restarting]", 1, false},
+		{"failed", func(_ *Restores, result chan<- error) { result <- backup.ErrBad }, "[restarting failed]", 0, true},
+		{"stopped", func(s *Restores, _ chan<- error) { s.Stop() }, "[restarting failed]", 0, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s, plan := &Restores{}, &preparingPlan{result: make(chan error)}
+			defer s.Stop()
+			state := testkit.Must(s.begin(RestoreAction{}, slog.New(slog.DiscardHandler),
+				func(context.Context, string, func(string, int64, int64)) (RestorePlan, error) { return plan, nil }))
+			synctest.Wait()
+			var recorded []string
+			for range 2 {
+				testkit.NoError(t, s.confirm(t.Context(), RestoreDecision{ID: state.ID}, func(r *restoreRequest) { recorded = append(recorded, r.state.Phase) }))
+			}
+			s.cancel(state.ID, "too late")
+			if _, err := new(countingPlan).beginIn(s, RestoreAction{DryRun: true}); !errors.Is(err, ErrRefused) || plan.restarts.Load() > 0 {
+				t.Errorf("%s: during the preparation: got %v and %d restarts; want a refusal and none", tt.name, err, plan.restarts.Load())
+			}
+			tt.end(s, plan.result)
+			synctest.Wait()
+			testkit.Equal(t, tt.name+": recorded", fmt.Sprint(recorded), tt.recorded)
+			testkit.Equal(t, tt.name+": restarts", plan.restarts.Load(), tt.restarts)
+			testkit.Equal(t, tt.name+": discards", plan.discards.Load(), 1-tt.restarts)
+			_, err := new(countingPlan).beginIn(s, RestoreAction{})
+			testkit.Equal(t, tt.name+": accepts another plan", err == nil, tt.isIdle)
+		})
+	}
 }

@@ -7,9 +7,10 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 )
 
-// claimedPlan is a plan that holds a claim from backup.Folder.ClaimScratch for its download.
+// claimedPlan is a plan that holds a claim from backup.Folder.ClaimScratch for its files.
 type claimedPlan struct {
 	RestorePlan
+	claim   context.Context // the plan's context, which also ends when mail needs the space
 	release func(error) error
 }
 
@@ -31,7 +32,19 @@ func (l *Local) planWithClaim(ctx context.Context, id string, a RestoreAction, p
 			l.o.Restores.cancel(id, "the plan was dropped to leave disk space for mail"+backup.ReplacedNote(l.o.Backups.StoreDir))
 		}
 	})
-	return claimedPlan{plan, release}, nil
+	return claimedPlan{plan, ctx, release}, nil
+}
+
+func (p claimedPlan) Prepare(_ context.Context, actor string) error {
+	preparer, ok := p.RestorePlan.(RestorePreparer)
+	if !ok {
+		return nil
+	}
+	err := preparer.Prepare(p.claim, actor)
+	if err != nil && p.claim.Err() != nil {
+		return context.Cause(p.claim)
+	}
+	return err
 }
 
 func (p claimedPlan) Discard() {

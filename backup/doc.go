@@ -20,6 +20,7 @@
 // merges the changes that must not be undone, and checks the result. It checkpoints the
 // current store's WAL and keeps that file in the rollback folder. One rename then
 // replaces the store. After a crash, [SweepRestore] completes or undoes the restore.
+// A [Restorer] does the long part of that work while the relay still serves.
 //
 // docs/reference/recovery.md lists what is merged.
 package backup

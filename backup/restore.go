@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -61,8 +60,9 @@ type RestoreOptions struct {
 	// it.
 	Lock       *sqlite.Lock
 	Identities []age.Identity
-	// Serving is the current store if this process has it open, and so has its lock. Only
-	// [Preview] allows that. It then also requires the free space that the store needs for mail.
+	// Serving is the current store if this process has it open, and so has its lock. Only a
+	// preview and [Restorer.Prepare] allow that. They then also require the free space that the
+	// store needs for mail.
 	Serving *sqlite.Store
 	// Epoch is the new epoch, which no store may have had. "" means a random one.
 	Epoch string
@@ -106,13 +106,13 @@ type RestoreOptions struct {
 // [ErrRefused] and [sqlite.ErrOtherKey] protect the current store. An error after the
 // rename is [ErrRestored], and the receipt is then valid.
 func Restore(ctx context.Context, o RestoreOptions) (RestoreReceipt, error) {
-	return runRestore(ctx, o, false)
+	return new(Restorer).Restore(ctx, o)
 }
 
 // Preview runs [Restore] up to the rename and reports what would happen. It leaves the
 // store unchanged.
 func Preview(ctx context.Context, o RestoreOptions) (RestoreReceipt, error) {
-	return runRestore(ctx, o, true)
+	return new(Restorer).Preview(ctx, o)
 }
 
 // ErrRestored means that the store was replaced, but a later step failed.
@@ -132,52 +132,61 @@ const tryAnotherHint = "nothing was restored: choose another backup from agentmb
 // work folder inside the store's folder.
 type restoreJob struct {
 	RestoreOptions
+	checked         *checkResults // shared with the other jobs of the Restorer
 	dryRun          bool
 	workDir         string
-	dbPath, newPath string // the store's database and its replacement
-	report          Report // the backup's verification
+	workHandle      *os.File // keeps workDir recognisable while the store is unlocked
+	dbPath, newPath string   // the store's database and its replacement
+	report          Report   // the backup's verification
+	copy            workingCopy
 	current         currentStore
 	accessRecords   []revocation.Record
-	config          []byte   // the backup's configuration file
 	callerWarnings  []string // from RestoreOptions.Warnings
 	receipt         RestoreReceipt
 	startedAt       time.Time
-	earlyWarnings   []string     // warnings from before the merge transaction
-	copied          bool         // the backup has been copied to the work folder
-	waitForSync     func() error // waits until that copy is on disk
-	beganWriting    bool         // an error should now add that the store was not changed
-	withoutMail     bool         // the current store's queued mail does not fit
-	swapped         bool         // the new store is in place
+	earlyWarnings   []string // warnings from before the merge transaction
+	beganWriting    bool     // an error should now add that the store was not changed
+	withoutMail     bool     // the current store's queued mail does not fit
+	swapped         bool     // the new store is in place
 }
 
-func runRestore(ctx context.Context, o RestoreOptions, dry bool) (_ RestoreReceipt, err error) {
+// newRestoreJob checks the paths and creates the work folder. The caller must call end.
+func newRestoreJob(o RestoreOptions, checked *checkResults, dryRun bool) (*restoreJob, error) {
 	job := &restoreJob{
-		RestoreOptions: o, dryRun: dry, workDir: filepath.Join(o.currentDir(), restoreWorkDir), dbPath: filepath.Join(o.currentDir(), sqlite.FileName),
+		RestoreOptions: o, checked: checked, dryRun: dryRun,
+		workDir: filepath.Join(o.currentDir(), restoreWorkDir), dbPath: filepath.Join(o.currentDir(), sqlite.FileName),
 	}
 	job.newPath = filepath.Join(job.workDir, sqlite.FileName)
 	job.setDefaults()
 	if err := job.checkStoreDir(); err != nil {
-		return RestoreReceipt{}, err
+		return nil, err
 	}
-	if err := SweepRestore(job.currentDir()); err != nil {
-		return RestoreReceipt{}, fmt.Errorf("clean up after an earlier restore: %w", err)
+	if err := job.sweepEarlier(); err != nil {
+		return nil, err
 	}
 	if err := job.checkSource(); err != nil {
-		return RestoreReceipt{}, err
+		return nil, err
 	}
-	if err := owner.Mkdir(job.workDir, 0o700); err != nil {
-		return RestoreReceipt{}, err
+	return job, owner.Mkdir(job.workDir, 0o700)
+}
+
+func (job *restoreJob) sweepEarlier() error {
+	if err := SweepRestore(job.currentDir()); err != nil {
+		return fmt.Errorf("clean up after an earlier restore: %w", err)
 	}
-	defer func() {
-		if !job.swapped {
-			err = errors.Join(job.explainFailure(err), job.discardWork())
-		}
-	}()
-	if err := job.buildNewStore(ctx); err != nil || dry {
-		return job.receipt, err
+	return nil
+}
+
+// end discards the job's files unless the store was replaced, and returns the error to report.
+func (job *restoreJob) end(err error) error {
+	if job.swapped {
+		return err
 	}
-	err = job.replaceStore(ctx)
-	return job.receipt, err
+	err = errors.Join(job.explainFailure(cmp.Or(err, job.copy.awaitSync())), job.current.close())
+	if owned, statErr := job.ownsWorkDir(); !owned {
+		return errors.Join(err, statErr, job.closeWorkHandle())
+	}
+	return errors.Join(err, job.closeWorkHandle(), job.discardWork())
 }
 
 func (job *restoreJob) setDefaults() {
@@ -197,8 +206,13 @@ func (job *restoreJob) setDefaults() {
 		job.link = os.Link
 	}
 	job.Source = cmp.Or(job.Source, job.File)
+	job.receipt = RestoreReceipt{V: 1, Type: "relay-restore", Actor: job.Actor, Version: job.Version, Source: job.Source, To: cmp.Or(job.Epoch, uuid.NewString())}
+	job.setStartTime()
+}
+
+func (job *restoreJob) setStartTime() {
 	job.startedAt = job.Now().UTC().Truncate(time.Millisecond)
-	job.receipt = RestoreReceipt{V: 1, Type: "relay-restore", At: job.startedAt, Actor: job.Actor, Version: job.Version, Source: job.Source, To: cmp.Or(job.Epoch, uuid.NewString())}
+	job.receipt.At = job.startedAt
 }
 
 // runStep runs fn between two calls of the test hook.
@@ -213,115 +227,6 @@ func (job *restoreJob) runStep(name string, fn func() error) error {
 		return err
 	}
 	return job.onStep(name, true)
-}
-
-// buildNewStore builds the new store in the work folder and leaves the current one unchanged.
-func (job *restoreJob) buildNewStore(ctx context.Context) (err error) {
-	job.waitForSync = func() error { return nil }
-	defer func() {
-		syncErr := job.waitForSync()
-		err = cmp.Or(err, syncErr)
-	}()
-	if err := job.verifySource(ctx); err != nil {
-		return err
-	}
-	in := job.report.Info
-	if job.report.Good {
-		if err := job.loadAccess(ctx); err != nil {
-			return err
-		}
-	}
-	if err := job.checkKey(ctx); err != nil {
-		return err
-	}
-	if err := job.report.Err(); errors.Is(err, ErrOtherIdentity) {
-		return err
-	} else if err != nil {
-		return fmt.Errorf("%w; %s", err, tryAnotherHint)
-	}
-	if y := in.Heartbeat.Year(); y < 0 || y > 9999 { // JSON cannot encode such a time
-		return fmt.Errorf("%s: %w: its last heartbeat is dated in the year %d; %s", job.Source, ErrBad, y, tryAnotherHint)
-	}
-	job.receipt.SHA256, job.receipt.BackupEpoch, job.receipt.TakenAt = job.report.SHA256, in.Epoch, job.report.TakenAt()
-	job.receipt.AgeSeconds = int64(job.startedAt.Sub(job.receipt.TakenAt) / time.Second)
-	if ahead := in.Heartbeat.Sub(job.startedAt); ahead > wire.MaxAhead {
-		job.addWarning("the backup is dated in the future: its last heartbeat is %s ahead of this machine's clock; check the clock", ahead.Round(time.Second))
-	}
-	if r := job.report.Receipt; r != nil && r.Redacted {
-		job.addWarning("the backup is redacted: senders must resend the queued mail that it omits, unless the replaced store has it")
-	}
-	if err := job.checkSpace(); err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, job.current.close()) }()
-	if err := job.inspectCurrent(ctx); err != nil {
-		return err
-	}
-	if job.Key.IsZero() && job.current.path == "" && !job.KeyLost {
-		return fmt.Errorf("%w: %w: put the relay.key whose fingerprint is %s into %s, or set MBX_RELAY_KEY to it",
-			ErrRefused, ErrNoKey, in.RelayKey.Fingerprint(), job.StoreDir)
-	}
-	if job.KeyLost {
-		job.addWarning("the store keeps the lost relay key: replace it with agentmbx relay rekey --confirm %s", in.RelayKey.Fingerprint())
-	}
-	if err := job.nameRollback(); err != nil {
-		return err
-	}
-	job.beganWriting = true
-	if err := job.prepareCopy(ctx); err != nil {
-		return err
-	}
-	if err := job.warnIfFull(); err != nil {
-		return err
-	}
-	job.Progress("merge", 0, 0)
-	job.earlyWarnings = job.receipt.Warnings
-	if err := job.runStep("renew", func() error { return job.mergeIntoCopy(ctx) }); err != nil {
-		return err
-	}
-	if err := job.askCaller(); err != nil {
-		return err
-	}
-	return safefile.Sync(job.workDir)
-}
-
-// askCaller calls RestoreOptions.Accept.
-func (job *restoreJob) askCaller() error {
-	if job.Accept == nil {
-		return nil
-	}
-	f, err := sqlite.OpenFile(job.newPath)
-	if err != nil {
-		return err
-	}
-	var refusal error // View would add the temporary file's name to it
-	err = f.View(func(r store.Reader) error { refusal = job.Accept(job.receipt, r); return nil })
-	return errors.Join(refusal, err, f.Close())
-}
-
-// prepareCopy copies the backup, unless that is done, and extracts its configuration file.
-func (job *restoreJob) prepareCopy(ctx context.Context) (err error) {
-	if !job.copied {
-		if err := job.copySource(ctx, job.report, io.Discard); err != nil {
-			return err
-		}
-	}
-	job.config, err = sqlite.TakeConfig(job.newPath, job.report.Info.Schema)
-	return err
-}
-
-// loadAccess asks the caller for revocation records and warnings.
-func (job *restoreJob) loadAccess(ctx context.Context) (err error) {
-	if job.Access != nil {
-		if job.accessRecords, err = job.Access(ctx, job.report.Info); err != nil {
-			return fmt.Errorf("read the revocation records: %w", err)
-		}
-	}
-	if job.Warnings != nil {
-		job.callerWarnings = job.Warnings()
-		job.receipt.Warnings = append(job.receipt.Warnings, job.callerWarnings...)
-	}
-	return nil
 }
 
 // explainFailure adds to an error from before the rename that the store was not changed.
@@ -348,45 +253,3 @@ type interruptedError struct{ err error }
 
 func (interruptedError) Error() string   { return "interrupted; the store was not changed" }
 func (i interruptedError) Unwrap() error { return i.err }
-
-// replaceStore swaps the new store in. The restore is committed once the rename has
-// happened, and SweepRestore completes any later step that fails.
-func (job *restoreJob) replaceStore(ctx context.Context) error {
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	if job.Config != nil {
-		if err := job.Config(job.config); err != nil {
-			return fmt.Errorf("restore the configuration file: %w", err)
-		}
-	}
-	if err := job.runStep("rollback", func() error { return job.saveRollback(ctx) }); err != nil {
-		return fmt.Errorf("save the current store for rollback: %w", err)
-	}
-	if job.Remote != nil {
-		return job.replaceRemote(ctx)
-	}
-	if err := job.runStep("aside", job.moveSidecars); err != nil {
-		return fmt.Errorf("move the replaced store's side files: %w", err)
-	}
-	var lateErr error
-	err := job.runStep("swap", func() error { return os.Rename(job.newPath, job.dbPath) })
-	if _, e := os.Lstat(job.newPath); e == nil {
-		if err == nil {
-			err = errors.New("the rename did not take place")
-		}
-		return fmt.Errorf("put the restored store in place: %w", err)
-	}
-	job.swapped = true
-	if err := errors.Join(err, safefile.Sync(job.StoreDir)); err != nil {
-		lateErr = fmt.Errorf("%w, but the disk reported an error: %w; check the disk before you start the relay", ErrRestored, err)
-	}
-	job.Log.Info("store restored", "from", job.Source, "epoch", job.receipt.To, "rollback", job.receipt.Rollback)
-	if err := errors.Join(job.runStep("keep", func() error { return finishRestore(job.workDir, job.StoreDir) }), job.runStep("prune", job.pruneRollbacks)); err != nil {
-		lateErr = errors.Join(lateErr, fmt.Errorf("%w, but the cleanup failed: %w; the relay finishes it at its next start", ErrRestored, err))
-	}
-	if lateErr != nil && job.receipt.Undo != "" {
-		lateErr = fmt.Errorf("%w; to go back: %s", lateErr, job.receipt.Undo)
-	}
-	return lateErr
-}

@@ -30,13 +30,17 @@ type currentStore struct {
 	salvage *sqlite.Salvage // its readable rows if it is damaged; nil if there are none
 
 	previewErr error // why a preview could not salvage a store that is being served
+	// checkedOpen is the store's file if that passed a full check while it was being served.
+	checkedOpen fs.FileInfo
 }
 
 func (c *currentStore) close() error {
 	if c.salvage == nil {
 		return nil
 	}
-	return c.salvage.Close()
+	salvage := c.salvage
+	c.salvage = nil
+	return salvage.Close()
 }
 
 // isIntact reports whether the store is readable and undamaged, so that it can serve as a
@@ -62,7 +66,10 @@ func (job *restoreJob) inspectCurrent(ctx context.Context) error {
 	job.current.exists = true
 	job.Progress("check the current store", 0, 0)
 	if job.Serving != nil {
-		return job.handleCurrentError(ctx, job.checkServing(ctx), job.dbPath)
+		return job.handleCurrentError(ctx, job.checkServing(ctx, st), job.dbPath)
+	}
+	if !os.SameFile(st, job.current.checkedOpen) {
+		job.current.checkedOpen = nil
 	}
 	path, err := job.checkpointCurrent(ctx)
 	if err == nil {
@@ -109,7 +116,7 @@ func (job *restoreJob) handleCurrentError(ctx context.Context, err error, path s
 // salvageCurrent reads what it can of the damaged current store.
 func (job *restoreJob) salvageCurrent(ctx context.Context, path string) (err error) {
 	job.Progress("salvage the current store", 0, 0)
-	job.current.salvage, err = sqlite.OpenSalvage(ctx, path, job.startedAt, checkRecord)
+	job.current.salvage, err = sqlite.OpenSalvage(ctx, path, job.startedAt, job.checked.checkRecord)
 	if errors.Is(err, sqlite.ErrNotAStore) {
 		return nil
 	}
@@ -206,7 +213,11 @@ func (job *restoreJob) checkCurrent(ctx context.Context, path string) (err error
 		return err
 	}
 	job.current.path = path
-	if err := f.CheckWhile(ctx, func(ctx context.Context) {
+	check := f.CheckWhile
+	if job.current.checkedOpen != nil {
+		check = f.RecheckWhile
+	}
+	if err := check(ctx, func(ctx context.Context) {
 		if !job.dryRun {
 			job.current.sum, job.current.sumErr = hashFile(ctx, path, io.Discard, func(done, total int64) { job.Progress("read the current store", done, total) })
 		}
@@ -217,7 +228,7 @@ func (job *restoreJob) checkCurrent(ctx context.Context, path string) (err error
 	// A damaged signed record would fail every backup of the restored store. A
 	// salvage leaves it out; that readmits no revoked host, so it needs no Force.
 	verified := true
-	err = f.Signed(ctx, func(s sqlite.Signed) error { verified = verified && checkRecord(s) == nil; return nil })
+	err = f.Signed(ctx, func(s sqlite.Signed) error { verified = verified && job.checked.checkRecord(s) == nil; return nil })
 	if err != nil || verified {
 		return err
 	}
@@ -259,9 +270,6 @@ func (job *restoreJob) copyFile(ctx context.Context, from, to string) (_ *digest
 
 // checkStoreDir checks that the lock is held and that the store's paths have the right file types.
 func (job *restoreJob) checkStoreDir() error {
-	if job.Serving != nil && !job.dryRun {
-		return fmt.Errorf("%w: a store must be closed before it is replaced", ErrRefused)
-	}
 	if job.Lock == nil && job.Serving == nil {
 		return fmt.Errorf("%w: a restore needs the store's lock", ErrRefused)
 	}

@@ -5,12 +5,36 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
+	"time"
 
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
+
+// merge turns the prepared copy into the new store, and leaves the current one unchanged.
+func (job *restoreJob) merge(ctx context.Context) error {
+	job.receipt.AgeSeconds = int64(job.startedAt.Sub(job.receipt.TakenAt) / time.Second)
+	if job.KeyLost {
+		job.addWarning("the store keeps the lost relay key: replace it with agentmbx relay rekey --confirm %s", job.report.Info.RelayKey.Fingerprint())
+	}
+	if err := job.nameRollback(); err != nil {
+		return err
+	}
+	if err := job.warnIfFull(); err != nil {
+		return err
+	}
+	job.Progress("merge", 0, 0)
+	job.earlyWarnings = job.receipt.Warnings
+	if err := job.runStep("renew", func() error { return job.mergeIntoCopy(ctx) }); err != nil {
+		return err
+	}
+	if err := job.askCaller(); err != nil {
+		return err
+	}
+	return errors.Join(job.current.close(), job.copy.awaitSync(), safefile.Sync(job.workDir))
+}
 
 // mergeIntoCopy gives the copy a new epoch and merges the current store's changes into it.
 // If the queued mail twice fails to fit, it is left out. With Force, a current store that
@@ -41,7 +65,7 @@ func (job *restoreJob) mergeIntoCopy(ctx context.Context) error {
 		default:
 			return fmt.Errorf("prepare the restored store: %w", err)
 		}
-		if err := job.replaceCopy(ctx); err != nil {
+		if err := job.prepareCopy(ctx); err != nil { // a failed merge may be committed
 			return err
 		}
 	}
@@ -49,7 +73,8 @@ func (job *restoreJob) mergeIntoCopy(ctx context.Context) error {
 
 func (job *restoreJob) mergeOptions() (o sqlite.RestoreOptions, err error) {
 	o = sqlite.RestoreOptions{Epoch: job.receipt.To, At: job.startedAt, Now: job.Now, Access: job.accessRecords, Salvage: job.current.salvage, Key: job.PrivateKey,
-		Finish: job.finishReceipt, Alert: job.restoreAlert, EvidenceIfOn: job.EvidenceIfOn, Disposable: true, WithoutMail: job.withoutMail}
+		Finish: job.finishReceipt, Alert: job.restoreAlert, EvidenceIfOn: job.EvidenceIfOn, Disposable: true, WithoutMail: job.withoutMail,
+		VerifiedSchema: job.report.Info.Schema}
 	if job.Evidence != nil {
 		o.Evidence = func(key wire.PublicKey, _ sqlite.MergeResult) (store.Evidence, error) {
 			return job.Evidence(key, job.receipt)
@@ -64,12 +89,16 @@ func (job *restoreJob) mergeOptions() (o sqlite.RestoreOptions, err error) {
 	return o, err
 }
 
-// replaceCopy copies the backup again, because a failed merge may be committed.
-func (job *restoreJob) replaceCopy(ctx context.Context) error {
-	// A full disk can leave a journal behind, which SQLite would apply to the new copy.
-	if err := errors.Join(job.waitForSync(), os.Remove(job.newPath), os.RemoveAll(job.newPath+"-journal")); err != nil {
+// askCaller calls RestoreOptions.Accept.
+func (job *restoreJob) askCaller() error {
+	if job.Accept == nil {
+		return nil
+	}
+	f, err := sqlite.OpenFile(job.newPath)
+	if err != nil {
 		return err
 	}
-	job.copied = false
-	return job.prepareCopy(ctx)
+	var refusal error // View would add the temporary file's name to it
+	err = f.View(func(r store.Reader) error { refusal = job.Accept(job.receipt, r); return nil })
+	return errors.Join(refusal, err, f.Close())
 }

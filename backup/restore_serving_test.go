@@ -18,7 +18,11 @@ import (
 func besideStore(t *testing.T, dir, file string) RestoreOptions {
 	s, err := sqlite.Open(t.Context(), sqlite.Options{Dir: dir})
 	testkit.NoError(t, err)
-	t.Cleanup(func() { testkit.NoError(t, s.Close()) })
+	t.Cleanup(func() {
+		if err := s.Close(); !errors.Is(err, store.ErrClosed) { // a test may have closed it
+			testkit.NoError(t, err)
+		}
+	})
 	return RestoreOptions{File: file, StoreDir: dir, Key: relayKey, Serving: s, Now: testkit.NewClock(day2).Now}
 }
 

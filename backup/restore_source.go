@@ -8,12 +8,8 @@ import (
 	"io/fs"
 	"os"
 	"strings"
-	"sync"
 
 	"filippo.io/age"
-
-	"github.com/agentmbx/agentmbx/relay/store/owner"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
 // checkSource refuses a source that is not a regular file or is the store itself. It reads
@@ -46,7 +42,8 @@ func (job *restoreJob) verifySource(ctx context.Context) (err error) {
 		job.report.File = job.Source
 		return nil
 	}
-	v := &verification{VerifyOptions: VerifyOptions{Name: job.Source, Identities: job.Identities, Scratch: job.workDir, Progress: job.Progress, Now: job.Now}, path: job.File}
+	v := &verification{VerifyOptions: VerifyOptions{Name: job.Source, Identities: job.Identities, Scratch: job.workDir, Progress: job.Progress, Now: job.Now},
+		path: job.File, checked: job.checked}
 	v.decryptTo = func(plain io.Writer) (string, error) {
 		if err := job.requireFree(v.result.Bytes); err != nil {
 			return "", err
@@ -75,6 +72,7 @@ func (job *restoreJob) verifySource(ctx context.Context) (err error) {
 	for i, c := range job.report.Inconclusive { // Report.Damage compares the two lists
 		job.report.Inconclusive[i].Text = showSource.Replace(c.Text)
 	}
+	job.checked.report = job.report
 	if job.Record != nil {
 		job.Record(job.report, err)
 	}
@@ -113,44 +111,4 @@ func (job *restoreJob) readSource(ctx context.Context, r Report, out io.Writer) 
 		return fmt.Errorf("%s: %w: the file changed during the restore", job.Source, ErrBad)
 	}
 	return nil
-}
-
-// createCopy creates the file that becomes the new store, and has fill write its content.
-func (job *restoreJob) createCopy(fill func(io.Writer) error) error {
-	return job.runStep("copy", func() error {
-		out, err := owner.OpenFile(job.newPath, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
-		if err != nil {
-			return err
-		}
-		if err := fill(copyWriter{out, job.onStep}); err != nil {
-			return errors.Join(err, out.Close())
-		}
-		// Flush in the background: the checks that follow need the CPU, not the disk.
-		job.copied, job.waitForSync = true, sync.OnceValue(func() error { return errors.Join(out.Sync(), out.Close()) })
-		go job.waitForSync()
-		return checkNoSidecars(job.newPath)
-	})
-}
-
-// copyWriter lets tests fail or kill a restore in the middle of its copy.
-type copyWriter struct {
-	file   *os.File
-	onStep func(name string, done bool) error
-}
-
-func (c copyWriter) Write(p []byte) (int, error) {
-	n, err := c.file.Write(p)
-	if err == nil && c.onStep != nil {
-		err = c.onStep("copying", false)
-	}
-	return n, err
-}
-
-// checkNoSidecars returns an error if the database at path has SQLite side files.
-func checkNoSidecars(path string) error {
-	sidecars, err := sqlite.Sidecars(path)
-	if err == nil && len(sidecars) > 0 {
-		err = fmt.Errorf("unexpected file %s beside the new copy", sidecars[0])
-	}
-	return err
 }

@@ -12,8 +12,11 @@ import (
 // checkSpace checks that what remains to be written fits. The size of the merge's journal
 // is an estimate; if the disk fills after all, the store is unchanged.
 func (job *restoreJob) checkSpace() error {
-	need := min(job.report.Bytes, journalEstimate) + sqlite.RestoreSpace(job.report.Info.Schema, job.report.Rows)
-	if !job.copied {
+	need := min(job.report.Bytes, journalEstimate)
+	if !job.copy.migrated {
+		need += sqlite.RestoreSpace(job.report.Info.Schema, job.report.Rows)
+	}
+	if !job.copy.written {
 		need += job.report.Bytes
 	}
 	if old := job.currentSize(); old > 0 && job.mustCopyCurrent() {
@@ -61,7 +64,6 @@ func (job *restoreJob) spaceForMail() (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	free -= sqlite.RestoreSpace(job.report.Info.Schema, job.report.Rows)
 	if !job.current.copied && !job.canLink() { // the rollback copy is written later
 		free -= job.currentSize()
 	}

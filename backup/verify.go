@@ -95,6 +95,8 @@ type verification struct {
 	oneCore bool
 	// beforeSorting, if set, is called with the disk space that the remaining checks need.
 	beforeSorting func(size int64) error
+	// checked, if set, has the results that a restore need not compute again.
+	checked *checkResults
 }
 
 // errStopChecks ends a verification after a failure that makes the remaining checks pointless.
@@ -283,6 +285,10 @@ func (v *verification) checkDecryption(open func(plain io.Writer) error) error {
 // openStore checks the store in the file plain. It calls opened once it no longer needs the
 // file's name.
 func (v *verification) openStore(ctx context.Context, plain string, opened func()) error {
+	if v.checked.covers(v.result) {
+		v.result = v.checked.report
+		return nil
+	}
 	f, err := sqlite.OpenFileWithScratch(plain, v.Scratch)
 	if err != nil {
 		return v.reportOpenError(err, plain)

@@ -21,7 +21,7 @@ func (v *verification) checkRecords(ctx context.Context, f *sqlite.File) error {
 	n, bad, first := 0, 0, ""
 	err := f.Signed(ctx, func(s sqlite.Signed) error {
 		n++
-		if err := checkRecord(s); err != nil {
+		if err := v.checked.checkRecord(s); err != nil {
 			bad++
 			if bad == 1 {
 				first = fmt.Sprintf("%s of %s: %v", s.What, s.Host.Fingerprint(), err)

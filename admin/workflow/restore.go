@@ -135,7 +135,11 @@ func (r restoreRun) restart(ctx context.Context, plan backup.RestoreReceipt, tim
 		case time.Since(began) > timeout:
 			return none, errors.Join(err, fmt.Errorf("the relay is not back after %s: see its process log; %w", timeout.Round(time.Second), ErrRestoreUnknown))
 		}
-		r.progress(fmt.Sprintf("the relay is restarting (%s)", time.Since(began).Round(time.Second)), 0, 0)
+		if err == nil && state.Stage != "" { // it still serves
+			r.progress(state.Stage, state.Done, state.Total)
+		} else {
+			r.progress(fmt.Sprintf("the relay is restarting (%s)", time.Since(began).Round(time.Second)), 0, 0)
+		}
 		if backoff.Sleep(ctx, restorePoll) != nil {
 			return none, fmt.Errorf("interrupted; %w", ErrRestoreUnknown)
 		}

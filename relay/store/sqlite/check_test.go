@@ -120,7 +120,7 @@ func TestCheckFindsFaults(t *testing.T) {
 				t.Fatalf("got %v; want a fault with %q", err, tt.want)
 			}
 			got := st.readAll(t.Context(), func(pages *conn) error {
-				return st.readAll(t.Context(), func(rows *conn) error { return dbfile.CheckParallel(t.Context(), pages, rows, 0) })
+				return st.readAll(t.Context(), func(rows *conn) error { return dbfile.Checker{}.RunParallel(t.Context(), pages, rows) })
 			})
 			if !errors.Is(got, ErrDamaged) || got.Error() != err.Error() {
 				t.Errorf("on two connections: got %v; want %v", got, err)

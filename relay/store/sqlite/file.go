@@ -59,7 +59,17 @@ func (f *File) explainCheckError(err error) error {
 
 // CheckWhile is like [File.Check], but uses two cores and calls fn meanwhile. fn may use
 // f and may remove the file. The context passed to fn is cancelled if the check fails.
-func (f *File) CheckWhile(ctx context.Context, fn func(context.Context)) (err error) {
+func (f *File) CheckWhile(ctx context.Context, fn func(context.Context)) error {
+	return f.checkWhile(ctx, dbfile.Checker{Schema: f.db.Info.Schema}, fn)
+}
+
+// RecheckWhile is like [File.CheckWhile], for a store that passed [Store.Check] just before it
+// was closed. It omits the dedup tables, which a restore does not merge.
+func (f *File) RecheckWhile(ctx context.Context, fn func(context.Context)) error {
+	return f.checkWhile(ctx, dbfile.Checker{Schema: f.db.Info.Schema, SkipDedup: true}, fn)
+}
+
+func (f *File) checkWhile(ctx context.Context, checker dbfile.Checker, fn func(context.Context)) (err error) {
 	var conns [2]*conn
 	for i := range conns {
 		if conns[i], err = dbfile.OpenImmutable(f.db.Path, f.scratch); err != nil {
@@ -69,7 +79,7 @@ func (f *File) CheckWhile(ctx context.Context, fn func(context.Context)) (err er
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	wait := dbfile.Background(func() error {
-		err := dbfile.CheckParallel(ctx, conns[0], conns[1], f.db.Info.Schema)
+		err := checker.RunParallel(ctx, conns[0], conns[1])
 		if err != nil {
 			cancel()
 		}

@@ -45,6 +45,9 @@ type RestoreOptions struct {
 	MaxMailBytes int64
 	// WithoutMail only counts that mail, in MergeResult.NewerMail.
 	WithoutMail bool
+	// VerifiedSchema, if set, is the schema that the file had when it was verified, before
+	// [MigrateVerified]. The check of the result then omits the dedup tables.
+	VerifiedSchema int
 }
 
 // MergeResult counts what a restore merged from the replaced store. [merge.Result] describes
@@ -55,10 +58,25 @@ type MergeResult = merge.Result
 // from the new one. If the error is also [Damaged], a restore without that store can succeed.
 var ErrReplaced = merge.ErrReplaced
 
+// MigrateVerified does the part of [PrepareRestore] that does not depend on the current store. The
+// file at path is a private copy of a backup of the given schema, and has passed [File.Check].
+// It is not synced. After an error, discard it.
+func MigrateVerified(ctx context.Context, path string, schema int) error {
+	return dbfile.With(path, dbfile.PrivatePragmas, func(c *conn) error {
+		if schema == len(dbfile.Migrations) {
+			return c.During(ctx, func() error { return dbfile.CheckDedupConstraints(c) })
+		}
+		if err := dbfile.Migrate(c, dbfile.MigrateOptions{}); err != nil {
+			return err
+		}
+		return dbfile.Checker{}.RunOnPrivate(ctx, c, path)
+	})
+}
+
 // PrepareRestore turns the file at path, a private copy of a backup, into the successor
 // of the closed store in the file current ("" for none). It sets a new epoch and heartbeat,
 // requests a backup, merges the changes that a restore must preserve, and checks the
-// result in full. On success the file is synced and has no journal.
+// result. On success the file is synced and has no journal.
 //
 // Unless o.Disposable is set, a merge that fails is rolled back. After a crash, discard
 // the file.
@@ -72,7 +90,7 @@ func (o RestoreOptions) run(ctx context.Context, path, current string, snapshot 
 		return MergeResult{}, err
 	}
 	opts := merge.Options{Epoch: o.Epoch, At: o.At, Now: o.Now, Consume: o.Consume, Records: o.Access, Key: o.Key, Disposable: o.Disposable,
-		MaxMailBytes: o.MaxMailBytes, WithoutMail: o.WithoutMail, Snapshot: snapshot, Report: o.recordRestore}
+		MaxMailBytes: o.MaxMailBytes, WithoutMail: o.WithoutMail, VerifiedSchema: o.VerifiedSchema, Snapshot: snapshot, Report: o.recordRestore}
 	if o.Salvage != nil {
 		opts.Salvage = o.Salvage.db
 	}

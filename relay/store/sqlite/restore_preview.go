@@ -30,6 +30,17 @@ func (s *Store) PreviewRestore(ctx context.Context, path string, o RestoreOption
 	return result, errors.Join(mergeErr, tables.Tag(err, ErrReplaced))
 }
 
+// Signed is like [File.Signed], for a snapshot of s.
+func (s *Store) Signed(ctx context.Context, each func(Signed) error) error {
+	return s.readAll(ctx, func(c *conn) error {
+		in, err := reader{Conn: c}.Info()
+		if err != nil {
+			return err
+		}
+		return (&dbfile.File{Path: s.path, Conn: c, Info: in}).EachSigned(ctx, each)
+	})
+}
+
 // CopyForSalvage copies the pages of a snapshot, damaged or not, to a new file for [OpenSalvage].
 // The caller removes the file, also after an error.
 func (s *Store) CopyForSalvage(ctx context.Context, path string, progress func(done, total int64)) error {

@@ -28,6 +28,8 @@ type restorePlan struct {
 	done  func(backup.RestoreReceipt, error) // nil until then
 }
 
+var _ admin.RestorePreparer = (*restorePlan)(nil)
+
 // planRestore implements admin.Options.PlanRestore.
 func (lr *liveRelay) planRestore(ctx context.Context, id string, a admin.RestoreAction, progress func(string, int64, int64)) (admin.RestorePlan, error) {
 	if err := lr.checkRestart(); err != nil {
@@ -84,6 +86,13 @@ func (p *restorePlan) Check(ctx context.Context) error {
 	return toAdminError(errors.Join(p.restore.Check(ctx), p.relay.checkRestart()))
 }
 
+func (p *restorePlan) Prepare(ctx context.Context, actor string) error {
+	if err := p.restore.Prepare(ctx, actor); err != nil {
+		return toAdminError(backup.ExplainSpace(err, p.relay.settings.StoreDir))
+	}
+	return toAdminError(p.relay.checkRestart()) // the preparation may have taken minutes
+}
+
 func (p *restorePlan) Restart(actor string, done func(backup.RestoreReceipt, error)) {
 	p.actor, p.done = actor, done
 	p.relay.process.confirmed.Store(p)
@@ -126,7 +135,7 @@ func (s *starter) restoreAsPlanned(ctx context.Context) error {
 	}
 	defer p.Discard()
 	s.reportProgress("a backup is being restored")
-	receipt, err := p.restore.Run(ctx, p.actor, s.log)
+	receipt, err := p.restore.Finish(ctx)
 	if err != nil && !errors.Is(err, backup.ErrRestored) {
 		s.log.Error("the requested restore failed; keeping the old store", "actor", p.actor, "err", cmdutil.OneLine(err))
 		p.done(receipt, toAdminError(backup.ExplainSpace(err, s.settings.StoreDir)))

@@ -109,6 +109,9 @@ func TestRestoreWithRestartKeepsTheOldStoreAfterAFailure(t *testing.T) {
 	})
 	run("log", "--op", "restore-failed", "--json").want(t, 0, "has changed since the plan")
 	p.WaitForText("the requested restore failed", 1)
+	if strings.Contains(p.Output.String(), "restarting") {
+		t.Errorf("the relay has restarted for a backup that had changed:\n%s", p.Output)
+	}
 	wantFailure("could not start again", func() { testkit.NoError(t, os.Rename(key, key+".away")) })
 	testkit.NoError(t, os.Rename(key+".away", key))
 	wantFailure("epoch has changed", func() {

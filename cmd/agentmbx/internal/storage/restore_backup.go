@@ -28,6 +28,7 @@ const downloadFolder = "download.partial"
 type restorer struct {
 	s        config.Settings
 	o        backup.RestoreOptions
+	stages   *backup.Restorer
 	dryRun   bool
 	target   lockedStore
 	ownStore bool // this process made the current store, so no other relay serves it
@@ -38,13 +39,15 @@ type restorer struct {
 
 	hadStore bool
 	folders  []*offsite.Folder // bucket folders that may have revocation records
+	own      *offsite.Folder   // the configured one; kept for its cache
 	newest   *offsite.Record   // record of the backup's store; has the latest configuration
 	noBackup bool              // only records are restored
 	lineage  []byte            // the replaced store's offsite.StateName, or nil
 	warnings []string
 	advice   []string // the warnings that report no loss
 
-	configActive bool // a restored configuration file now applies
+	configActive bool   // a restored configuration file now applies
+	configNote   string // says where a configuration file was written
 
 	// recordsTimeout limits a read of the revocation records if a store is being replaced, because
 	// the relay is down meanwhile. 0 means no limit.
@@ -67,8 +70,9 @@ type chosenBackup struct {
 
 // newRestorer uses the identities in identityFile or, if that is "", those of s.
 func newRestorer(s config.Settings, key wire.PrivateKey, identityFile, actor string, log *slog.Logger) (r *restorer, err error) {
-	r = &restorer{s: s, lastRecords: map[string]bucketRecords{}, o: backup.RestoreOptions{StoreDir: s.StoreDir, Key: key.Public(), PrivateKey: key, Actor: actor,
-		Version: cmdutil.Version, Log: log, Evidence: restoreEvent, EvidenceIfOn: !s.Evidence.On}}
+	r = &restorer{s: s, stages: new(backup.Restorer), lastRecords: map[string]bucketRecords{}}
+	r.o = backup.RestoreOptions{StoreDir: s.StoreDir, Key: key.Public(), PrivateKey: key, Actor: actor,
+		Version: cmdutil.Version, Log: log, Evidence: restoreEvent, EvidenceIfOn: !s.Evidence.On}
 	r.o.Identities, err = s.Identities(identityFile)
 	return r, err
 }
@@ -163,27 +167,37 @@ func (r *restorer) restoreFile(ctx context.Context, path, source string) (_ back
 	}()
 	r.attempted = source
 	r.chosen = chosenBackup{path, source, slices.Clone(r.warnings)}
+	o, err := r.chosenOptions(ctx)
+	if err != nil {
+		return backup.RestoreReceipt{}, err
+	}
+	if r.dryRun {
+		return r.stages.Preview(ctx, o)
+	}
+	return r.withLateWarnings(r.stages.Restore(ctx, o))
+}
+
+// chosenOptions returns the options that restore r.chosen into r.target.
+func (r *restorer) chosenOptions(ctx context.Context) (backup.RestoreOptions, error) {
 	o := r.o
-	o.File, o.Source, o.Access, o.Warnings = path, source, r.readRevocations, func() []string { return r.warnings }
+	o.File, o.Source, o.Access, o.Warnings = r.chosen.path, r.chosen.source, r.readRevocations, func() []string { return r.warnings }
 	o.Losses = func() []string {
 		return slices.DeleteFunc(slices.Clone(r.warnings), func(w string) bool { return slices.Contains(r.advice, w) })
 	}
 	o.Record = func(report backup.Report, verifyErr error) { r.recordCheck(ctx, report, verifyErr) }
-	if err := r.target.prepareRestore(ctx, &o); err != nil {
-		return backup.RestoreReceipt{}, err
-	}
-	o.HadLock = o.HadLock || r.ownStore
-	if r.dryRun {
-		return backup.Preview(ctx, o)
-	}
-	var note string
 	o.Config = func(file []byte) (err error) {
-		note, err = r.writeConfig(file)
+		r.configNote, err = r.writeConfig(file)
 		return err
 	}
-	receipt, err := backup.Restore(ctx, o)
-	if note != "" {
-		receipt.Warnings = append(receipt.Warnings, note)
+	err := r.target.prepareRestore(ctx, &o)
+	o.HadLock = o.HadLock || r.ownStore
+	return o, err
+}
+
+// withLateWarnings adds to a restore's result what was not known at the merge.
+func (r *restorer) withLateWarnings(receipt backup.RestoreReceipt, err error) (backup.RestoreReceipt, error) {
+	if r.configNote != "" {
+		receipt.Warnings = append(receipt.Warnings, r.configNote)
 	}
 	if err == nil && receipt.Rollback != "" {
 		if warning := r.target.rollbackWarning(receipt.Rollback); warning != "" {

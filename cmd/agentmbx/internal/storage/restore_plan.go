@@ -41,7 +41,8 @@ type PlannedRestore struct {
 
 	o        PlanOptions
 	restorer *restorer
-	folder   string // has the download, if any
+	folder   string                  // has the download, if any
+	prepared *backup.PreparedRestore // nil until Prepare
 }
 
 // PlanRestore fetches a backup and previews its restore. The caller must discard the result.
@@ -61,7 +62,7 @@ func PlanRestore(ctx context.Context, o PlanOptions) (_ *PlannedRestore, err err
 	r.stagedPath, r.isLatest = o.File, MeansLatest(o.Name, o.File)
 	r.recordsTimeout = firstRecordsTimeout(s)
 	r.o.Force, r.o.Epoch, r.o.Progress = o.Force, o.Epoch, o.Progress
-	r.o.Accept = func(_ backup.RestoreReceipt, restored store.Reader) error { return o.CanServe(restored) }
+	r.o.Accept = p.accept
 	if p.Preview, err = r.restoreSource(ctx, o.File); err == nil {
 		return p, nil
 	}
@@ -72,7 +73,12 @@ func PlanRestore(ctx context.Context, o PlanOptions) (_ *PlannedRestore, err err
 }
 
 // Discard removes the plan's files.
-func (p *PlannedRestore) Discard() error { return os.RemoveAll(p.folder) }
+func (p *PlannedRestore) Discard() (err error) {
+	if p.prepared != nil {
+		err = p.prepared.Discard()
+	}
+	return errors.Join(err, os.RemoveAll(p.folder))
+}
 
 // Check returns why the relay, which still serves, should not restart for the plan.
 func (p *PlannedRestore) Check(ctx context.Context) error {
@@ -94,38 +100,50 @@ func (p *PlannedRestore) checkEpoch(epoch string) error {
 	return errkind.Refused(errors.New("the store's epoch has changed since the plan was made: repeat the restore"))
 }
 
-// accept refuses a restore that differs from the plan in more than the store's later changes.
+// accept refuses a merged store that the relay could not serve, or that replaces the wrong one.
 func (p *PlannedRestore) accept(r backup.RestoreReceipt, restored store.Reader) error {
-	if r.SHA256 != p.Preview.SHA256 {
-		return errkind.Refused(fmt.Errorf("%s has changed since the plan was made", r.Source))
-	}
 	return cmp.Or(p.checkEpoch(r.From), p.o.CanServe(restored))
 }
 
-// Run carries out the plan once the store is closed, and merges every change up to then. After an
+// Prepare does all the work that can precede the stop, once actor has confirmed the plan. It finds
+// any change of the backup, and any damage of the store, since the plan was made.
+func (p *PlannedRestore) Prepare(ctx context.Context, actor string) error {
+	o, err := p.restorer.chosenOptions(ctx)
+	if err != nil {
+		return err
+	}
+	o.Actor = actor
+	if p.prepared, err = p.restorer.stages.Prepare(ctx, o); err != nil {
+		return explainRestoreError(err, "--identity FILE")
+	}
+	if p.prepared.SHA256 != p.Preview.SHA256 {
+		return errkind.Refused(fmt.Errorf("%s has changed since the plan was made", o.Source))
+	}
+	return nil
+}
+
+// Finish follows Prepare once the store is closed, and merges every change up to then. After an
 // error the store is unchanged, unless the error matches backup.ErrRestored.
-func (p *PlannedRestore) Run(ctx context.Context, actor string, log *slog.Logger) (backup.RestoreReceipt, error) {
+func (p *PlannedRestore) Finish(ctx context.Context) (backup.RestoreReceipt, error) {
 	r := p.restorer
-	lock, err := lockStore(ctx, sqlite.Options{Dir: r.s.StoreDir, LockWait: lockWait}, false)
+	lock, err := sqlite.AcquireLock(ctx, r.s.StoreDir, lockWait, nil)
 	if err != nil {
 		return backup.RestoreReceipt{}, errkind.FromStore(err)
 	}
-	r.target, r.dryRun, r.ownStore = lockedFolder{r.s, lock}, false, true
-	r.recordsTimeout = recordsRereadTimeout
-	r.o.Actor, r.o.Log, r.o.Progress, r.o.Accept = actor, log, nil, p.accept
+	r.target, r.recordsTimeout = lockedFolder{r.s, lock}, recordsRereadTimeout
 	r.warnings = slices.Clone(r.chosen.warnings)
 	r.readLineage(ctx)
 	if len(r.folders) > 0 && !r.foreign {
 		r.folders[0].ReadAs(r.lineage)
 	}
-	receipt, err := r.restoreFile(ctx, r.chosen.path, r.chosen.source)
+	receipt, err := r.withLateWarnings(p.prepared.Finish(ctx, lock))
 	if err := lock.Release(); err != nil { // not the restore's outcome
-		log.Error("cannot release the store's lock", "err", err)
+		p.o.Log.Error("cannot release the store's lock", "err", err)
 	}
 	return receipt, explainRestoreError(err, "--identity FILE")
 }
 
-// servingFolder is the store that this process serves. It supports only a preview.
+// servingFolder is the store that this process serves. It must be closed before it is replaced.
 type servingFolder struct {
 	lockedFolder
 	store *sqlite.Store

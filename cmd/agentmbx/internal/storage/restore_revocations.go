@@ -41,7 +41,10 @@ func (r *restorer) readRevocations(ctx context.Context, in store.Info) (list []r
 	if key.IsZero() {
 		key = in.RelayKey
 	}
-	own := r.s.Offsite(key)
+	if r.own == nil || r.own.Fingerprint() != key.Fingerprint() {
+		r.own = r.s.Offsite(key)
+	}
+	own := r.own
 	isListed := own != nil && len(folders) > 0 && folders[0].URL() == own.URL()
 	if own != nil && !isListed {
 		own.ReadAs(r.lineage)

@@ -141,20 +141,30 @@ func itemsAgree(c *Conn, with string) (bool, error) {
 
 // CheckRows compares the tables with each other.
 func CheckRows(c *Conn, schema int) (faults []error, err error) {
+	olderFile := schema != 0 && schema < 9 // its connection may not know the schema
+	if c.hasPrefixes() && !olderFile {
+		if agree, err := prefixesAgree(c); err != nil {
+			return nil, fmt.Errorf("compare the dedup rows with their prefixes: %w", err)
+		} else if !agree {
+			return checkRows(c, schema, prefixComparisons)
+		}
+	}
+	return checkRows(c, schema, nil)
+}
+
+// CheckRowsExceptDedup is like CheckRows, but reads only the dedup rows of queued items.
+func CheckRowsExceptDedup(c *Conn, schema int) (faults []error, err error) {
+	return checkRows(c, schema, nil)
+}
+
+func checkRows(c *Conn, schema int, extra []comparison) (faults []error, err error) {
 	with := "WITH " + tallies
 	if schema == 1 {
 		with = "WITH " + schema1Views + tallies
 	}
 	lastDenial := c.byDialect("(SELECT seq FROM sqlite_sequence WHERE name = 'deny')", "pg_sequence_last_value('deny_id_seq')")
 	todo := append(slices.Clip(comparisons), comparison{"denial id is above the last one allocated", "SELECT id FROM deny WHERE id > coalesce(" + lastDenial + ", 0)", 3})
-	olderFile := schema != 0 && schema < 9 // its connection may not know the schema
-	if c.hasPrefixes() && !olderFile {
-		if agree, err := prefixesAgree(c); err != nil {
-			return nil, fmt.Errorf("compare the dedup rows with their prefixes: %w", err)
-		} else if !agree {
-			todo = append(todo, prefixComparisons...)
-		}
-	}
+	todo = append(todo, extra...)
 	if agree, err := itemsAgree(c, with); err != nil {
 		return nil, fmt.Errorf("compare the counters with the items: %w", err)
 	} else if !agree {

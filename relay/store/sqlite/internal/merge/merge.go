@@ -4,6 +4,7 @@
 package merge
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,8 +35,9 @@ type Options struct {
 	Key        wire.PrivateKey
 	Disposable bool
 
-	MaxMailBytes int64
-	WithoutMail  bool
+	VerifiedSchema int
+	MaxMailBytes   int64
+	WithoutMail    bool
 
 	// Snapshot, if set, is the current store in a read transaction, which the caller ends.
 	Snapshot *dbfile.File
@@ -105,6 +107,7 @@ func Run(ctx context.Context, path, current string, o Options) (result Result, e
 		}
 	}()
 	backup, _ := (tables.Reader{Conn: c}).Info() // Migrate reports any error
+	backup.Schema = cmp.Or(o.VerifiedSchema, backup.Schema)
 	c.Failed = nil
 	if err := dbfile.Migrate(c, dbfile.MigrateOptions{Now: func() time.Time { return o.At }}); err != nil {
 		return result, err
@@ -161,13 +164,13 @@ func (m *merger) run(ctx context.Context, path, current string) (Result, error) 
 	if err := m.tx.Conn.Run("COMMIT"); err != nil || !m.checksAfterCommit() {
 		return m.result, err
 	}
-	rows, err := dbfile.OpenImmutable(path)
-	if err != nil {
-		return Result{}, err
-	}
-	// SQLite tests CHECK constraints only on a connection that can write.
-	err = m.finishAfterCheck(ctx, dbfile.CheckParallel(ctx, m.tx.Conn, rows, 0))
-	return m.result, errors.Join(err, rows.Close())
+	return m.result, m.finishAfterCheck(ctx, m.checker().RunOnPrivate(ctx, m.tx.Conn, path))
+}
+
+// checker returns the check of the merged store. A merge writes dedup rows as a serving relay
+// does, except for a rekey, which rewrites them.
+func (m *merger) checker() dbfile.Checker {
+	return dbfile.Checker{SkipDedup: m.opts.VerifiedSchema != 0 && m.backupKey.IsZero()}
 }
 
 // checksAfterCommit reports whether no retry depends on rolling the merge back. A second
@@ -308,7 +311,7 @@ func (m *merger) mergeAll(ctx context.Context) (err error) {
 	if m.checksAfterCommit() {
 		return ctx.Err()
 	}
-	return m.finishAfterCheck(ctx, dbfile.Check(m.tx.Conn, 0))
+	return m.finishAfterCheck(ctx, m.checker().Run(m.tx.Conn))
 }
 
 func (m *merger) runSteps(ctx context.Context) error {

@@ -1,0 +1,136 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"os"
+	"sync"
+
+	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+)
+
+// workingCopy is the state of the copy of the backup that becomes the new store.
+type workingCopy struct {
+	written  bool
+	migrated bool
+	sum      uint32       // its CRC-32, which takes the place of further checks until the merge
+	config   []byte       // the backup's configuration file, once migrated is set
+	sync     func() error // waits until it is on disk; may be nil
+}
+
+func (c *workingCopy) awaitSync() error {
+	if c.sync == nil {
+		return nil
+	}
+	return c.sync()
+}
+
+// prepareCopy makes sure that the work folder has a migrated copy of the backup. It keeps an
+// earlier copy that is unchanged.
+func (job *restoreJob) prepareCopy(ctx context.Context) error {
+	intact, err := job.isCopyIntact(ctx)
+	if err == nil && !intact {
+		err = job.replaceCopy(ctx)
+	}
+	if err != nil || job.copy.migrated {
+		return err
+	}
+	schema := job.report.Info.Schema
+	if job.copy.config, err = sqlite.TakeConfig(job.newPath, schema); err != nil {
+		return err
+	}
+	if err := sqlite.MigrateVerified(ctx, job.newPath, schema); err != nil {
+		return fmt.Errorf("prepare the restored store: %w", err)
+	}
+	job.copy.migrated = true
+	job.copy.sum, err = checksumFile(ctx, job.newPath)
+	return err
+}
+
+func (job *restoreJob) isCopyIntact(ctx context.Context) (bool, error) {
+	if !job.copy.written {
+		return false, nil
+	}
+	if sidecars, err := sqlite.Sidecars(job.newPath); len(sidecars) > 0 || err != nil {
+		return false, err
+	}
+	sum, err := checksumFile(ctx, job.newPath)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return sum == job.copy.sum, err
+}
+
+// replaceCopy removes any earlier copy, and copies the backup.
+func (job *restoreJob) replaceCopy(ctx context.Context) error {
+	// A full disk can leave a journal behind, which SQLite would apply to the new copy.
+	if err := errors.Join(job.copy.awaitSync(), os.RemoveAll(job.newPath), os.RemoveAll(job.newPath+"-journal")); err != nil {
+		return err
+	}
+	if err := job.copySource(ctx, job.report, io.Discard); err != nil {
+		return err
+	}
+	intact, err := job.isCopyIntact(ctx)
+	if err == nil && !intact {
+		return fmt.Errorf("the copy of the backup in %s differs from what was written: check the disk", job.StoreDir)
+	}
+	return err
+}
+
+func checksumFile(ctx context.Context, path string) (uint32, error) {
+	f, _, err := openRegular(path)
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	sum := crc32.NewIEEE()
+	_, err = copyStream(ctx, sum, f, nil)
+	return sum.Sum32(), err
+}
+
+// createCopy creates the file that becomes the new store, and has fill write its content.
+func (job *restoreJob) createCopy(fill func(io.Writer) error) error {
+	return job.runStep("copy", func() error {
+		out, err := owner.OpenFile(job.newPath, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+		if err != nil {
+			return err
+		}
+		sum := crc32.NewIEEE()
+		if err := fill(io.MultiWriter(copyWriter{out, job.onStep}, sum)); err != nil {
+			return errors.Join(err, out.Close())
+		}
+		// Flush in the background: the checks that follow need the CPU, not the disk.
+		flush := sync.OnceValue(func() error { return errors.Join(out.Sync(), out.Close()) })
+		go flush()
+		job.copy = workingCopy{written: true, sum: sum.Sum32(), sync: flush}
+		return checkNoSidecars(job.newPath)
+	})
+}
+
+// copyWriter lets tests fail or kill a restore in the middle of its copy.
+type copyWriter struct {
+	file   *os.File
+	onStep func(name string, done bool) error
+}
+
+func (c copyWriter) Write(p []byte) (int, error) {
+	n, err := c.file.Write(p)
+	if err == nil && c.onStep != nil {
+		err = c.onStep("copying", false)
+	}
+	return n, err
+}
+
+// checkNoSidecars returns an error if the database at path has SQLite side files.
+func checkNoSidecars(path string) error {
+	sidecars, err := sqlite.Sidecars(path)
+	if err == nil && len(sidecars) > 0 {
+		err = fmt.Errorf("unexpected file %s beside the new copy", sidecars[0])
+	}
+	return err
+}
