@@ -65,6 +65,22 @@ func (l *Local) jobList() []jobs.Job {
 	return list
 }
 
+// postponeAfterRestore keeps the scheduler's backups and drills from slowing the hosts, which all
+// reconnect at once after a restore. It must precede the scheduler's first poll.
+func (l *Local) postponeAfterRestore(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // every job waits for this
+	defer cancel()
+	delay, err := l.backups.DelayAfterRestore(ctx)
+	if err != nil || delay == 0 {
+		return err
+	}
+	left, err := l.jobs.Postpone(ctx, delay, JobBackup, JobDrill)
+	if left > 0 {
+		l.log.Info("the backup after the restore waits for hosts to reconnect; to take it now, run: agentmbx relay backup", "wait", left.String())
+	}
+	return err
+}
+
 // hasAlertsToSend is the Due function of the alerts job. The scheduler calls it soon after any
 // change of the store, so it also wakes the monitor for the conditions that hosts cause.
 func (l *Local) hasAlertsToSend(r store.Reader, now time.Time) (bool, error) {

@@ -245,6 +245,9 @@ func (l *Local) RunJobs(ctx context.Context) error {
 	}
 	defer group.Wait()
 	defer stop()
+	if err := l.postponeAfterRestore(ctx); err != nil && ctx.Err() == nil {
+		l.log.Warn("cannot check whether backups should wait for hosts to reconnect; they will not wait", "err", err)
+	}
 	return l.jobs.Run(ctx)
 }
 

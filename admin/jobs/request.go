@@ -3,6 +3,7 @@ package jobs
 import (
 	"encoding/json"
 	"fmt"
+	"time"
 
 	"github.com/google/uuid"
 
@@ -16,12 +17,18 @@ type runRequest struct {
 	ID    string `json:"id"`
 	Why   string `json:"why"`
 	Tried bool   `json:"tried,omitempty"` // a run has started for it
+
+	PostponedTo time.Time `json:"postponed_to,omitzero"` // see Runner.Postpone
 }
 
 // MarkDue records in tx that a job is due at the scheduler's next poll, regardless of its
 // schedule. The request is cleared when a run that started after it succeeds.
 func MarkDue(tx store.Tx, job, why string) error {
-	return writeRequest(tx, job, runRequest{ID: uuid.NewString(), Why: why})
+	pending, err := readRequest(tx, job)
+	if err != nil {
+		return err
+	}
+	return writeRequest(tx, job, runRequest{ID: uuid.NewString(), Why: why, PostponedTo: pending.PostponedTo})
 }
 
 func requestStateName(job string) string { return store.StateJobRequest + job }

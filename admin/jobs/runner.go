@@ -71,6 +71,7 @@ type job struct {
 	failures     int           // failures since the last success
 	retryAt      time.Duration // earliest retry after a failure, by the monotonic clock
 	nextAt       time.Duration // next due time for Every, by the monotonic clock
+	postponedTo  time.Duration // earliest scheduled start, by the monotonic clock; 0 for any
 	atStart      bool          // its AtStart run is still pending
 	triedRequest string        // ID of the runRequest that its last run served
 
@@ -250,6 +251,8 @@ func (r *Runner) isDue(j *job, wall time.Time, mono time.Duration, poll pollResu
 	retry := j.failures == 0 || mono >= j.retryAt
 	requestDue := retry || !j.hasTried(poll.runRequest)
 	switch {
+	case j.isPostponed(mono):
+		return false
 	case j.atStart, poll.ID != "" && requestDue:
 		return true
 	case j.Due != nil:

@@ -246,5 +246,9 @@ func (r *Runner) nextRunTime(j *job, request runRequest, wall time.Time, mono ti
 	if len(at) == 0 {
 		return time.Time{}
 	}
-	return slices.MinFunc(at, time.Time.Compare).Truncate(time.Millisecond)
+	next := slices.MinFunc(at, time.Time.Compare)
+	if end := wall.Add(j.postponedTo - mono); j.isPostponed(mono) && next.Before(end) {
+		next = end
+	}
+	return next.Truncate(time.Millisecond)
 }

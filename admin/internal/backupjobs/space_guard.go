@@ -26,6 +26,7 @@ type spaceGuard struct {
 	*folder
 	leastUsed   int64     // the smallest that the store has been since the start
 	acceptingAt time.Time // when the store last had space for mail
+	pendingAt   time.Time // when the backup after a restore was last seen to be pending, by the system's clock
 }
 
 // guardSpace runs a spaceGuard until ctx ends.
@@ -63,12 +64,24 @@ func (g *spaceGuard) checkSpace(ctx context.Context) time.Duration {
 		return min(longestPause, shortestPause+time.Duration(spare/(maxMailRate/1000))*time.Millisecond)
 	case g.awaitsCheck():
 		return shortestPause
-	case mailFits && g.awaitsBackupAfterRestore(ctx):
+	case mailFits && g.awaitsBackup(ctx):
 		return shortestPause
 	case g.freeForMail(ctx, size.Reusable):
 		return 0
 	}
 	return time.Second
+}
+
+// awaitsBackup is awaitsBackupAfterRestore, but reads the store only once a second while that is true.
+func (g *spaceGuard) awaitsBackup(ctx context.Context) bool {
+	if time.Since(g.pendingAt) < time.Second {
+		return true
+	}
+	pending := g.awaitsBackupAfterRestore(ctx)
+	if pending {
+		g.pendingAt = time.Now()
+	}
+	return pending
 }
 
 // awaitsCheck reports whether a check is running that will free its space when mail needs it.
