@@ -1,6 +1,6 @@
 # Benchmarks. The Makefile includes this file.
 
-.PHONY: bench bench-build bench-relay bench-replicas bench-cluster bench-fleet bench-check bench-turn bench-host bench-backup bench-desk bench-admin bench-trace bench-accounts bench-metrics bench-evidence bench-alerts
+.PHONY: bench bench-release bench-build bench-relay bench-replicas bench-cluster bench-fleet bench-check bench-turn bench-host bench-backup bench-restore bench-desk bench-admin bench-trace bench-accounts bench-metrics bench-evidence bench-alerts
 
 bench: ## run every benchmark: relay, replicas, fleet, host, backups, admin API, traces, accounts, metrics, alerts, evidence
 	$(MAKE) bench-relay
@@ -20,9 +20,12 @@ bench: ## run every benchmark: relay, replicas, fleet, host, backups, admin API,
 RELEASE = $(shell sed -n 's/^const releaseCommit = "\(.......\).*/\1/p' .ci/compat/main_test.go)
 RELEASE_BINARY = $(shell git cat-file -e '$(RELEASE)^{commit}' 2>/dev/null && echo bin/release-$(RELEASE))
 
-# bench-build builds the programs that bench-relay and bench-turn run.
-bench-build: build
+# bench-release builds the release to compare with.
+bench-release:
 	$(if $(RELEASE_BINARY),$(MAKE) $(RELEASE_BINARY),@echo "git history does not have release $(RELEASE), so it is not measured" >&2)
+
+# bench-build builds the programs that bench-relay and bench-turn run.
+bench-build: build bench-release
 	$(GO) -C relay/bench/nats build -trimpath -o "$(CURDIR)/bin/bench" .
 
 bench-relay: bench-build ## compare the relay with the release, NATS JetStream and a bare log (BENCH_FLAGS='-only one,batch')
@@ -57,8 +60,11 @@ bench-host: bench-turn ## make bench-turn; measure a host's sealing, pushing, pu
 	$(GO) test -run '^$$' -bench 'Host(Seal|Open|Row)' ./relay/host
 	$(GO) test -run '^$$' -bench 'Host(Push|Drain|Memory)' -benchtime 3x -timeout 30m ./relay/host
 
+bench-restore: build bench-release ## compare backup, verify, drill and restore with the release and sqlite3, at 1,000 hosts (BENCH_FLAGS='-rounds 3')
+	$(GO) run -trimpath ./relay/bench -backups -fleet-hosts 1000 -rounds 1 -bin bin/agentmbx $(RELEASE_BINARY:%=-other %) $(BENCH_FLAGS)
+
 bench-backup: export MBX_BENCH_MIB ?= 1024
-bench-backup: ## measure backup, verify, drill, restore and a bucket round trip of a store of MBX_BENCH_MIB (default 1024)
+bench-backup: bench-restore ## make bench-restore; measure backup, verify, drill, restore and a bucket round trip of a store of MBX_BENCH_MIB (default 1024)
 	$(GO) test -run '^$$' -bench . -benchtime 1x -timeout 30m ./backup/...
 	$(GO) test -run '^$$' -bench Offsite -benchtime 1x -timeout 30m ./cmd/agentmbx/internal/e2e
 

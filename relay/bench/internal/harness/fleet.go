@@ -80,7 +80,7 @@ type fleetRun struct {
 }
 
 func (b *bench) measureFleet(ctx context.Context) (err error) {
-	r := &fleetRun{bench: b, phase: "seed"}
+	r := &fleetRun{bench: b, fleetRelay: fleetRelay{program: b.binary}, phase: "seed"}
 	b.fleetRun = r
 	seeded, err := r.seedStore(ctx)
 	if err != nil {
@@ -119,6 +119,9 @@ func (b *bench) measureFleet(ctx context.Context) (err error) {
 
 func (r *fleetRun) bringOnline(ctx context.Context, seeded string) error {
 	r.phase = "start"
+	if err := r.checkFileLimit(); err != nil {
+		return err
+	}
 	if err := r.installStore(ctx, seeded); err != nil {
 		return err
 	}

@@ -37,6 +37,7 @@ const (
 
 // fleetRelay is the fleet's relay, which has the default limits.
 type fleetRelay struct {
+	program      string   // the agentmbx binary
 	server       *process // the first replica
 	dirs         []string // by replica
 	settingsFile string
@@ -66,8 +67,7 @@ func (r *fleetRun) seedStore(ctx context.Context) (dir string, err error) {
 	return dir, nil
 }
 
-// installStore gives the relay a copy of the seeded store, and its settings.
-func (r *fleetRun) installStore(ctx context.Context, seeded string) error {
+func (r *fleetRun) checkFileLimit() error {
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
 		return err
@@ -75,6 +75,11 @@ func (r *fleetRun) installStore(ctx context.Context, seeded string) error {
 	if needed := uint64(r.fleet.hosts) * 3 / 2; files.Cur < needed {
 		return fmt.Errorf("%d hosts need about %d open files, and the limit is %d: raise it with ulimit -n", r.fleet.hosts, needed, files.Cur)
 	}
+	return nil
+}
+
+// installStore gives the relay a copy of the seeded store, and its settings.
+func (r *fleetRun) installStore(ctx context.Context, seeded string) error {
 	dir := filepath.Join(r.work, "replica-0")
 	r.dirs, r.settingsFile = []string{dir}, filepath.Join(r.work, "agentmbx.yaml")
 	r.commandEnv = []string{"MBX_BACKUP_SCHEDULE=off", "MBX_DRILL_SCHEDULE=off", fmt.Sprintf("MBX_RELAY_MEMORY=%dMiB", fleetMemoryMiB)}
@@ -137,16 +142,20 @@ func (r *fleetRun) setRetention(days int64) error {
 
 // runCommand runs a subcommand of "agentmbx relay" on the replica in dir.
 func (r *fleetRun) runCommand(ctx context.Context, dir string, args ...string) ([]byte, error) {
-	cmd := exec.CommandContext(ctx, r.binary, append(append([]string{"relay"}, args...), "--store-dir", dir, "--config", r.settingsFile)...)
+	return outputOf(r.newCommand(ctx, dir, args...))
+}
+
+func (r *fleetRun) newCommand(ctx context.Context, dir string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, r.program, append(append([]string{"relay"}, args...), "--store-dir", dir, "--config", r.settingsFile)...)
 	cmd.Env = append(os.Environ(), r.commandEnv...)
-	return outputOf(cmd)
+	return cmd
 }
 
 func (r *fleetRun) startReplicas(ctx context.Context) error {
 	var replicas []*process
 	var addresses []string
 	for _, dir := range r.dirs {
-		p, err := r.startProcess(ctx, "relay", dir, append(r.commandEnv, r.serverEnv...), r.binary,
+		p, err := r.startProcess(ctx, "relay", dir, append(r.commandEnv, r.serverEnv...), r.program,
 			"relay", "serve", "--port", "0", "--store-dir", dir, "--config", r.settingsFile)
 		if err != nil {
 			return err

@@ -1,6 +1,7 @@
 // Package harness compares the relay with other servers under the same load. With -hosts,
 // it measures how long an agent waits for a message from another host. With -fleet, it
-// measures a relay that has many hosts and weeks of history.
+// measures a relay that has many hosts and weeks of history. With -backups, it measures
+// backups, drills and restores of that relay's store.
 //
 // Every server is a child process with its data on a real disk. The servers of a row
 // take turns in each round, and a ratio is the median of the same-round ratios,
@@ -77,6 +78,7 @@ type options struct {
 	quick, json, presign bool
 	replicas             bool // compare PostgreSQL with SQLite
 	hosts                bool // measure turns between two hosts
+	backups              bool // measure backups, drills and restores
 	fleet                fleetOptions
 	peerCLI              string
 	rounds               int
@@ -109,6 +111,7 @@ func parseOptions(args []string) (options, error) {
 	f.BoolVar(&o.json, "json", false, "print JSON instead of Markdown")
 	f.BoolVar(&o.replicas, "replicas", false, "compare replicas on PostgreSQL, which must be installed, with SQLite")
 	f.BoolVar(&o.hosts, "hosts", false, "measure the turns of a conversation between two hosts, and an idle daemon")
+	f.BoolVar(&o.backups, "backups", false, "compare backups, drills and restores with -other and sqlite3; -fleet-hosts, -fleet-days, -fleet-cache and -fleet-timeout apply")
 	o.fleet.bindFlags(f)
 	f.StringVar(&o.peerCLI, "peer-cli", "", "with -hosts, the `binary` of the NATS CLI to compare with")
 	f.IntVar(&o.longTurns, "turns", 400, "with -hosts, turns in the long conversation; the default exhausts the relay's rate limit")
@@ -144,6 +147,13 @@ func parseOptions(args []string) (options, error) {
 		if o.hosts || o.presign || o.other != "" || o.profile != "" {
 			return o, errors.New("-fleet cannot be combined with -hosts, -presign, -other or -profile")
 		}
+	}
+	if o.backups {
+		if o.fleet.enabled || o.hosts || o.replicas || o.presign || o.profile != "" || o.only != "" {
+			return o, errors.New("-backups cannot be combined with -fleet, -hosts, -replicas, -presign, -profile or -only")
+		}
+	}
+	if o.fleet.enabled || o.backups {
 		if err := o.fleet.validate(); err != nil {
 			return o, err
 		}
@@ -217,6 +227,8 @@ func Run(ctx context.Context, args []string, out, progress io.Writer, peers ...P
 	switch {
 	case b.profile != "":
 		err = b.takeProfile(ctx)
+	case b.backups:
+		err = b.measureBackups(ctx)
 	case b.fleet.enabled:
 		err = b.measureFleet(ctx)
 	default:

@@ -12,21 +12,22 @@ import (
 
 // Report is the result of a run, as -json prints it.
 type Report struct {
-	Machine   string     `json:"machine"`
-	Senders   int        `json:"senders"`
-	ItemBytes int        `json:"item_bytes"`
-	Rounds    int        `json:"rounds"`
-	WindowS   float64    `json:"window_s"`
-	Presigned bool       `json:"presigned"`
-	Quick     bool       `json:"quick"`
-	Replicas  bool       `json:"replicas"` // PostgreSQL is compared with SQLite
-	Rows      []Row      `json:"rows"`
-	Idle      *Idle      `json:"idle,omitempty"`
-	Memory    []Overload `json:"memory,omitempty"`
-	Turns     []Turns    `json:"turns,omitempty"`
-	WakeUps   []WakeUps  `json:"wake_ups,omitempty"`
-	Fleet     []Figure   `json:"fleet,omitempty"`
-	Notes     []string   `json:"notes"`
+	Machine   string      `json:"machine"`
+	Senders   int         `json:"senders"`
+	ItemBytes int         `json:"item_bytes"`
+	Rounds    int         `json:"rounds"`
+	WindowS   float64     `json:"window_s"`
+	Presigned bool        `json:"presigned"`
+	Quick     bool        `json:"quick"`
+	Replicas  bool        `json:"replicas"` // PostgreSQL is compared with SQLite
+	Rows      []Row       `json:"rows"`
+	Idle      *Idle       `json:"idle,omitempty"`
+	Memory    []Overload  `json:"memory,omitempty"`
+	Turns     []Turns     `json:"turns,omitempty"`
+	WakeUps   []WakeUps   `json:"wake_ups,omitempty"`
+	Fleet     []Figure    `json:"fleet,omitempty"`
+	Backups   []BackupRow `json:"backups,omitempty"`
+	Notes     []string    `json:"notes"`
 }
 
 // Row is one server under one load. Latencies and CPU times are medians over rounds.
@@ -131,6 +132,9 @@ func (r *Report) write(out io.Writer, asJSON bool) error {
 	}
 	if len(r.Turns) > 0 {
 		r.writeTurns(&b)
+	}
+	if len(r.Backups) > 0 {
+		r.writeBackups(&b)
 	}
 	if len(r.Fleet) > 0 {
 		r.writeFleet(&b)
