@@ -33,6 +33,8 @@ type RemainingBackup struct {
 	// PrunedAfter is the number of further backups after which this one is pruned, or 0 for never.
 	// If there is a schedule, it counts scheduled backups.
 	PrunedAfter int `json:"pruned_after,omitempty"`
+	// PrunedAfterDays is the number of further days that must also have a backup. It is set only without a schedule.
+	PrunedAfterDays int `json:"pruned_after_days,omitempty"`
 	// Until estimates that time from the backup schedule.
 	Until time.Time `json:"until,omitzero"`
 }
@@ -42,6 +44,8 @@ func (b RemainingBackup) Expiry() string {
 	switch {
 	case b.PrunedAfter == 0:
 		return "until you delete it"
+	case b.PrunedAfterDays > 0:
+		return fmt.Sprintf("until you take %d more, on %s", max(b.PrunedAfter, b.PrunedAfterDays), display.Plural(b.PrunedAfterDays, "more day"))
 	case b.Until.IsZero():
 		return fmt.Sprintf("until you take %d more", b.PrunedAfter)
 	}
@@ -184,7 +188,11 @@ func (l *Local) listRemains(ctx context.Context, finished time.Time) *Remains {
 
 // addBackups adds the backups of one location, which are ordered newest first.
 func (r *Remains) addBackups(list []backup.Entry, finished time.Time, policy backupjobs.Policy, now time.Time) {
-	rule := backup.Retention{Keep: policy.Keep}
+	rule, dayRule := policy.NewRule(), policy.NewRule()
+	days := policy.FirstOfDays(now)
+	if len(days) > 0 && len(list) > 0 { // the next backup may replace today's
+		dayRule.Count(backup.Manifest{At: days[0].At, StoreRestored: list[0].Receipt.StoreRestored})
+	}
 	for _, e := range list {
 		b := RemainingBackup{Path: e.Path, TakenAt: e.Receipt.At}
 		checked := e.Verified || !e.FailedAt.IsZero()
@@ -193,8 +201,14 @@ func (r *Remains) addBackups(list []backup.Entry, finished time.Time, policy bac
 			for n := 1; n < b.PrunedAfter && !b.Until.IsZero(); n++ { // zero without a schedule
 				b.Until = jobs.NextAfter(policy.Backup.Spec, b.Until)
 			}
+			if left := dayRule.RemainingDays(e.Receipt); left >= len(days) {
+				b.PrunedAfterDays = left
+			} else if days[left].N > b.PrunedAfter {
+				b.PrunedAfter, b.Until = days[left].N, days[left].At
+			}
 			if e.Verified {
 				rule.Count(e.Receipt)
+				dayRule.Count(e.Receipt)
 			}
 		}
 		if !b.TakenAt.After(finished) {

@@ -203,3 +203,14 @@ func TestForecastOfASeparateBackupFolder(t *testing.T) {
 	onPostgres.start(t, admintest.Options{Clock: admintest.NewClock(), Key: key, Store: openPostgres(t, key.Public()), Admin: []func(*admin.Options){withSmallFolder}})
 	check(t, onPostgres, "[backups]")
 }
+
+func TestForecastIncludesTheDailyHistory(t *testing.T) {
+	t.Parallel()
+	r := newForecastRig(t, 5<<30)
+	r.recordHours(48, 1000)
+	before := r.forecast()
+	testkit.NoError(t, r.SetBackupPolicyWithDays("@hourly", "", 24, 7))
+	f := r.forecast()
+	testkit.Equal(t, "backups", f.Backups, 30)
+	testkit.Equal(t, "further space", f.Volumes[0].Needed-before.Volumes[0].Needed, int64(30-before.Backups)*f.Backup)
+}

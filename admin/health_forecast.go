@@ -21,7 +21,7 @@ func (s *survey) checkForecast(ctx context.Context) error {
 	}
 	f := &Forecast{ItemsPerDay: g.itemsPerDay, Store: g.final.store, Backup: g.final.backup}
 	if policy := s.l.backups.Policy(); policy.Backup.Spec != "" {
-		f.Backups = policy.Keep
+		f.Backups = policy.MostKept
 	}
 	s.Forecast = f
 	if s.folder.Space == nil || !s.l.serving.Load() { // a command may have other disks and settings than the relay

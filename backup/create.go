@@ -36,7 +36,8 @@ func (f *Folder) Create(ctx context.Context, src Source, file string, progress f
 	began := f.now()
 	job := &createJob{Folder: f, src: src, progress: progress, writeDir: f.Dir}
 	job.manifest = Manifest{V: 1, Type: manifestType, At: began.UTC().Truncate(time.Millisecond), RelayKey: f.Key.String(),
-		Fingerprint: f.Key.Fingerprint(), Version: f.Version, Encrypted: len(f.Recipients) > 0, Redacted: f.Redact, Unscheduled: f.Unscheduled, AfterRestore: f.AfterRestore}
+		Fingerprint: f.Key.Fingerprint(), Version: f.Version, Encrypted: len(f.Recipients) > 0, Redacted: f.Redact, Unscheduled: f.Unscheduled, AfterRestore: f.AfterRestore,
+		StoreRestored: f.StoreRestored}
 	defer func() {
 		if err != nil {
 			err = explainDiskFull(errors.Join(f.explainNotWritable(err, job.writeDir), job.removeCreated()), job.writeDir)

@@ -33,10 +33,15 @@ type Folder struct {
 	// KeepAll removes backups only to free disk space. It is for a command that does not
 	// know how many the relay keeps.
 	KeepAll bool
+	// KeepDaily and Zone are as in [Retention].
+	KeepDaily int
+	Zone      *time.Location
 	// Unscheduled sets Manifest.Unscheduled in new backups.
 	Unscheduled bool
 	// AfterRestore sets Manifest.AfterRestore in new backups, and removes no backup to make space for them.
 	AfterRestore bool
+	// StoreRestored sets Manifest.StoreRestored in new backups.
+	StoreRestored time.Time
 	// DrillsCopy makes pruning leave space for [Folder.CopyForDrill] if the newest backup is encrypted.
 	DrillsCopy bool
 	// Redact omits all mail, alerts and alert deliveries from new backups, so that they

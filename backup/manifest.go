@@ -55,6 +55,8 @@ type Manifest struct {
 	// StoreCreated tells apart stores that were started with the same key. A restore or a
 	// migration preserves it. Older manifests lack it.
 	StoreCreated time.Time `json:"store_created,omitzero"`
+	// StoreRestored is when the store was last restored, if it ever was; see [Retention].
+	StoreRestored time.Time `json:"store_restored,omitzero"`
 	// Restore is the command that restores the backup.
 	Restore string `json:"restore_command"`
 	// Warning reports a retention shortfall. It is set in the result of a backup job and

@@ -19,6 +19,8 @@ type Decision struct {
 	N      int64  `json:"n"`
 	Remove bool   `json:"remove"`
 	Why    string `json:"why"`
+	// Day is the date whose last backup this is, if Retention.KeepDaily covers it.
+	Day string `json:"day,omitempty"`
 
 	entry Entry
 }
@@ -36,10 +38,19 @@ func (f *Folder) planWithCheck(ctx context.Context, good int64, record bool) ([]
 	}
 	plan, err := f.planRetention(list)
 	removes := slices.ContainsFunc(plan, func(d Decision) bool { return d.Remove })
-	if err != nil || !removes || countedBackups(list)[0].Receipt.N == good {
+	if err != nil || !removes {
 		return plan, err
 	}
-	if list, err = f.checkNewest(ctx, list, record); err != nil {
+	if countedBackups(list)[0].Receipt.N != good {
+		if list, err = f.checkNewest(ctx, list, record); err != nil {
+			return nil, err
+		}
+	}
+	err = f.checkDays(ctx, list, record, func() []string {
+		plan, _ := f.planRetention(list) // the call below returns the error
+		return RemovedPaths(plan)
+	})
+	if err != nil {
 		return nil, err
 	}
 	return f.planRetention(list)
@@ -52,40 +63,73 @@ func (f *Folder) planWithCheck(ctx context.Context, good int64, record bool) ([]
 func (f *Folder) checkNewest(ctx context.Context, list []Entry, record bool) ([]Entry, error) {
 	list = slices.Clone(list)
 	for i := range list {
+		if !list[i].isCounted() {
+			continue
+		}
+		if err := f.checkHash(ctx, &list[i], record); err != nil {
+			return nil, err
+		}
+		if list[i].Verified {
+			break
+		}
+	}
+	return list, nil
+}
+
+// checkDays hashes a day's backup if the one before it, which could still replace it, is about to be
+// removed. It updates the entries of list that do not match. removals returns the paths to be removed from list.
+func (f *Folder) checkDays(ctx context.Context, list []Entry, record bool, removals func() []string) error {
+	rule, removed := f.newRule(), removals()
+	for i := range list {
 		e := &list[i]
 		if !e.isCounted() {
 			continue
 		}
-		sum, err := hashFile(ctx, e.Path, io.Discard, func(int64, int64) {})
-		switch {
-		case ctx.Err() != nil:
-			return nil, ctx.Err()
-		case err != nil:
-			e.Verified, e.Problem = false, "it could not be checked: "+err.Error()
-			f.logger().Error("a backup could not be checked; it is kept, but does not count", "file", e.Path, "err", err)
-			continue
-		case sum.hex() != e.Receipt.SHA256:
-			e.Problem = "the file changed after it was verified: its SHA-256 differs from its manifest"
-			e.FailedAt = f.now().UTC()
-			if record {
-				if err := f.RecordFailure(e.Path, Failure{e.Receipt.SHA256, e.FailedAt, CheckSHA256 + ": " + e.Problem}); err != nil {
-					f.logger().Warn("cannot mark a damaged backup; it may still be listed as verified", "err", err)
+		if day := rule.KeptDay(e.Receipt); day != "" {
+			older := list[i+1:]
+			next := slices.IndexFunc(older, func(o Entry) bool { return o.isCounted() && o.Receipt.countsForDay() })
+			if next >= 0 && rule.dayOf(older[next].Receipt) == day && slices.Contains(removed, older[next].Path) {
+				if err := f.checkHash(ctx, e, record); err != nil {
+					return err
 				}
 			}
-		default:
-			return list, nil
 		}
-		e.Verified = false
+		if e.Verified {
+			rule.Count(e.Receipt)
+		} else {
+			removed = removals()
+		}
+	}
+	return nil
+}
+
+// checkHash clears e.Verified unless the file matches its manifest. It fails only if ctx ends.
+func (f *Folder) checkHash(ctx context.Context, e *Entry, record bool) error {
+	sum, err := hashFile(ctx, e.Path, io.Discard, func(int64, int64) {})
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case err != nil:
+		e.Verified, e.Problem = false, "it could not be checked: "+err.Error()
+		f.logger().Error("a backup could not be checked; it is kept, but does not count", "file", e.Path, "err", err)
+	case sum.hex() != e.Receipt.SHA256:
+		e.Verified, e.Problem = false, "the file changed after it was verified: its SHA-256 differs from its manifest"
+		e.FailedAt = f.now().UTC()
+		if record {
+			if err := f.RecordFailure(e.Path, Failure{e.Receipt.SHA256, e.FailedAt, CheckSHA256 + ": " + e.Problem}); err != nil {
+				f.logger().Warn("cannot mark a damaged backup; it may still be listed as verified", "err", err)
+			}
+		}
 		f.logger().Error("a backup is damaged; take a new one with agentmbx relay backup", "file", e.Path, "problem", e.Problem)
 	}
-	return list, nil
+	return nil
 }
 
 func (f *Folder) planRetention(list []Entry) (plan []Decision, err error) {
 	if f.Keep < 1 {
 		return nil, fmt.Errorf("%w: cannot keep %d backups: MBX_BACKUP_KEEP must be at least 1", ErrRefused, f.Keep)
 	}
-	rule := Retention{Keep: f.Keep, KeepAll: f.KeepAll}
+	rule := f.newRule()
 	rank, ours := 0, 0
 	for _, e := range list {
 		d := Decision{Path: e.Path, N: e.Receipt.N, entry: e}
@@ -106,6 +150,7 @@ func (f *Folder) planRetention(list []Entry) (plan []Decision, err error) {
 		default:
 			rank++
 			ours++
+			d.Day = rule.KeptDay(e.Receipt)
 			rule.Count(e.Receipt)
 			d.Remove, d.Why = expired, why
 			if rank == 1 {
@@ -142,11 +187,11 @@ func (f *Folder) planEvictions(plan []Decision) {
 	}
 	if f.DrillsCopy && newest.Receipt.Encrypted {
 		withCopy, err := f.drillDeficit(2*newest.size, newest.Receipt.SortBytes)
-		if err == nil && len(pickForEviction(kept, spaceDeficit{withCopy.need - freed, withCopy.goal - freed})) > 0 {
+		if err == nil && len(f.pickForEviction(kept, spaceDeficit{withCopy.need - freed, withCopy.goal - freed})) > 0 {
 			d = withCopy
 		}
 	}
-	for _, e := range pickForEviction(kept, spaceDeficit{d.need - freed, d.goal - freed}) {
+	for _, e := range f.pickForEviction(kept, spaceDeficit{d.need - freed, d.goal - freed}) {
 		i := slices.IndexFunc(plan, func(d Decision) bool { return d.Path == e.Path })
 		plan[i].Remove, plan[i].Why = true, reasonDrillSpace
 	}

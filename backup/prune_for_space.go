@@ -79,13 +79,22 @@ const reasonDrillSpace = "its space is needed to drill or restore the newest bac
 // hash of the newest good one.
 func (f *Folder) evictBackups(ctx context.Context, d spaceDeficit, why string) (done []Decision, err error) {
 	list, err := f.List(ctx)
-	if err != nil || len(pickForEviction(list, d)) == 0 {
+	if err != nil || len(f.pickForEviction(list, d)) == 0 {
 		return nil, err
 	}
 	if list, err = f.checkNewest(ctx, list, true); err != nil {
 		return nil, err
 	}
-	for _, e := range pickForEviction(list, d) {
+	err = f.checkDays(ctx, list, true, func() (paths []string) {
+		for _, e := range f.pickForEviction(list, d) {
+			paths = append(paths, e.Path)
+		}
+		return paths
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range f.pickForEviction(list, d) {
 		if err := f.removeBackup(e); err != nil {
 			return done, fmt.Errorf("remove %s: %w", e.Path, err)
 		}
@@ -96,16 +105,20 @@ func (f *Folder) evictBackups(ctx context.Context, d spaceDeficit, why string) (
 }
 
 // pickForEviction selects the backups to remove for d: failed ones, those that followed a restore,
-// unscheduled ones, then scheduled ones, each oldest first. It never selects the newest good one,
-// and selects nothing if there is no good one.
-func pickForEviction(list []Entry, d spaceDeficit) (picked []Entry) {
+// unscheduled ones, scheduled ones, then those that KeepDaily keeps, each oldest first. It never selects
+// the newest good one, and selects nothing if there is no good one.
+func (f *Folder) pickForEviction(list []Entry, d spaceDeficit) (picked []Entry) {
 	good := countedBackups(list)
 	if len(good) == 0 {
 		return nil
 	}
-	var scheduled, unscheduled, afterRestore []Entry
+	rule := f.newRule()
+	rule.Count(good[0].Receipt)
+	var daily, scheduled, unscheduled, afterRestore []Entry
 	for _, e := range good[1:] {
 		switch {
+		case rule.KeptDay(e.Receipt) != "":
+			daily = append(daily, e)
 		case e.Receipt.AfterRestore:
 			afterRestore = append(afterRestore, e)
 		case e.Receipt.Unscheduled:
@@ -113,8 +126,9 @@ func pickForEviction(list []Entry, d spaceDeficit) (picked []Entry) {
 		default:
 			scheduled = append(scheduled, e)
 		}
+		rule.Count(e.Receipt)
 	}
-	order := slices.Concat(scheduled, unscheduled, afterRestore) // taken from the end
+	order := slices.Concat(daily, scheduled, unscheduled, afterRestore) // taken from the end
 	for _, e := range list {
 		if e.isFailed() {
 			order = append(order, e)

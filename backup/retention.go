@@ -1,9 +1,13 @@
 package backup
 
 import (
+	"cmp"
 	"fmt"
 	"path/filepath"
 	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // Retention is the rule for how long backups stay, in a folder and in a bucket. It keeps
@@ -11,12 +15,27 @@ import (
 // followed. An unscheduled backup therefore never displaces a scheduled one. A backup that
 // followed a restore displaces only others that did.
 //
+// It also keeps the last backup of each of KeepDaily days. Only days that have a backup count, in the
+// order of the backups, so neither an outage nor a wrong clock expires the history. Those days
+// also keep the last backup before each restore, whose data the later ones may lack.
+//
 // Go through a location's backups, newest first. Ask about each, and then Count it if it is good.
 type Retention struct {
 	Keep    int
 	KeepAll bool // see Folder.KeepAll
 
+	KeepDaily int
+	Zone      *time.Location // of the days; nil means UTC
+
 	scheduled, unscheduled, afterRestore int // the good backups so far
+
+	days         int       // the days so far
+	lastDay      string    // of the last backup that counted for a day
+	lastRestored time.Time // its StoreRestored
+}
+
+func (f *Folder) newRule() *Retention {
+	return &Retention{Keep: f.Keep, KeepAll: f.KeepAll, KeepDaily: f.KeepDaily, Zone: f.Zone}
 }
 
 // Count records a good backup.
@@ -29,10 +48,65 @@ func (r *Retention) Count(m Manifest) {
 	default:
 		r.scheduled++
 	}
+	if m.countsForDay() {
+		r.days = r.newerDays(m) + 1
+		r.lastDay, r.lastRestored = r.dayOf(m), m.StoreRestored
+	}
+}
+
+// countsForDay reports whether m can be a day's backup. The one after a restore has an earlier time's data.
+func (m Manifest) countsForDay() bool { return !m.AfterRestore && !m.Redacted }
+
+func (r *Retention) dayOf(m Manifest) string {
+	return m.At.In(cmp.Or(r.Zone, time.UTC)).Format(time.DateOnly)
+}
+
+// newerDays returns the number of days counted so far, without that of m.
+func (r *Retention) newerDays(m Manifest) int {
+	if r.dayOf(m) == r.lastDay {
+		return r.days - 1
+	}
+	return r.days
+}
+
+// RemainingDays returns the number of further days with a backup after which KeepDaily no longer
+// keeps m. It is 0 if KeepDaily does not keep m now.
+func (r *Retention) RemainingDays(m Manifest) int {
+	beforeRestore := r.lastRestored.After(m.At) && !r.lastRestored.Equal(m.StoreRestored)
+	replaced := r.dayOf(m) == r.lastDay && !beforeRestore
+	if replaced || !m.countsForDay() {
+		return 0
+	}
+	return max(r.KeepDaily-r.newerDays(m), 0)
+}
+
+// KeptDay returns the date for which KeepDaily keeps m, or "".
+func (r *Retention) KeptDay(m Manifest) string {
+	if r.RemainingDays(m) == 0 {
+		return ""
+	}
+	return r.dayOf(m)
 }
 
 // Decide reports whether the backups counted so far replace m, and why.
 func (r *Retention) Decide(m Manifest) (expired bool, why string) {
+	expired, why = r.decideByNumber(m)
+	day := r.KeptDay(m)
+	switch {
+	case day != "" && day == r.lastDay:
+		return false, "last of " + day + " before a restore"
+	case day != "":
+		return false, fmt.Sprintf("last of %s, day %d of %d", day, r.days+1, r.KeepDaily)
+	case !expired || r.KeepDaily == 0 || !m.countsForDay():
+		return expired, why
+	case r.newerDays(m) >= r.KeepDaily:
+		return true, why + " and the last " + display.Plural(r.KeepDaily, "day")
+	}
+	return true, why + ", and not the last of its day"
+}
+
+// decideByNumber is Decide without KeepDaily.
+func (r *Retention) decideByNumber(m Manifest) (expired bool, why string) {
 	switch {
 	case r.KeepAll:
 		return false, "the relay's MBX_BACKUP_KEEP is unknown: set it, or start the relay"
@@ -51,9 +125,10 @@ func (r *Retention) Decide(m Manifest) (expired bool, why string) {
 }
 
 // Remaining returns the number of further backups after which m is removed, or 0 for never.
-// They are scheduled ones if the relay has a schedule, and otherwise unscheduled.
+// They are scheduled ones if the relay has a schedule, and otherwise unscheduled. KeepDaily may
+// keep m for longer; see [Retention.RemainingDays].
 func (r *Retention) Remaining(m Manifest, hasSchedule bool) int {
-	expired, _ := r.Decide(m)
+	expired, _ := r.decideByNumber(m)
 	switch {
 	case expired:
 		return 1

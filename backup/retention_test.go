@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -14,16 +15,21 @@ import (
 
 func TestGeneratedRetention(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(20) {
+	for seed := range uint64(40) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			f, shareUnscheduled := fakeFolder(t, 1+random.IntN(4)), random.Float64()
 			f.Free = func(string) (int64, error) { return 1 << 40, nil }
-			var history backuptest.History
+			if seed >= 20 {
+				f.KeepDaily = 1 + random.IntN(5)
+			}
+			f.Zone = time.FixedZone("", (random.IntN(25)-12)*3600)
+			history, at := backuptest.History{KeepDaily: f.KeepDaily}, day0.In(f.Zone)
 			for n := int64(1); n <= 16; n++ {
 				unscheduled := random.Float64() < shareUnscheduled
-				f.addFake(t, n, func(m *Manifest) { m.Unscheduled = unscheduled })
-				history.Add(n, unscheduled)
+				at = at.Add([]time.Duration{1, 1, 5, 9, 13, 1000}[random.IntN(6)] * time.Hour)
+				f.addFake(t, n, func(m *Manifest) { m.At, m.Unscheduled = at.UTC(), unscheduled })
+				history.Add(n, at, unscheduled)
 				f.KeepAll = random.IntN(3) == 0
 				_, want := listed(t, f)
 				if !f.KeepAll {
@@ -35,21 +41,23 @@ func TestGeneratedRetention(t *testing.T) {
 				}
 				list, got := listed(t, f)
 				testkit.EqualSlices(t, fmt.Sprintf("keep %d of %+v", f.Keep, history), got, want)
-				checkEvictionOrder(t, list, history, random.IntN(len(list)))
+				checkEvictionOrder(t, f, list, history, random.IntN(len(list)))
 			}
 		})
 	}
 }
 
 // checkEvictionOrder checks which backups of list go if the space of count of them is needed.
-func checkEvictionOrder(t *testing.T, list []Entry, history backuptest.History, count int) {
+func checkEvictionOrder(t *testing.T, f *Folder, list []Entry, history backuptest.History, count int) {
 	t.Helper()
-	want := slices.DeleteFunc(slices.Concat(history.Unscheduled, history.Scheduled), func(n int64) bool {
+	daily := history.Daily()
+	others := slices.DeleteFunc(slices.Concat(history.Unscheduled, history.Scheduled), func(n int64) bool { return slices.Contains(daily, n) })
+	want := slices.DeleteFunc(slices.Concat(others, daily), func(n int64) bool {
 		return !slices.ContainsFunc(list[1:], func(e Entry) bool { return e.Receipt.N == n })
 	})
 	missing := int64(count) * list[0].size
 	var got []int64
-	for _, e := range pickForEviction(list, spaceDeficit{missing, missing}) {
+	for _, e := range f.pickForEviction(list, spaceDeficit{missing, missing}) {
 		got = append(got, e.Receipt.N)
 	}
 	testkit.EqualSlices(t, "removed for space", got, want[:count])

@@ -2,6 +2,8 @@ package jobs
 
 import (
 	"fmt"
+	"iter"
+	"strings"
 	"time"
 
 	"github.com/robfig/cron/v3"
@@ -23,6 +25,30 @@ func NextAfter(spec string, at time.Time) time.Time {
 		return time.Time{}
 	}
 	return s.Next(at)
+}
+
+// TimesAfter yields the scheduled times after at, without end. It yields none if spec is invalid.
+func TimesAfter(spec string, at time.Time) iter.Seq[time.Time] {
+	return func(yield func(time.Time) bool) {
+		s, err := parseSchedule(spec)
+		if err != nil {
+			return
+		}
+		for next := s.Next(at); !next.IsZero(); next = s.Next(next) {
+			if !yield(next) {
+				return
+			}
+		}
+	}
+}
+
+// Zone returns the time zone of a schedule, which is UTC unless it names a valid one.
+func Zone(spec string) *time.Location {
+	zone, _, err := cutZone(strings.Fields(spec))
+	if err != nil {
+		return time.UTC
+	}
+	return zone
 }
 
 // dueAt returns when a job is due by its schedule, or the zero time for never. successTimes

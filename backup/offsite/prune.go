@@ -26,10 +26,13 @@ type Retention struct {
 	// SpareOthers keeps the objects of other writers even if they are abandoned.
 	SpareOthers bool
 	KeepAll     bool // see backup.Folder.KeepAll
+	// KeepDaily and Zone are as in backup.Retention.
+	KeepDaily int
+	Zone      *time.Location
 }
 
 func (r Retention) newRule() *backup.Retention {
-	return &backup.Retention{Keep: max(r.Keep, 1), KeepAll: r.KeepAll}
+	return &backup.Retention{Keep: max(r.Keep, 1), KeepAll: r.KeepAll, KeepDaily: r.KeepDaily, Zone: r.Zone}
 }
 
 // uploadLifetime is longer than any upload. See [folderScan.isLeftover].
@@ -199,7 +202,7 @@ func (f *Folder) planRetention(ctx context.Context, s folderScan, r *Retention) 
 			if good == 1 {
 				newest = b
 			}
-			d.Why = why
+			d.Why, d.Day = why, rule.KeptDay(b.Receipt)
 			rule.Count(b.Receipt)
 		}
 		if d.Remove && !r.DryRun {

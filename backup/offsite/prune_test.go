@@ -85,23 +85,27 @@ func TestListDuringPruning(t *testing.T) {
 	reader.wantVerified(2)
 }
 
-func (r *rig) uploadKind(unscheduled bool) Backup {
+func (r *rig) uploadKind(unscheduled bool) Backup { return r.uploadAt(created, unscheduled) }
+
+func (r *rig) uploadAt(at time.Time, unscheduled bool) Backup {
 	l, _ := r.local(10)
-	l.Manifest.Unscheduled = unscheduled
+	l.Manifest.At, l.Manifest.Unscheduled = at.UTC(), unscheduled
 	return testkit.Must(r.Upload(r.Context(), r.key, l, nil))
 }
 
 func TestGeneratedRetention(t *testing.T) {
 	first := newRig(t)
 	first.imitate(bucketRules{versioned: true})
-	for seed := range uint64(3) {
+	for seed := range uint64(5) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			r, random, keep := newRelay(t, first.server), rand.New(rand.NewPCG(seed, 0)), int(seed)+1
-			var history backuptest.History
+			r, random, keep := newRelay(t, first.server), rand.New(rand.NewPCG(seed, 0)), int(seed)%3+1
+			zone := time.FixedZone("", -7*3600)
+			history, at := backuptest.History{KeepDaily: int(seed) / 3 * 3}, created.In(zone)
 			for range 10 {
 				unscheduled := random.IntN(5) < 3
-				history.Add(r.uploadKind(unscheduled).Receipt.N, unscheduled)
-				r.prune(keep)
+				at = at.Add(time.Duration(random.IntN(24)) * time.Hour)
+				history.Add(r.uploadAt(at, unscheduled).Receipt.N, at, unscheduled)
+				testkit.Must(r.Prune(t.Context(), Retention{Keep: keep, KeepDaily: history.KeepDaily, Zone: zone, StoreCreated: created}))
 				r.wantVerified(history.Kept(keep)...)
 				testkit.EqualSlices(t, "old versions", r.hidden(), nil)
 			}
@@ -119,5 +123,16 @@ func TestUnscheduledBackupsSpareTheVersionsOfAScheduledOne(t *testing.T) {
 	r.server.Delete(key)
 	r.uploadKind(true)
 	r.prune(1)
+	testkit.EqualSlices(t, "old versions", slices.Compact(slices.Sorted(slices.Values(r.hidden()))), []string{key, key + manifestSuffix})
+}
+
+func TestVersionsOfADeletedDailyBackupStay(t *testing.T) {
+	r := newRig(t)
+	r.imitate(bucketRules{versioned: true})
+	key := r.keyOf(r.uploadAt(created, false))
+	r.server.Delete(key + manifestSuffix)
+	r.server.Delete(key)
+	r.uploadAt(created.AddDate(0, 0, 1), false)
+	testkit.Must(r.Prune(t.Context(), Retention{Keep: 1, KeepDaily: 2, StoreCreated: created}))
 	testkit.EqualSlices(t, "old versions", slices.Compact(slices.Sorted(slices.Values(r.hidden()))), []string{key, key + manifestSuffix})
 }

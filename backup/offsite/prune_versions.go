@@ -162,11 +162,14 @@ func (f *Folder) removeIfOurs(ctx context.Context, s folderScan, r Retention, si
 			return translateError(ctx, "download an old version of", last.at, err)
 		}
 		d, damage := parseSigned[struct {
-			ID, Writer   string    // a marker has the first, and other documents the second
-			StoreCreated time.Time `json:"store_created"`
-			N            int64
-			Unscheduled  bool
-			AfterRestore bool `json:"after_restore"`
+			ID, Writer    string    // a marker has the first, and other documents the second
+			StoreCreated  time.Time `json:"store_created"`
+			N             int64
+			At            time.Time
+			StoreRestored time.Time `json:"store_restored"`
+			Redacted      bool
+			Unscheduled   bool
+			AfterRestore  bool `json:"after_restore"`
 		}](f, signedAs, signed)
 		id := cmp.Or(d.Writer, d.ID)
 		_, known := s.findWriter(id)
@@ -175,7 +178,8 @@ func (f *Folder) removeIfOurs(ctx context.Context, s folderScan, r Retention, si
 		if damage != nil || ofOtherStore {
 			return nil
 		}
-		if signedAs == manifestContext && !r.hasExpired(backup.Manifest{N: d.N, Unscheduled: d.Unscheduled, AfterRestore: d.AfterRestore}, s.goodBackups(r)) {
+		m := backup.Manifest{N: d.N, At: d.At, StoreRestored: d.StoreRestored, Redacted: d.Redacted, Unscheduled: d.Unscheduled, AfterRestore: d.AfterRestore}
+		if signedAs == manifestContext && !r.hasExpired(m, s.goodBackups(r)) {
 			return nil
 		}
 		if !gone && !s.mayChange(id) {

@@ -81,7 +81,7 @@ type Manager struct {
 // New returns a Manager. It performs no I/O.
 func New(o Options) *Manager {
 	e := &env{Options: o}
-	e.policy.Store(&Policy{Schedule{o.BackupSchedule, o.Started}, Schedule{o.DrillSchedule, o.Started}, o.Folder.Keep})
+	e.storePolicy(Schedule{o.BackupSchedule, o.Started}, Schedule{o.DrillSchedule, o.Started}, o.Folder.Keep, o.Folder.KeepDaily)
 	m := &Manager{env: e, folderWorker: &folder{env: e, lock: semaphore.NewWeighted(1)}}
 	if o.Bucket != nil {
 		e.Bucket = o.Bucket.As(bucketMember{o.Store, o.Folder.StoreDir, o.RecoveryDegraded, o.Monitors}, o.Key)

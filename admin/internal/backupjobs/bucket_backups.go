@@ -148,7 +148,8 @@ func (b *bucket) uploadBackup(ctx context.Context, t *jobs.Task, manifest backup
 // this key, whose backups and revocations then exist only in the bucket. Other relays' objects are
 // therefore kept while the recovery counts as degraded.
 func (b *bucket) applyRetention(ctx context.Context, r offsite.Retention) (done []backup.Decision, notes []string, err error) {
-	r.Keep, r.KeepAll = b.Policy().Keep, b.Folder.KeepAll
+	f := b.currentFolder()
+	r.Keep, r.KeepAll, r.KeepDaily, r.Zone = f.Keep, f.KeepAll, f.KeepDaily, f.Zone
 	if r.SpareOthers, err = storeio.View(ctx, b.Store, b.RecoveryDegraded); err != nil {
 		return nil, nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/errkind"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
@@ -84,6 +85,9 @@ func (m *Manager) planBackup(ctx context.Context, a BackupArgs, newFolder bool) 
 	errArgs := m.CheckArgs(a)
 	if !f.KeepAll {
 		effect += fmt.Sprintf(" and keep the newest %d scheduled and %[1]d unscheduled backups", f.Keep)
+		if f.KeepDaily > 0 {
+			effect += ", and each day's last for " + display.Plural(f.KeepDaily, "day")
+		}
 	}
 	return effect, cmp.Or(errArgs, err)
 }

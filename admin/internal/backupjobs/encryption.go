@@ -61,6 +61,7 @@ func (m *Manager) CheckEncryption(ctx context.Context) error {
 // folderFor returns the folder for one backup, without recipients if plain is set.
 func (m *Manager) folderFor(ctx context.Context, plain bool) (*backup.Folder, error) {
 	f := m.currentFolder()
+	f.StoreRestored = m.readLastRestore(ctx)
 	if plain {
 		f.Recipients = nil
 		return f, nil

@@ -19,34 +19,6 @@ type env struct {
 	config atomic.Pointer[[]byte] // replaces Folder.Config after a reload
 }
 
-// Policy holds the options that can change while the relay runs.
-type Policy struct {
-	Backup, Drill Schedule
-	Keep          int
-}
-
-// Schedule is a job's schedule, "" for none, and the time it took effect.
-type Schedule struct {
-	Spec  string
-	Since time.Time
-}
-
-func (s Schedule) changedTo(spec string, now time.Time) Schedule {
-	if spec == s.Spec {
-		return s
-	}
-	return Schedule{spec, now}
-}
-
-// Policy returns the current policy.
-func (e *env) Policy() Policy { return *e.policy.Load() }
-
-// SetPolicy replaces the policy. Calls must not overlap.
-func (m *Manager) SetPolicy(backupSchedule, drillSchedule string, keep int) {
-	old, now := m.Policy(), m.Now()
-	m.policy.Store(&Policy{old.Backup.changedTo(backupSchedule, now), old.Drill.changedTo(drillSchedule, now), keep})
-}
-
 // SetConfigFile replaces the configuration file that is kept with encrypted backups.
 func (m *Manager) SetConfigFile(file []byte) {
 	m.config.Store(&file)
@@ -58,9 +30,10 @@ func (m *Manager) SetConfigFile(file []byte) {
 // currentFolder returns a copy of Options.Folder with the current policy and configuration.
 func (e *env) currentFolder() *backup.Folder {
 	f := *e.Folder
-	f.Keep = e.Policy().Keep
+	policy := e.Policy()
+	f.Keep, f.KeepDaily, f.Zone = policy.Keep, policy.KeepDaily, policy.zone
 	hasIdentity := e.IdentityFile != "" || len(e.Identities) > 0
-	f.DrillsCopy = e.Serving.Load() && e.Policy().Drill.Spec != "" && e.Bucket == nil && !hasIdentity
+	f.DrillsCopy = e.Serving.Load() && policy.Drill.Spec != "" && e.Bucket == nil && !hasIdentity
 	if file := e.config.Load(); file != nil {
 		f.Config = *file
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // shortfallProblem describes a retention shortfall and the next step, or returns "".
@@ -23,7 +24,11 @@ func (f *folder) shortfallProblem(s backup.Shortfall) string {
 		return fmt.Sprintf("drilling or restoring the newest backup needs %d MiB more disk space: free some space, or enlarge the volume", (s.Missing+1<<20-1)>>20) +
 			backup.ReplacedNote(f.Folder.StoreDir)
 	case s.Fit < s.Keep && f.Bucket == nil: // a bucket keeps them all
-		return fmt.Sprintf("there is disk space for only %d of %d backups: enlarge the volume, set MBX_BACKUP_DIR to a larger disk, or set MBX_BACKUP_KEEP=%d", s.Fit, s.Keep, s.Fit) +
+		keepFewer := fmt.Sprintf("set MBX_BACKUP_KEEP=%d", s.Fit)
+		if f.Policy().KeepDaily > 0 {
+			keepFewer = "lower MBX_BACKUP_KEEP or MBX_BACKUP_KEEP_DAILY"
+		}
+		return fmt.Sprintf("there is disk space for only %d of %d backups: enlarge the volume, set MBX_BACKUP_DIR to a larger disk, or %s", s.Fit, s.Keep, keepFewer) +
 			f.replacedNote()
 	}
 	return ""
@@ -43,7 +48,9 @@ func (f *folder) measureShortfall(list []backup.Entry) backup.Shortfall {
 	if f.Folder.ScratchClaimed() {
 		return f.lastView().shortfall
 	}
-	s := f.currentFolder().Shortfall(list)
+	dir := f.currentFolder()
+	dir.Keep = f.Policy().MostKept // Shortfall does not know the schedule
+	s := dir.Shortfall(list)
 	f.updateView(func(v *folderView) { v.shortfall = s })
 	return s
 }
@@ -66,6 +73,21 @@ func (f *folder) measureSpace(list []backup.Entry) {
 	} else if !f.inUse.Load() && !f.Folder.ScratchClaimed() {
 		f.updateView(func(v *folderView) { v.space = &space })
 	}
+}
+
+// readLastRestore returns when the store was last restored, or zero. A failure must not prevent a backup.
+func (e *env) readLastRestore(ctx context.Context) time.Time {
+	at, err := storeio.View(ctx, e.Store, func(r store.Reader) (time.Time, error) {
+		restores, err := r.Log("restore", 0, 1)
+		if len(restores) == 0 {
+			return time.Time{}, err
+		}
+		return restores[0].At.UTC(), err
+	})
+	if err != nil {
+		e.Log.Warn("cannot read when the store was last restored; the backup's manifest omits it", "err", err)
+	}
+	return at
 }
 
 // logEviction records the result of removing old backups to free disk space.

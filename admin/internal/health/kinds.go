@@ -50,7 +50,7 @@ var (
 	DiskLow = declare(Kind{ID: "disk-low", Severity: Notice, Shared: true, Alert: "disk-low", AlertAfter: promptly,
 		Summary: "free disk space is low", Next: "free some space, or enlarge the disk", Docs: "docs/troubleshoot/disk.md#the-disk-is-full"})
 	StoreWillNotFit = declare(Kind{ID: "store-will-not-fit", Severity: Warning, Private: true, HostCaused: true, AlertAfter: time.Minute,
-		Summary: "the store's volume will soon be too small", Next: "enlarge the volume, or lower MBX_BACKUP_KEEP or MBX_RELAY_RETENTION_DAYS",
+		Summary: "the store's volume will soon be too small", Next: "enlarge the volume, or lower MBX_BACKUP_KEEP, MBX_BACKUP_KEEP_DAILY or MBX_RELAY_RETENTION_DAYS",
 		Docs: "docs/operate/monitor.md#plan-disk-space"})
 	StoreOnShare = declare(Kind{ID: "store-on-share", Severity: Notice, Private: true,
 		Summary: "the store is on a network share", Next: "move it to a local disk and set MBX_RELAY_DIR", Docs: "docs/troubleshoot/disk.md#network-shares"})
@@ -139,7 +139,7 @@ var (
 	BackupSpace = declare(Kind{ID: "backup-space", Severity: Warning, HostCaused: true, Alert: "backup-space", AlertAfter: promptly,
 		Summary: "disk space is too low to keep backups or restore the newest", Next: "add space", Docs: "docs/operate/backups.md#disk-space"})
 	BackupsWillNotFit = declare(Kind{ID: "backups-will-not-fit", Severity: Warning, Private: true, HostCaused: true, AlertAfter: time.Minute,
-		Summary: "the backup folder's volume will soon be too small", Next: "enlarge the volume, or lower MBX_BACKUP_KEEP or MBX_RELAY_RETENTION_DAYS",
+		Summary: "the backup folder's volume will soon be too small", Next: "enlarge the volume, or lower MBX_BACKUP_KEEP, MBX_BACKUP_KEEP_DAILY or MBX_RELAY_RETENTION_DAYS",
 		Docs: "docs/operate/monitor.md#plan-disk-space"})
 	// Only the status lists BackupsNeverPruned, so it raises no alert.
 	BackupsNeverPruned = declare(Kind{ID: "backups-never-pruned", Severity: Notice, Private: true,

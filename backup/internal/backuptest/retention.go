@@ -1,17 +1,36 @@
 package backuptest
 
-import "slices"
+import (
+	"maps"
+	"slices"
+	"time"
+)
 
 // History is a model of retention. It holds the numbers of all backups ever taken, oldest first.
-type History struct{ Scheduled, Unscheduled []int64 }
+type History struct {
+	Scheduled, Unscheduled []int64
+	KeepDaily              int
 
-// Add records a backup.
-func (h *History) Add(n int64, unscheduled bool) {
+	lastOfDay map[string]int64
+}
+
+// Add records a backup. Its day is that of at, in at's time zone.
+func (h *History) Add(n int64, at time.Time, unscheduled bool) {
+	if h.lastOfDay == nil {
+		h.lastOfDay = map[string]int64{}
+	}
+	h.lastOfDay[at.Format(time.DateOnly)] = n
 	if unscheduled {
 		h.Unscheduled = append(h.Unscheduled, n)
 	} else {
 		h.Scheduled = append(h.Scheduled, n)
 	}
+}
+
+// Daily returns the last backups of the last KeepDaily days, oldest first.
+func (h *History) Daily() []int64 {
+	all := slices.Sorted(maps.Values(h.lastOfDay))
+	return all[max(len(all)-h.KeepDaily, 0):]
 }
 
 // Kept returns the backups that must exist after a prune, newest first, however often
@@ -22,7 +41,8 @@ func (h *History) Kept(keep int) []int64 {
 	if len(scheduled) == keep {
 		kept = slices.DeleteFunc(kept, func(n int64) bool { return n < scheduled[0] })
 	}
+	kept = append(kept, h.Daily()...)
 	slices.Sort(kept)
 	slices.Reverse(kept)
-	return kept
+	return slices.Compact(kept)
 }

@@ -173,7 +173,7 @@ func (r *Reader) ReadAll() (s Settings, faults []Fault) {
 	if s.SecretFiles = r.secretFiles(table); s.SecretFiles != nil {
 		s.S3.Refresher = s.SecretFiles
 	}
-	s.retentionFrom = retentionOrigins{r.originOf("backup.keep"), r.originOf("backup.append_only")}
+	s.retentionFrom = retentionOrigins{r.originOf("backup.keep"), r.originOf("backup.keep_daily"), r.originOf("backup.append_only")}
 	s.File, s.onVolume = r.fileText, r.settingsOnVolume(s)
 	s.BackupDir = cmp.Or(s.BackupDir, filepath.Join(s.StoreDir, "backups"))
 	if s.Alerts.JSON != "" {

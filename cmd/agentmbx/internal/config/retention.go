@@ -9,12 +9,15 @@ import (
 // the commands that open its store without its environment or its settings file.
 type Retention struct {
 	Keep       int              `json:"keep"` // 0 if no relay has stored it
+	KeepDaily  int              `json:"keep_daily,omitempty"`
+	Schedule   string           `json:"schedule,omitempty"` // set with KeepDaily, whose days are in its time zone
 	AppendOnly bool             `json:"append_only,omitempty"`
 	From       retentionOrigins `json:"from"`
 }
 
 type retentionOrigins struct {
 	Keep       origin `json:"keep,omitempty"`
+	KeepDaily  origin `json:"keep_daily,omitempty"`
 	AppendOnly origin `json:"append_only,omitempty"`
 }
 
@@ -46,7 +49,11 @@ func (o origin) supersedes(relay origin) bool {
 
 // Retention returns the retention settings of s.
 func (s Settings) Retention() Retention {
-	return Retention{s.BackupKeep, s.S3.AppendOnly, s.retentionFrom}
+	r := Retention{Keep: s.BackupKeep, KeepDaily: s.BackupKeepDaily, AppendOnly: s.S3.AppendOnly, From: s.retentionFrom}
+	if r.KeepDaily > 0 {
+		r.Schedule = s.BackupSchedule
+	}
+	return r
 }
 
 // AdoptRetention makes a command keep every backup that the relay would keep, unless the
@@ -56,6 +63,10 @@ func (s *Settings) AdoptRetention(relay Retention) {
 		s.BackupKeep = max(s.BackupKeep, relay.Keep)
 		s.KeepAllBackups = relay.Keep == 0
 	}
+	if !s.retentionFrom.KeepDaily.supersedes(relay.From.KeepDaily) {
+		s.BackupKeepDaily = max(s.BackupKeepDaily, relay.KeepDaily)
+	}
+	s.RecordedSchedule = relay.Schedule
 	if relay.AppendOnly && !s.retentionFrom.AppendOnly.supersedes(relay.From.AppendOnly) {
 		s.S3.AppendOnly = true
 	}

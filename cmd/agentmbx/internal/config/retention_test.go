@@ -15,9 +15,9 @@ func TestAdoptRetention(t *testing.T) {
 		{"added to a file", "/a.yaml", "", false},
 		{"the command's variable", fromProcess, "/a.yaml", false},
 	} {
-		s := Settings{BackupKeep: 7, retentionFrom: retentionOrigins{c.command, c.command}}
-		s.AdoptRetention(Retention{30, true, retentionOrigins{c.relay, c.relay}})
-		if (s.BackupKeep == 30) != c.adopts || s.S3.AppendOnly != c.adopts || s.KeepAllBackups {
+		s := Settings{BackupKeep: 7, retentionFrom: retentionOrigins{c.command, c.command, c.command}}
+		s.AdoptRetention(Retention{Keep: 30, KeepDaily: 14, AppendOnly: true, From: retentionOrigins{c.relay, c.relay, c.relay}})
+		if (s.BackupKeep == 30) != c.adopts || (s.BackupKeepDaily == 14) != c.adopts || s.S3.AppendOnly != c.adopts || s.KeepAllBackups {
 			t.Errorf("%s: got %+v, keep all %t; want the relay's values: %t", c.name, s.Retention(), s.KeepAllBackups, c.adopts)
 		}
 	}

@@ -35,8 +35,9 @@ type Settings struct {
 
 	BackupDir                     string
 	BackupSchedule, DrillSchedule string // cron, or "off"
-	BackupKeep                    int
-	KeepAllBackups                bool // see AdoptRetention
+	BackupKeep, BackupKeepDaily   int
+	KeepAllBackups                bool   // see AdoptRetention
+	RecordedSchedule              string // the relay's Retention.Schedule, in a command
 	AgeRecipient                  string
 	AgeIdentity, AgeIdentityFile  string
 	AllowUnencrypted              bool
@@ -131,7 +132,7 @@ func (s Settings) Reload(next Settings) (merged Settings, applied, needRestart [
 		}
 	}
 	s.Alerts.text, s.Alerts.from = next.Alerts.text, next.Alerts.from
-	s.retentionFrom.Keep = next.retentionFrom.Keep
+	s.retentionFrom.Keep, s.retentionFrom.KeepDaily = next.retentionFrom.Keep, next.retentionFrom.KeepDaily
 	s.File, s.Memory = next.File, next.Memory
 	return s, applied, needRestart
 }

@@ -46,8 +46,11 @@ type servingOptions struct {
 
 // newLocal returns the admin service for a store that this process has open.
 func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.PublicKey, key wire.PrivateKey, setting embedded.Setting, serve servingOptions, log *slog.Logger) (*admin.Local, error) {
-	folder := &backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir, Key: pub, Keep: s.BackupKeep, KeepAll: s.KeepAllBackups,
+	folder := &backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir, Key: pub, Keep: s.BackupKeep, KeepDaily: s.BackupKeepDaily, KeepAll: s.KeepAllBackups,
 		Version: cmdutil.Version, Log: log, Now: time.Now, Config: []byte(s.File)}
+	if s.RecordedSchedule != "" {
+		folder.Zone = jobs.Zone(s.RecordedSchedule)
+	}
 	var err error
 	if s.AgeRecipient != "" {
 		if folder.Recipients, err = backup.ParseRecipients(s.AgeRecipient); err != nil {
@@ -94,7 +97,8 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 // BackupSettings returns admin.Status.BackupSettings for s.
 func BackupSettings(s config.Settings) map[string]string {
 	digest := func(v any) string { return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, v))) }
-	return map[string]string{"backup.dir": digest(s.BackupDir), "backup.keep": digest(s.BackupKeep), "backup.age_recipient": digest(s.AgeRecipient)}
+	return map[string]string{"backup.dir": digest(s.BackupDir), "backup.keep": digest(s.BackupKeep),
+		"backup.keep_daily": digest(s.BackupKeepDaily), "backup.age_recipient": digest(s.AgeRecipient)}
 }
 
 // adminSchedule converts a schedule for admin.Options, where "" means off.

@@ -22,7 +22,7 @@ func (lr *liveRelay) recordRetention(ctx context.Context) {
 		return storeio.SetStateJSON(tx, store.StateBackupRetention, current)
 	})
 	if err != nil {
-		lr.log.Warn("cannot record backup.keep in the store; until the next reload or start, set it for commands on the stopped relay", "err", err)
+		lr.log.Warn("cannot record backup.keep and backup.keep_daily in the store; until the next reload or start, set them for commands on the stopped relay", "err", err)
 	}
 }
 

@@ -167,12 +167,13 @@ func newPruneBackups(e cmdutil.Streams) *cobra.Command {
 		Short: "Remove old backups or replaced stores",
 		Long: `Keep the newest MBX_BACKUP_KEEP scheduled backups and as many unscheduled ones, remove
 the rest, and show why each is kept or removed. An unscheduled backup is also removed
-once MBX_BACKUP_KEEP scheduled ones are newer. This also happens after every backup.
+once MBX_BACKUP_KEEP scheduled ones are newer. MBX_BACKUP_KEEP_DAILY also keeps the last
+backup of each of that many days. The relay prunes like this after every backup.
 
-More backups are removed, unscheduled ones first, if the newest could not be drilled
-or restored for lack of disk space. Only this relay's backups are removed, and never
-the newest verified one. On a stopped relay, the command keeps at least as many as the
-relay did, unless you set MBX_BACKUP_KEEP.
+More backups are removed, unscheduled ones first and daily ones last, if the newest
+could not be drilled or restored for lack of disk space. Only this relay's backups are
+removed, and never the newest verified one. On a stopped relay, the command keeps at
+least as many as the relay did, unless you set those variables.
 
 --replaced removes no backup. It asks for confirmation, and removes the stores that
 restores have replaced and the copies from before migrations. You can then no longer go
@@ -191,7 +192,7 @@ back to them. A file that a pending restore needs is kept.`,
 			list, err = pruneReplaced(ctx, e, target, s, flags)
 		} else {
 			err = target.Builder(e).Open(ctx, func(svc admin.API) (err error) {
-				noteIgnoredSettings(ctx, e, svc, target, "backup.dir", "backup.keep")
+				noteIgnoredSettings(ctx, e, svc, target, "backup.dir", "backup.keep", "backup.keep_daily")
 				list, err = svc.PruneBackups(ctx, flags.DryRun, flags.Action())
 				return err
 			})

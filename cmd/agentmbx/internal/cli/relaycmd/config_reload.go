@@ -24,7 +24,7 @@ func newConfigReload(e cmdutil.Streams) *cobra.Command {
 		Use:   "reload",
 		Short: "Apply changed settings to the running relay",
 		Long: `Make the running relay read its settings file and secret files again, as SIGHUP
-does. It applies limits, schedules, backup.keep, alerts and token hashes without
+does. It applies limits, schedules, backup retention, alerts and token hashes without
 dropping a connection, and lists other changes as needing a restart.
 
 The relay keeps the flags, environment and file path it started with. The options of
