@@ -16,6 +16,7 @@ var children = backuptest.Children{
 	"limited":             limitedChild,
 	"prune":               pruneChild,
 	"restore":             restoreChild,
+	"restore, staged":     stagedRestoreChild,
 	"restore, limited":    limitedRestore,
 	"restore, unfolded":   unwritableRestoreChild,
 	"restore, as another": unprivilegedRestoreChild,

@@ -27,6 +27,26 @@ func restoreChild(args []string) error {
 	return fmt.Errorf("the restore ended: %w", err)
 }
 
+// stagedRestoreChild is like restoreChild, but prepares beside the open store.
+func stagedRestoreChild(args []string) error {
+	ctx, kill := context.Background(), killAt(args[2], 1)
+	s := testkit.Must(sqlite.Open(ctx, sqlite.Options{Dir: args[0]}))
+	o := RestoreOptions{File: args[1], StoreDir: args[0], Key: relayKey, Serving: s, Now: testkit.NewClock(day2).Now}
+	o.onStep = func(name string, done bool) error {
+		kill(fmt.Sprint(name, " ", done))
+		return nil
+	}
+	if args[3] != "true" {
+		o.link = noLinks
+	}
+	prepared, err := new(Restorer).Prepare(ctx, o)
+	if err := errors.Join(err, s.Close()); err != nil {
+		return err
+	}
+	_, err = prepared.Finish(ctx, testkit.Must(sqlite.AcquireLock(ctx, o.StoreDir, 0, nil)))
+	return fmt.Errorf("the restore ended: %w", err)
+}
+
 func childRestores(dir, file string, links, force bool, step func(name string, done bool) error) error {
 	lock, err := sqlite.AcquireLock(context.Background(), dir, 10*time.Second, nil)
 	if err != nil {
@@ -54,9 +74,9 @@ func limitedRestore(args []string) error {
 func noLinks(string, string) error { return errors.ErrUnsupported }
 
 // killRestore runs a restore in a child process that dies at the given step.
-func killRestore(t *testing.T, dir, file, at string, links bool) {
+func killRestore(t *testing.T, child, dir, file, at string, links bool) {
 	t.Helper()
-	if !runChild(t, "restore", dir, file, at, fmt.Sprint(links)) {
+	if !runChild(t, child, dir, file, at, fmt.Sprint(links)) {
 		t.Fatalf("the child was not killed at %q", at)
 	}
 }
@@ -65,7 +85,12 @@ func killRestore(t *testing.T, dir, file, at string, links bool) {
 // sweep removes its temporary files, and the next restore succeeds.
 //
 //test:crash
-func TestCrashRestore(t *testing.T) {
+func TestCrashRestore(t *testing.T) { killAtEachStep(t, "restore") }
+
+//test:crash
+func TestCrashRestoreBesideAnOpenStore(t *testing.T) { killAtEachStep(t, "restore, staged") }
+
+func killAtEachStep(t *testing.T, child string) {
 	backuptest.SkipUnlessCrashRun(t)
 	t.Parallel()
 	base, file := storeWithNewerChanges(t)
@@ -80,7 +105,7 @@ func TestCrashRestore(t *testing.T) {
 				t.Parallel() // the test mostly waits for the disk
 				for round := range backuptest.Rounds() {
 					dir := copyDir(t, base)
-					killRestore(t, dir, file, at, round%2 == 0)
+					killRestore(t, child, dir, file, at, round%2 == 0)
 					isNew := i > 7 || s.name == "swap" && done
 					looked := func() {
 						now := readState(t, dir)
@@ -153,7 +178,7 @@ func TestCrashRestoreSetsAside(t *testing.T) {
 		t.Run(at, func(t *testing.T) {
 			for round := range backuptest.Rounds() {
 				dir := copyDir(t, base)
-				killRestore(t, dir, file, at, round%2 == 0)
+				killRestore(t, "restore", dir, file, at, round%2 == 0)
 				if err := SweepRestore(dir); err != nil {
 					t.Fatal(err)
 				}

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"maps"
 	"path/filepath"
 	"testing"
@@ -30,6 +31,9 @@ func (s *scenario) restoreRunning() bool {
 		d.online("restore", b.source, "--restart", "--yes").want(s.t, cmdutil.CodeRefused, "replica")
 		return true
 	}
+	if filepath.IsAbs(b.source) {
+		s.damageDuringPlan(b)
+	}
 	s.restartInto(b, func() {
 		s.changeTokens()
 		if pick(s, []func() bool{s.revoke, s.revoke, s.block, s.rotate, s.hold})() {
@@ -48,6 +52,22 @@ func (s *scenario) restoreRunning() bool {
 		s.reviewStart(lacking)
 	}
 	return true
+}
+
+// damageDuringPlan changes a copy of b after its plan. The relay must refuse it, and keep its store.
+func (s *scenario) damageDuringPlan(b storeCopy) {
+	d := s.relay
+	s.logf("plan to restore a copy of backup %d, and damage it", b.number)
+	file, content := filepath.Join(s.t.TempDir(), "copy"), []byte(readFile(s.t, b.source))
+	writeFile(s.t, file, string(content))
+	_, err := restoreAfter(s.t, d.dir, admin.RestoreAction{File: file}, func() {
+		content[len(content)/2] ^= 1
+		writeFile(s.t, file, string(content))
+	})
+	if !errors.Is(err, admin.ErrUnhealthy) {
+		s.t.Fatalf("got %v; want the backup refused as damaged", err)
+	}
+	testkit.Equal(s.t, "the epoch", testkit.Must(api.At(d.dir).Status(s.t.Context())).Epoch, d.epoch)
 }
 
 // restartInto restores b beside the running relay, and calls meanwhile before it confirms the plan.
