@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -18,26 +20,78 @@ const OmittedRotation = "{}"
 // checkRecords verifies every record that a host signed. The restored relay serves these
 // records again, and a restore compares their contents when it merges.
 func (v *verification) checkRecords(ctx context.Context, f *sqlite.File) error {
-	n, bad, first := 0, 0, ""
-	err := f.Signed(ctx, func(s sqlite.Signed) error {
-		n++
-		if err := v.checked.checkRecord(s); err != nil {
-			bad++
-			if bad == 1 {
-				first = fmt.Sprintf("%s of %s: %v", s.What, s.Host.Fingerprint(), err)
-			}
-		}
-		return nil
-	})
-	if err != nil {
+	tally := recordTally{check: v.checked.checkRecord, oneCore: v.oneCore}
+	if err := f.Signed(ctx, tally.addRecord); err != nil {
 		return err
 	}
-	if bad > 0 {
-		_ = v.failCheck(CheckRecords, "%d of %d signed records are invalid; the first is the %s", bad, n, first)
+	tally.checkPending()
+	if tally.bad > 0 {
+		_ = v.failCheck(CheckRecords, "%d of %d signed records are invalid; the first is the %s", tally.bad, tally.checked, tally.firstFault)
 		return nil
 	}
-	v.passCheck(CheckRecords, "%d signed records are valid", n)
+	v.passCheck(CheckRecords, "%d signed records are valid", tally.checked)
 	return nil
+}
+
+// A batch of records is checked when it reaches either limit.
+const (
+	maxPendingRecords = 256
+	maxPendingBytes   = 1 << 20
+)
+
+// recordTally checks records in batches, and counts the results in the order of the records.
+type recordTally struct {
+	check        func(sqlite.Signed) error // safe for concurrent use
+	oneCore      bool
+	pending      []sqlite.Signed
+	pendingBytes int
+	checked, bad int
+	firstFault   string
+}
+
+func (t *recordTally) addRecord(s sqlite.Signed) error {
+	t.pending = append(t.pending, s)
+	t.pendingBytes += len(s.Record) + len(s.Sig) + len(s.Name)
+	if len(t.pending) >= maxPendingRecords || t.pendingBytes >= maxPendingBytes {
+		t.checkPending()
+	}
+	return nil
+}
+
+func (t *recordTally) checkPending() {
+	faults := make([]error, len(t.pending))
+	var taken atomic.Int64
+	work := func() {
+		for i := taken.Add(1) - 1; i < int64(len(faults)); i = taken.Add(1) - 1 {
+			faults[i] = t.check(t.pending[i])
+		}
+	}
+	if t.oneCore {
+		work()
+	} else {
+		runOnTwoCores(work)
+	}
+	for i, s := range t.pending {
+		if faults[i] == nil {
+			continue
+		}
+		if t.bad++; t.bad == 1 {
+			t.firstFault = fmt.Sprintf("%s of %s: %v", s.What, s.Host.Fingerprint(), faults[i])
+		}
+	}
+	t.checked += len(t.pending)
+	t.pending, t.pendingBytes = nil, 0
+}
+
+// runOnTwoCores calls work twice at once and waits for both. A panic reaches the caller.
+func runOnTwoCores(work func()) {
+	second := sync.OnceFunc(work)
+	go func() {
+		defer func() { _ = recover() }() // the deferred call below repeats it
+		second()
+	}()
+	defer second()
+	work()
 }
 
 // checkRecord verifies a record as of its own time, because it may have expired since.

@@ -28,12 +28,17 @@ func Configure(uri string) (string, error) {
 	}
 	q := u.Query()
 	q["_pragma"] = append(q["_pragma"], "fullfsync(on)", "checkpoint_fullfsync(on)")
-	dirs := slices.DeleteFunc(q[ScratchParameter], func(dir string) bool { return dir == "" })
-	if u.Path != "" {
-		dirs = append(dirs, filepath.Dir(u.Path))
-	}
-	name, err := registerVFS(q.Get("vfs"), append(dirs, safefile.TempDirs()...))
+	name, err := registerVFS(q.Get("vfs"), tempDirs(u.Path, q[ScratchParameter]))
 	q.Set("vfs", name)
 	file, _, _ := strings.Cut(uri, "?")
 	return file + "?" + q.Encode(), err
+}
+
+// tempDirs lists the folders for temporary files of the database at path, best first.
+func tempDirs(path string, scratch []string) []string {
+	dirs := slices.DeleteFunc(slices.Clone(scratch), func(dir string) bool { return dir == "" })
+	if path != "" {
+		dirs = append(dirs, filepath.Dir(path))
+	}
+	return append(dirs, safefile.TempDirs()...)
 }

@@ -68,9 +68,9 @@ type ContentsOptions struct {
 
 const maxQueues = 100 // the limit on Contents.Queues
 
-// partQueries lists how each part is read. keys are the columns that hold a host key, and
+// partQuery says how a part is read. keys are the columns that hold a host key, and
 // since is the first schema that has the table.
-var partQueries = []struct {
+type partQuery struct {
 	name            string
 	columns, from   string
 	order           string
@@ -79,7 +79,9 @@ var partQueries = []struct {
 	since           int
 	wires           bool
 	optionalColumns int // number of trailing columns that later schemas added
-}{
+}
+
+var partQueries = []partQuery{
 	{PartItems, tables.ItemColumns, "items", "target_pubkey, seq", []int{0, 4}, []int{8, 9}, 1, true, 0},
 	{PartHeld, tables.ItemColumns + ", held_at, actor, reason", "quarantine", "target_pubkey, seq", []int{0, 4}, []int{8, 9, 10}, 2, true, 0},
 	{PartDedup, "sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at", "dedup",
@@ -101,61 +103,107 @@ var partQueries = []struct {
 
 // Contents reads the whole file and summarises it.
 func (f *File) Contents(ctx context.Context, l ContentsOptions) (c Contents, err error) {
-	err = f.db.Read(ctx, func() error { c, err = readContents(ctx, f.db.Conn, f.db.Info.Schema, l); return err })
+	cr := contentsReader{ContentsOptions: l, schema: f.db.Info.Schema, path: f.db.Path, scratch: f.scratch}
+	err = f.db.Read(ctx, func() error { c, err = cr.readParts(f.db.Conn); return err })
 	return c, err
 }
 
 // Contents reads the whole store in one snapshot and summarises it.
 func (s *Store) Contents(ctx context.Context, l ContentsOptions) (c Contents, err error) {
-	err = s.readAll(ctx, func(conn *conn) error { c, err = readContents(ctx, conn, 0, l); return err })
+	cr := contentsReader{ContentsOptions: l, path: s.path}
+	err = s.readAll(ctx, func(conn *conn) error { c, err = cr.readParts(conn); return err })
 	return c, err
 }
 
-// readContents summarises the database of c. A schema of 0 means the newest.
-func readContents(ctx context.Context, c *conn, schema int, l ContentsOptions) (Contents, error) {
-	out := Contents{Parts: map[string]Part{}}
-	except := map[wire.PublicKey]bool{}
-	for _, k := range l.Except {
-		except[k] = true
+// contentsReader holds the state of one call of a Contents method.
+type contentsReader struct {
+	ContentsOptions
+	schema        int    // 0 means the newest
+	path, scratch string // for sqliteos.NewSortFile
+
+	conn     *conn
+	except   map[wire.PublicKey]bool
+	rows     int64 // hashed so far
+	contents Contents
+}
+
+// readParts summarises the database of c.
+func (cr *contentsReader) readParts(c *conn) (Contents, error) {
+	cr.conn = c
+	cr.contents = Contents{Parts: map[string]Part{}}
+	cr.except = map[wire.PublicKey]bool{}
+	for _, k := range cr.Except {
+		cr.except[k] = true
 	}
-	total := int64(0)
 	for _, p := range partQueries {
 		sum := partHasher{h: sha256.New(), optionalColumns: p.optionalColumns}
-		if schema != 0 && schema < p.since {
-			out.addPart(p.name, p.since, sum)
-			continue
+		if err := cr.hashPart(p, &sum); err != nil {
+			return cr.contents, err
 		}
-		columns := c.EnrolmentQuery(p.columns)
-		if l.Wires && p.wires {
-			columns += ", wire"
-		}
-		err := c.Query(func(r row) error {
-			if slices.ContainsFunc(p.keys, func(i int) bool { return except[r.Key(i)] }) {
-				return nil
-			}
-			if total++; total%1024 == 0 {
-				if err := ctx.Err(); err != nil {
-					return err
-				}
-				if l.Progress != nil {
-					l.Progress(total)
-				}
-			}
-			if l.Wires && p.wires {
-				out.checkWire(r)
-				r = r[:len(r)-1]
-			}
-			out.countRow(p.name, r)
-			out.checkTimes(p.name, r, p.times)
-			sum.addRow(r)
-			return nil
-		}, "SELECT "+columns+" FROM "+p.from+" ORDER BY "+p.order)
-		if err != nil {
-			return out, err
-		}
-		out.addPart(p.name, p.since, sum)
+		cr.contents.addPart(p.name, p.since, sum)
 	}
-	return out, nil
+	return cr.contents, nil
+}
+
+func (cr *contentsReader) hasSchema(version int) bool { return cr.schema == 0 || cr.schema >= version }
+
+func (cr *contentsReader) hashPart(p partQuery, sum *partHasher) error {
+	if !cr.hasSchema(p.since) {
+		return nil
+	}
+	if p.name == PartDedup && cr.hasSchema(8) {
+		if hashed, err := cr.hashDedup(p, sum); hashed || err != nil {
+			return err
+		}
+	}
+	return cr.hashRows(p, sum)
+}
+
+// hashRows checks the rows of a part and adds them to sum.
+func (cr *contentsReader) hashRows(p partQuery, sum *partHasher) error {
+	columns := cr.conn.EnrolmentQuery(p.columns)
+	if cr.Wires && p.wires {
+		columns += ", wire"
+	}
+	return cr.conn.Query(func(r row) error {
+		if slices.ContainsFunc(p.keys, func(i int) bool { return cr.except[r.Key(i)] }) {
+			return nil
+		}
+		if err := cr.countProgress(); err != nil {
+			return err
+		}
+		if cr.Wires && p.wires {
+			cr.contents.checkWire(r)
+			r = r[:len(r)-1]
+		}
+		cr.contents.countRow(p.name, r)
+		for _, i := range p.times {
+			cr.contents.checkTime(p.name, r.Int(i)) // NULL reads as 0, which is in range
+		}
+		sum.addRow(r)
+		return nil
+	}, "SELECT "+columns+" FROM "+p.from+" ORDER BY "+p.order)
+}
+
+const progressRows = 1024 // between two reports
+
+// countProgress counts a row, and reports the progress when that is due.
+func (cr *contentsReader) countProgress() error {
+	if cr.rows++; cr.rows%progressRows != 0 {
+		return nil
+	}
+	return cr.reportProgress()
+}
+
+// reportProgress returns an error if the read was cancelled.
+func (cr *contentsReader) reportProgress() error {
+	if err := cr.conn.Context().Err(); err != nil {
+		return err
+	}
+	if cr.Progress != nil {
+		cr.Progress(cr.rows)
+	}
+	return nil
 }
 
 // addPart records a part's digest. It omits empty parts that were added in schema 4 or
@@ -179,14 +227,12 @@ func (c *Contents) checkWire(r row) {
 // TimeInRange reports whether a time in Unix milliseconds is between 1970 and 9999.
 func TimeInRange(ms int64) bool { return tables.TimeInRange(ms) }
 
-func (c *Contents) checkTimes(part string, r row, columns []int) {
-	for _, i := range columns {
-		if r[i] == nil || TimeInRange(r.Int(i)) {
-			continue
-		}
-		if c.BadTimes++; c.BadTimes == 1 {
-			c.BadTime = part
-		}
+func (c *Contents) checkTime(part string, ms int64) {
+	if TimeInRange(ms) {
+		return
+	}
+	if c.BadTimes++; c.BadTimes == 1 {
+		c.BadTime = part
 	}
 }
 
@@ -246,7 +292,6 @@ type partHasher struct {
 }
 
 func (s *partHasher) addRow(r row) {
-	s.rows++
 	s.buf = s.buf[:0]
 	if first := len(r) - s.optionalColumns; !slices.ContainsFunc(r[first:], func(v driver.Value) bool { return v != nil }) {
 		r = r[:first]
@@ -254,7 +299,12 @@ func (s *partHasher) addRow(r row) {
 	for _, v := range r {
 		s.buf = dump.AppendValue(s.buf, v)
 	}
-	s.h.Write(s.buf)
+	s.addEncoded(s.buf)
+}
+
+func (s *partHasher) addEncoded(row []byte) {
+	s.rows++
+	s.h.Write(row)
 }
 
 func (s *partHasher) toPart() (p Part) {

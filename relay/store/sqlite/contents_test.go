@@ -122,7 +122,7 @@ func TestContentsNoticeEveryValue(t *testing.T) {
 					if n, err := c.Exec(query); err != nil || n != 1 {
 						return fmt.Errorf("%d rows: %w", n, err)
 					}
-					after, err := readContents(t.Context(), c, 0, ContentsOptions{})
+					after, err := new(contentsReader).readParts(c)
 					if err != nil {
 						return err
 					}
@@ -148,7 +148,7 @@ func TestContentsNoticeAFlippedByte(t *testing.T) {
 		if _, err := c.Exec("UPDATE items SET wire = zeroblob(bytes) WHERE seq = 4"); err != nil {
 			return err
 		}
-		got, err := readContents(t.Context(), c, 0, ContentsOptions{Wires: true})
+		got, err := (&contentsReader{ContentsOptions: ContentsOptions{Wires: true}}).readParts(c)
 		if err != nil {
 			return err
 		}

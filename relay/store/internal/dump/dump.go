@@ -122,9 +122,14 @@ func AppendValue(buf []byte, v driver.Value) []byte {
 	case int64:
 		return binary.BigEndian.AppendUint64(append(buf, 'i'), uint64(v))
 	case string:
-		return append(binary.BigEndian.AppendUint64(append(buf, 't'), uint64(len(v))), v...)
+		return AppendText(buf, v)
 	case []byte:
 		return append(binary.BigEndian.AppendUint64(append(buf, 'b'), uint64(len(v))), v...)
 	}
 	return append(buf, 'n')
+}
+
+// AppendText is AppendValue for text.
+func AppendText[T string | []byte](buf []byte, text T) []byte {
+	return append(binary.BigEndian.AppendUint64(append(buf, 't'), uint64(len(text))), text...)
 }

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/agentmbx/agentmbx/relay/store/internal/rowscan"
 )
 
 // Conn is one database connection with its prepared statements. It uses the driver
@@ -229,6 +231,15 @@ func (c *Conn) Query(each func(r Row) error, query string, args ...any) (err err
 			return err
 		}
 	}
+}
+
+// ScanTable calls each for every row of an SQLite table until it returns an error. It is several
+// times faster than Query, but each must not use c, and the order of the rows is not guaranteed.
+func (c *Conn) ScanTable(each func(rowscan.Row) error, table, columns string) error {
+	return rowscan.Run(each, func(handle int64) error {
+		_, err := c.Exists("SELECT 1 FROM "+table+" WHERE "+rowscan.Function+"(?, "+columns+")", handle)
+		return err
+	})
 }
 
 // During runs fn with queries that ctx cancels. Use it to read a whole store.

@@ -1,11 +1,15 @@
 package tables
 
 import (
+	"bytes"
+	"encoding/binary"
 	"hash/maphash"
+	"slices"
 	"strings"
 	"sync"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/rowscan"
 )
 
 // On SQLite, a dedup row is found by its time in one of two ways. A pushed row is listed in
@@ -21,15 +25,19 @@ const afterPrefix = "\x7f"
 
 // idPrefix returns the start of an ID up to the end of its ULID's timestamp, or "" if the
 // row must be indexed. An ID that is not a ULID is cut at the same place.
-func idPrefix(id string) string {
+func idPrefix[T string | []byte](id T) T {
 	const kind, timestamp = len("receipt:"), 10 // or "expired:"
 	n := timestamp
 	if len(id) >= kind && id[kind-1] == ':' {
 		n += kind
 	}
-	// SQL counts characters, not bytes, and stops at a NUL.
-	if len(id) <= n || strings.ContainsFunc(id[:n+1], func(r rune) bool { return r < ' ' || r > '~' }) {
-		return ""
+	if len(id) <= n {
+		return id[:0]
+	}
+	for i := range n + 1 {
+		if id[i] < ' ' || id[i] > '~' { // SQL counts characters, not bytes, and stops at a NUL
+			return id[:0]
+		}
 	}
 	return id[:n]
 }
@@ -140,30 +148,50 @@ func (c *Conn) selectByTime(columns, condition string) string {
 // once and compares sums of hashes, which is much faster than their lookup of every row.
 func prefixesAgree(c *Conn) (bool, error) {
 	seed, regular := maphash.MakeSeed(), true
-	var needed, listed uint64
-	var current string
-	times := map[int64]bool{} // of the current prefix, whose rows are adjacent
-	err := c.queryUnbounded(func(r Row) error {
-		prefix, at := idPrefix(r.Text(0)), r.Int(1)
-		regular = regular && int64(len(prefix)) == r.Int(2)
-		if prefix != current {
-			current = prefix
-			clear(times)
+	needed, listed := prefixSum{seed: seed}, prefixSum{seed: seed}
+	var current, abbreviated []byte
+	var times []int64 // of the current prefix, whose rows are adjacent
+	err := c.ScanTable(func(r rowscan.Row) error {
+		length, isInt := r.Int(2)
+		if isInt && length == 0 {
+			return nil
 		}
-		if !times[at] {
-			times[at] = true
-			needed += maphash.Comparable(seed, prefixEntry{at, abbreviate(prefix)})
+		id, _ := r.Text(0)
+		at, _ := r.Int(1)
+		prefix := idPrefix(id)
+		if !bytes.Equal(prefix, current) {
+			current, times = append(current[:0], prefix...), times[:0]
+			abbreviated = append(abbreviated[:0], abbreviate(string(prefix))...)
+		}
+		regular = regular && isInt && int64(len(prefix)) == length && len(times) <= MaxSamePrefix
+		if regular && !slices.Contains(times, at) {
+			times = append(times, at)
+			needed.addEntry(at, abbreviated)
 		}
 		return nil
-	}, "SELECT item_id, accepted_at, prefix_length FROM dedup WHERE prefix_length <> 0 ORDER BY item_id")
+	}, "dedup", "item_id, accepted_at, prefix_length")
 	if err != nil {
 		return false, err
 	}
-	err = c.queryUnbounded(func(r Row) error {
-		listed += maphash.Comparable(seed, prefixEntry{r.Int(0), r.Text(1)})
+	err = c.ScanTable(func(r rowscan.Row) error {
+		at, _ := r.Int(0)
+		abbreviated, _ := r.Text(1)
+		listed.addEntry(at, abbreviated)
 		return nil
-	}, "SELECT accepted_at, abbreviated FROM dedup_prefixes")
-	return regular && needed == listed, err
+	}, "dedup_prefixes", "accepted_at, abbreviated")
+	return regular && needed.sum == listed.sum, err
+}
+
+// prefixSum hashes rows of dedup_prefixes, regardless of their order.
+type prefixSum struct {
+	seed maphash.Seed
+	sum  uint64
+	buf  []byte
+}
+
+func (s *prefixSum) addEntry(at int64, abbreviated []byte) {
+	s.buf = append(binary.BigEndian.AppendUint64(s.buf[:0], uint64(at)), abbreviated...)
+	s.sum += maphash.Bytes(s.seed, s.buf)
 }
 
 // prefixComparisons find the rows of either table that would never be pruned.

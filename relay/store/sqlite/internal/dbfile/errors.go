@@ -11,6 +11,7 @@ import (
 	sqlite3 "modernc.org/sqlite/lib"
 
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
+	"github.com/agentmbx/agentmbx/relay/internal/sqliteos"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
@@ -54,7 +55,7 @@ func TranslateError(err error, path string) error {
 	case sqlite3.SQLITE_IOERR:
 		what = "I/O error, check whether the disk is failing or full"
 		if e, _ := errors.AsType[*driverpkg.Error](err); e.Code() == sqlite3.SQLITE_IOERR_GETTEMPPATH {
-			what = "no folder for temporary files is writable; set TMPDIR to one that is"
+			what = sqliteos.ErrNoTempDir.Error()
 		}
 	case sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED:
 		return fmt.Errorf("%s: %w: %w", path, ErrBusy, err)
@@ -82,6 +83,6 @@ func Unwritable(err error) bool {
 	case sqlite3.SQLITE_READONLY, sqlite3.SQLITE_PERM, sqlite3.SQLITE_AUTH, sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_IOERR, sqlite3.SQLITE_FULL:
 		return true
 	}
-	causes := []error{fs.ErrPermission, syscall.EROFS, syscall.EIO, syscall.ENOSPC, syscall.EDQUOT, store.ErrFull, ErrNotCheckpointed}
+	causes := []error{fs.ErrPermission, syscall.EROFS, syscall.EIO, syscall.ENOSPC, syscall.EDQUOT, store.ErrFull, ErrNotCheckpointed, sqliteos.ErrNoTempDir}
 	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
