@@ -1,6 +1,7 @@
 package sqlite
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -16,8 +17,8 @@ import (
 )
 
 // A copy proceeds in steps of copyStepPages pages (2 MiB). After each step it syncs the
-// file, then pauses for as long as the step took so that others can use the disk. Flushing
-// a gigabyte at the end would block every commit until it finished.
+// file: flushing a gigabyte at the end would block every commit until it finished. Once anything
+// has written to the store, it also pauses for as long as the step took, to share the disk.
 const (
 	copyStepPages = 256
 	maxStepPause  = 100 * time.Millisecond // between two steps
@@ -135,6 +136,7 @@ func (s *Store) copyPages(ctx context.Context, c *conn, path string, f *os.File,
 		return err
 	}
 	defer func() { err = errors.Join(err, b.Finish()) }()
+	submitted := s.submitted.Load()
 	for {
 		began := time.Now()
 		more, err := b.Step(copyStepPages)
@@ -151,7 +153,11 @@ func (s *Store) copyPages(ctx context.Context, c *conn, path string, f *os.File,
 		if err := f.Sync(); err != nil {
 			return err
 		}
-		if err := pauseAfterStep(ctx, time.Since(began)); err != nil {
+		pause := time.Since(began)
+		if s.submitted.Load() == submitted {
+			pause = 0
+		}
+		if err := cmp.Or(ctx.Err(), pauseAfterStep(ctx, pause)); err != nil {
 			return err
 		}
 	}

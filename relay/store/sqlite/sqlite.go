@@ -90,6 +90,7 @@ type Store struct {
 	closing    chan struct{}
 	closed     atomic.Bool
 	callers    atomic.Int64  // goroutines in submitCall
+	submitted  atomic.Int64  // calls since Open
 	writerDone chan struct{} // closed when the writer exits
 
 	readers     *sqlitefile.Pool[*viewer]

@@ -73,6 +73,7 @@ func (s *Store) submitCall(ctx context.Context, c *call) error {
 		return err
 	}
 	c.done = make(chan struct{})
+	s.submitted.Add(1)
 	s.callers.Add(1)
 	defer s.callers.Add(-1)
 	select {
