@@ -13,7 +13,7 @@ import (
 
 // The month includes the end of summer time, and is followed by an outage of ten weeks.
 //
-//test:slow
+//test:slow norace
 func TestMonthOfHourlyBackups(t *testing.T) {
 	t.Parallel()
 	const keep, keepDaily = 6, 14
