@@ -52,7 +52,7 @@ func (f *Folder) ReviewRestore(ctx context.Context, restored []Record, ids []age
 		}
 		r.Losses, reported = append(r.Losses, p.describeLoss(s.restoredWriter(), merge)), append(reported, p.ID)
 	}
-	r.Advice = s.listAdvice(reported)
+	r.Advice = s.listAdvice(f.reader, reported)
 	return r, ctx.Err()
 }
 
@@ -201,11 +201,11 @@ func (f *Folder) LineageWarnings(ctx context.Context) (warnings []string, err er
 	if err != nil {
 		return s.skipped, err
 	}
-	return s.listAdvice(nil), nil
+	return s.listAdvice(f.reader, nil), nil
 }
 
 // listAdvice returns the warnings of LineageWarnings, except about the writers in reported.
-func (s folderScan) listAdvice(reported []string) (warnings []string) {
+func (s folderScan) listAdvice(reader membership, reported []string) (warnings []string) {
 	line, parent := s.self.Ancestors, s.restoredWriter()
 	if len(line) == 0 {
 		return s.skipped
@@ -217,15 +217,28 @@ func (s folderScan) listAdvice(reported []string) (warnings []string) {
 				"if that is the wrong one, restore one of the other's backups by name", ours, wire.FormatTime(parent.modified), theirs, wire.FormatTime(w.modified)))
 		}
 	}
-	for _, a := range line[:len(line)-1] {
-		if old, ok := s.findWriter(a.ID); ok && !a.Moved && !s.isAbandoned(old.modified) {
-			warnings = append(warnings, fmt.Sprintf("the relay on %q was replaced after %s by one that started from a backup, and this restores the replacement; "+
-				"if that was only a test copy, check the revocations and blocks", old.Host, wire.FormatTime(old.modified)))
-			break
-		}
+	// A restore over a store continues that store's own lineage, so it cannot choose the wrong relay.
+	if old, ok := s.findReplacedElsewhere(); ok && reader.Place == "" {
+		warnings = append(warnings, fmt.Sprintf("the relay on %q was replaced after %s by one that started from a backup, and this restores the replacement; "+
+			"if that was only a test copy, check the revocations and blocks", old.Host, wire.FormatTime(old.modified)))
 	}
 	if legacy, _ := s.legacyExtent(); !legacy.within(parent.Legacy) {
 		warnings = append(warnings, "agentmbx 0.7.0 wrote to the bucket after a later version had, or a relay's marker was deleted; if two relays used it, check the revocations and blocks")
 	}
 	return append(warnings, s.skipped...)
+}
+
+// findReplacedElsewhere returns a recent ancestor whose successor began with a backup in another
+// place, as a test copy does.
+func (s folderScan) findReplacedElsewhere() (writer, bool) {
+	line := s.self.Ancestors
+	for i := range len(line) - 1 {
+		old, known := s.findWriter(line[i].ID)
+		next, _ := s.findWriter(line[i+1].ID)
+		samePlace := old.Place != "" && old.Place == next.Place
+		if known && !line[i].Moved && !samePlace && !s.isAbandoned(old.modified) {
+			return old, true
+		}
+	}
+	return writer{}, false
 }

@@ -232,3 +232,27 @@ func TestPruneSparesAWriterThatARecoveryPassedOver(t *testing.T) {
 		t.Error("the abandoned backup was never pruned")
 	}
 }
+
+func TestWarningAboutATestCopy(t *testing.T) {
+	for name, c := range map[string]struct {
+		place    string // of the relay that recovered from a lost volume
+		hasStore bool
+		warnings int
+	}{
+		"a restore over the recovered store": {place: "b", hasStore: true},
+		"a recovery in the same place":       {place: "a"},
+		"nothing shows which relay is real":  {place: "b", warnings: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r, recovered := newRig(t), &memoryMember{place: c.place}
+			r.as(&memoryMember{place: "a"}).upload(10)
+			r.as(recovered).upload(10)
+			if c.hasStore {
+				r.ReadAs(recovered.state)
+			}
+			if got := r.review().Advice; len(got) != c.warnings {
+				t.Errorf("got %q; want %d warnings", got, c.warnings)
+			}
+		})
+	}
+}
