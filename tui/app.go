@@ -33,17 +33,18 @@ type app struct {
 	baseTab int   // the numbered tab below the stack
 	lastID  int   // of a tab or a dialog
 
-	dialog        *openDialog
-	pendingWrites int          // confirmed dialogs whose request has not returned
-	task          *kit.Task    // of such a dialog, or nil
-	runs          []trackedRun // started here, and not finished
-	results       []kit.Result // outcomes that fill the window, until each is closed
-	command       commandLine
-	pendingSearch string // the command line's search that is in flight
-	switchingTo   string // the context that is being connected
-	showingHelp   bool
-	top           int // first visible line of the help or the result
-	paused        bool
+	dialog         *openDialog
+	pendingWrites  int          // confirmed dialogs whose request has not returned
+	task           *kit.Task    // of such a dialog, or nil
+	runs           []trackedRun // started here, and not finished
+	results        []kit.Result // outcomes that fill the window, until each is closed
+	command        commandLine
+	pendingSearch  string // the command line's search that is in flight
+	switchingTo    string // the context that is being connected
+	showingHelp    bool
+	showingDetails bool // of the first result
+	top            int  // first visible line of the help or the result
+	paused         bool
 
 	disconnected      bool
 	disconnectedAt    time.Time

@@ -125,6 +125,9 @@ func (m app) handleResultKey(msg tea.KeyMsg) (app, tea.Cmd) {
 	switch r := m.results[0]; {
 	case key.Matches(msg, keyBack), key.Matches(msg, keyQuit) && r.Value == "":
 		m.results, m.top = m.results[1:], 0
+		m.showingDetails = false
+	case key.Matches(msg, kit.KeyDetails) && r.Summary != nil:
+		m.showingDetails, m.top = !m.showingDetails, 0
 	case key.Matches(msg, kit.KeyCopy) && r.Value != "":
 		return m.copyToClipboard(r.Value)
 	default:

@@ -98,9 +98,12 @@ newest first. Give any of the four filters. 'enter' opens a trace, and '/' chang
 1. In Backups (5), select a backup and press 'R'. The relay checks it while it still serves.
    It uses the local copy if that is good, and otherwise the one in the bucket.
 2. Read the plan, and type the name of the relay, or 'restore' if it has none. 'esc' discards
-   the plan and changes nothing.
+   the plan and changes nothing, and 'ctrl+o' shows its details.
 3. The header shows 'RESTORING' while the relay restarts. The TUI reconnects, and shows the
    result and the command that undoes it, which 'y' copies.
+
+The list also has the [replaced stores](../operate/restore.md#replaced-stores). To undo a
+restore, press 'R' on the newest row whose status is 'replaced'.
 
 If the backup is encrypted and the relay has no age identity, the TUI first asks for your
 identity file or key. If the store is damaged, the plan says so, and the restore is forced.

@@ -112,7 +112,7 @@ func (s *driver) press(names ...string) *driver {
 func keyNamed(n string) tea.KeyMsg {
 	for k, name := range map[tea.KeyType]string{tea.KeyEnter: "enter", tea.KeyEsc: "esc", tea.KeyTab: "tab", tea.KeyUp: "up", tea.KeyDown: "down",
 		tea.KeyPgDown: "pgdown", tea.KeyHome: "home", tea.KeyEnd: "end", tea.KeyBackspace: "backspace", tea.KeyCtrlU: "ctrl+u",
-		tea.KeyLeft: "left", tea.KeyRight: "right", tea.KeyDelete: "delete", tea.KeyCtrlW: "ctrl+w", tea.KeyCtrlV: "ctrl+v"} {
+		tea.KeyLeft: "left", tea.KeyRight: "right", tea.KeyDelete: "delete", tea.KeyCtrlW: "ctrl+w", tea.KeyCtrlV: "ctrl+v", tea.KeyCtrlO: "ctrl+o"} {
 		if n == name {
 			return tea.KeyMsg{Type: k}
 		}

@@ -132,7 +132,13 @@ func (m app) statusLines() []string {
 func (m app) resultLines(w int) []string {
 	r := m.results[0]
 	lines := []string{m.theme.Strong(widget.Truncate(r.Text, w)), ""}
-	if r.Value != "" {
+	switch {
+	case r.Summary != nil && m.showingDetails:
+		return slices.Concat(lines, m.env().DrawDetails(*r.Summary))
+	case r.Summary != nil: // Lines introduce the value
+		end := slices.Concat(widget.WrapLines(r.Lines, w), widget.Wrap(r.Value, w, widget.MaxWrapped))
+		return slices.Concat(lines, m.env().DrawSummary(*r.Summary, max(1, m.h-frameLines-len(lines)-len(end))), end)
+	case r.Value != "":
 		lines = append(append(lines, widget.Wrap(r.Value, w, widget.MaxWrapped)...), "")
 	}
 	return slices.Concat(lines, m.env().DrawFacts(r.Facts), widget.WrapLines(r.Lines, w))

@@ -17,7 +17,9 @@ func (m app) footerLine() string {
 	case len(m.results) > 0:
 		copies := kit.KeyCopy
 		copies.SetEnabled(m.results[0].Value != "")
-		return m.keyLine([]key.Binding{copies, widget.Bind("close", "esc")}, nil)
+		details := kit.KeyDetails
+		details.SetEnabled(m.results[0].Summary != nil)
+		return m.keyLine([]key.Binding{copies, details, widget.Bind("close", "esc")}, nil)
 	case m.command.open:
 		return m.theme.Key(m.command.View(":", m.w, true))
 	case m.showingHelp:

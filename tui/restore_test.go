@@ -25,6 +25,7 @@ type scriptedRestore struct {
 	*realRelay
 	planned   chan admin.RestoreAction
 	planErr   error
+	preview   *backup.RestoreReceipt // nil means a small one
 	restarted chan func(backup.RestoreReceipt, error)
 	discarded chan struct{}
 }
@@ -43,6 +44,9 @@ func newScriptedRestore(t *testing.T, change ...func(*admin.Options)) *scriptedR
 }
 
 func (s *scriptedRestore) Preview() backup.RestoreReceipt {
+	if s.preview != nil {
+		return *s.preview
+	}
 	return backup.RestoreReceipt{Source: "the-backup.db", NewerMail: 7, Warnings: []string{"the bucket was not reached"}}
 }
 func (s *scriptedRestore) Check(context.Context) error { return nil }
@@ -69,7 +73,8 @@ func TestRestore(t *testing.T) {
 	s := newScriptedRestore(t)
 	plan := s.pressLate("R")
 	s.press("enter").types("relay.example.org").press("enter").sees("there is no plan yet").press("ctrl+u", "up").runCmd(plan)
-	s.inOrder("WARNING: the bucket was not reached", "would restore", "the-backup.db", "resend at least 7", "type relay.example.org", "on relay relay.example.org").fits()
+	s.inOrder("to the backup of", "resend at least 7", "! the bucket was not reached", "type relay.example.org", "on relay relay.example.org").fits()
+	s.lacks("the-backup.db").press("ctrl+o").inOrder("the bucket was not reached", "the-backup.db").lacks("nothing was changed").press("ctrl+o")
 	s.press("enter").types("restore").press("enter").sees("type relay.example.org to confirm").press("ctrl+u", "up")
 	if a := <-s.planned; a.Force || a.DryRun || len(s.restarted) > 0 {
 		t.Fatalf("got %+v and %d restarts; want a plain plan that still waits", a, len(s.restarted))
@@ -85,7 +90,8 @@ func TestRestore(t *testing.T) {
 	finish(backup.RestoreReceipt{Source: "the-backup.db", To: "new-epoch", Rollback: "/data/before.db", Undo: "the relay's own command"}, nil)
 	var copied string
 	copyTo(&copied)(&s.app.options)
-	s.sees("✓ restored", "new-epoch", "To go back").lacks("RESTORING").lacks("own command").fits().press("y")
+	s.lacks("new-epoch").press("ctrl+o").sees("new-epoch").lacks("own command").press("ctrl+o")
+	s.sees("✓ restored", "To go back").lacks("RESTORING").lacks("own command").fits().press("y")
 	testkit.Equal(t, "the copied command", copied, "agentmbx relay restore /data/before.db --restart --store-dir "+s.dir)
 	s.press("esc").sees("[5 Backups]", "healthy")
 	if got := s.lastLogEntry("restore-request"); !strings.Contains(got, "bad deploy") || !strings.Contains(got, "cli:test") {
@@ -96,12 +102,12 @@ func TestRestore(t *testing.T) {
 func TestRestoreThatIsCancelled(t *testing.T) {
 	t.Parallel()
 	s := newScriptedRestore(t)
-	s.press("enter", "R").sees("would restore").press("esc").sees("cancelled: nothing was changed")
+	s.press("enter", "R").sees("to the backup of").press("esc").sees("cancelled: nothing was changed")
 	testkit.Receive(t, "the relay to discard the plan", s.discarded)
 
 	plan := s.pressLate("R")
 	s.press("esc").runCmd(plan)
-	s.lacks("would restore").lacks("✗")
+	s.lacks("to the backup of").lacks("✗")
 	testkit.Equal(t, "restarts", len(s.restarted), 0)
 }
 
@@ -122,7 +128,7 @@ func TestRestoreWithWarnings(t *testing.T) {
 	s := newScriptedRestore(t)
 	s.press("R")
 	s.confirm()(backup.RestoreReceipt{Source: "the-backup.db", Warnings: []string{"revocations may be missing"}}, nil)
-	s.inOrder("! restored, with 1 warning", "revocations may be missing", "the-backup.db").lacks("✓").lacks("To go back")
+	s.inOrder("! restored, with 1 warning", "revocations may be missing").lacks("✓").lacks("To go back")
 }
 
 func TestRestoreIsNotOffered(t *testing.T) {
@@ -152,7 +158,7 @@ func TestRestoreAsksForTheIdentity(t *testing.T) {
 		if tt.key != "" {
 			s.sees("••••").lacks(tt.key[16:30])
 		}
-		s.press("enter", "y").sees(cmp.Or(tt.refusal, "would restore")).lacks(key[16:30]).press("esc")
+		s.press("enter", "y").sees(cmp.Or(tt.refusal, "to the backup of")).lacks(key[16:30]).press("esc")
 		if tt.refusal == "" && !strings.Contains(strings.ToUpper((<-s.planned).Identity), key) {
 			t.Errorf("%+v: the relay did not get the identity", tt)
 		}
@@ -179,4 +185,31 @@ func TestRestoreOverADamagedStore(t *testing.T) {
 	newDriver(t, damagedRelay{s.local}).press("5").sees("verified", "Cannot load: the database is malformed").
 		press("R").sees("the store is damaged, so this restore is forced", "To confirm, type")
 	testkit.Equal(t, "force", (<-s.planned).Force, true)
+}
+
+func TestRestorePlanWithManyWarningsFits(t *testing.T) {
+	t.Parallel()
+	s := newScriptedRestore(t)
+	s.preview = &backup.RestoreReceipt{Rollback: "old.db", LostHosts: new(int64(900)), LostHostNames: []string{strings.Repeat("全\x1b[2J", 50)}}
+	texts := []string{"899 more", "not possible", "ALL hosts"}
+	for i := range 6 {
+		texts = append(texts, fmt.Sprint("! problem-", i))
+		s.preview.Warnings = append(s.preview.Warnings, fmt.Sprintf("problem-%d %s the-middle %[2]s", i, strings.Repeat("word ", 40)))
+	}
+	s.resize(80, 24)
+	s.press("R").inOrder(texts...).sees("press ctrl+o", "confirm:").lacks("scrolls").lacks("the-middle").fits()
+	s.press("ctrl+o").sees("the-middle", "scrolls").fits()
+}
+
+func TestReplacedStoresThatCannotBeRestored(t *testing.T) {
+	t.Parallel()
+	s := newScriptedRestore(t)
+	dir := filepath.Join(s.dir, "rollback")
+	testkit.NoError(t, os.MkdirAll(dir, 0o700))
+	for name, why := range map[string]string{"relay-20200101T000000Z-unread.db": "is damaged", "before-upgrade-schema7-x.db": "previous release"} {
+		testkit.NoError(t, os.WriteFile(filepath.Join(dir, name), nil, 0o600))
+		s.command("backups "+name).press("r").sees("Backups (1)", "rollback").press("R").reads(why).press("v").reads("not a backup")
+		s.press("d").sees("the newest verified backup").press("esc", "enter").reads(why).lacks("press R").press("esc")
+	}
+	testkit.Equal(t, "plans", len(s.planned), 0)
 }

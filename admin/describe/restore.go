@@ -11,9 +11,16 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// RestorePlan describes what a restore would do.
+// RestorePlan describes the result of a dry run.
 func RestorePlan(r backup.RestoreReceipt) Facts {
-	list := restoreFacts(r, "would restore (nothing was changed)", "a new one")
+	return planFacts(r, "would restore (nothing was changed)")
+}
+
+// PendingRestore describes what a restore will do once it is confirmed.
+func PendingRestore(r backup.RestoreReceipt) Facts { return planFacts(r, "would restore") }
+
+func planFacts(r backup.RestoreReceipt, heading string) Facts {
+	list := restoreFacts(r, heading, "a new one")
 	for _, path := range r.Removed {
 		list.addAs(admin.SeverityWarning, "would remove", "the replaced store "+path)
 	}

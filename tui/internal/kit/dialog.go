@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/charmbracelet/bubbles/key"
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
@@ -33,6 +34,8 @@ type Dialog struct {
 	Plan func(context.Context) ([]string, error)
 	// More is like Plan, for lines that come after Lines and that the operator need not wait for.
 	More func(context.Context) ([]string, error)
+	// Summary, if set, replaces Lines once Plan has succeeded.
+	Summary func() describe.Summary
 
 	Validate func(Form) error // may be nil
 	Apply    Write
@@ -48,6 +51,7 @@ type Dialog struct {
 	runesAfterCursor int // cursor position in the focused prompt
 	warning          string
 	top              int // first visible line of the text
+	showsDetails     bool
 }
 
 // Write performs the write of a confirmed dialog in the background. a has the operator and the reason.
@@ -86,13 +90,14 @@ func (f Form) Value(label string) string {
 // Result is the outcome of a write.
 type Result struct {
 	Text string // one line for the status bar
-	// With Lines, Facts or a Value, the result fills the window until the operator closes it.
+	// With Lines, Facts, a Summary or a Value, the result fills the window until the operator closes it.
 	Lines   []string
 	Facts   describe.Facts // displayed even if the write has failed
-	Value   string         // displayed unbroken where it fits, and copied with "y": a link or a token
-	Created string         // ID of a new row, which the list selects
-	Open    Screen         // opened unless the operator has moved on
-	Next    *Dialog        // likewise
+	Summary *describe.Summary
+	Value   string  // displayed unbroken where it fits, and copied with "y": a link or a token
+	Created string  // ID of a new row, which the list selects
+	Open    Screen  // opened unless the operator has moved on
+	Next    *Dialog // likewise
 
 	// Run is a job's run that the write started. The app shows its progress, and at its end
 	// reports the result of OnEnd, which may be nil.
@@ -186,6 +191,8 @@ func (d Dialog) handleKey(e Env, msg tea.KeyMsg) (Dialog, Verdict) {
 	switch {
 	case msg.Type == tea.KeyEsc:
 		return d, Cancelled
+	case key.Matches(msg, KeyDetails) && d.hasSummary():
+		d.showsDetails, d.top = !d.showsDetails, 0
 	case msg.Type == tea.KeyPgUp, msg.Type == tea.KeyPgDown:
 		lines, _, height := d.layout(e)
 		d.top, _ = widget.Scroll(d.top, msg, len(lines), widget.ScrolledHeight(len(lines), height))

@@ -11,12 +11,37 @@ import (
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
-// dialogWidth is the maximum width of a dialog.
-const dialogWidth = 72
+// The maximum widths of a dialog, and of one with a summary.
+const dialogWidth, summaryWidth = 72, 80
+
+func (d Dialog) width(e Env) int {
+	if d.Summary != nil {
+		return min(e.Width, summaryWidth)
+	}
+	return min(e.Width, dialogWidth)
+}
+
+func (d Dialog) hasSummary() bool { return d.Summary != nil && d.Plan == nil }
+
+// textLines draws the text above the form, which has w cells and h lines unless it is scrolled.
+func (d Dialog) textLines(e Env, w, h int) []string {
+	e.Width = w
+	switch {
+	case d.hasSummary() && d.showsDetails:
+		return e.DrawDetails(d.Summary())
+	case d.hasSummary():
+		return e.DrawSummary(d.Summary(), max(1, h))
+	}
+	text := widget.WrapLines(d.Lines, w)
+	if d.Task != nil && d.Plan != nil {
+		text = slices.Concat([]string{widget.Truncate("Making the plan. Nothing is changed yet.", w), e.Theme.Chart(widget.Truncate(d.Task.Progress(), w))}, text)
+	}
+	return text
+}
 
 // View draws the dialog as a box that fits the window.
 func (d Dialog) View(e Env) string {
-	w, h := min(e.Width, dialogWidth), e.Height
+	w, h := d.width(e), e.Height
 	if w < 5 || h < 3 { // too small for a box
 		return widget.Block([]string{widget.Truncate(d.Title, w)}, w, h)
 	}
@@ -40,16 +65,13 @@ const minDialogText = 2
 // layout returns the dialog's text, the visible part of its form, and the height that is
 // left for the text. In a short window, blank lines are dropped first.
 func (d Dialog) layout(e Env) (text, form []string, height int) {
-	w, h := min(e.Width, dialogWidth)-4, e.Height-2
-	text = widget.WrapLines(d.Lines, w)
-	if d.Task != nil && d.Plan != nil {
-		text = slices.Concat([]string{widget.Truncate("Making the plan. Nothing is changed yet.", w), e.Theme.Chart(widget.Truncate(d.Task.Progress(), w))}, text)
-	}
+	w, h := d.width(e)-4, e.Height-2
 	form, focus := d.formLines(e, w)
 	var note []string
 	for _, l := range widget.Wrap(d.warning, w, min(3, h-1)) {
 		note = append(note, e.Theme.Warn(l))
 	}
+	text = d.textLines(e, w, h-len(form)-len(note))
 	if len(text)+1+len(form)+len(note) <= h {
 		text = append(text, "")
 	} else {
@@ -111,5 +133,9 @@ func (d Dialog) Keys() []key.Binding {
 	case last:
 		next = widget.Bind("confirm", "enter")
 	}
-	return []key.Binding{next, widget.Bind("cancel", "esc")}
+	keys := []key.Binding{next, widget.Bind("cancel", "esc")}
+	if d.hasSummary() {
+		keys = append(keys, KeyDetails)
+	}
+	return keys
 }

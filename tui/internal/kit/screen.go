@@ -133,7 +133,7 @@ func (m DoneMsg) FillsWindow() bool {
 	if m.Err != nil {
 		return len(m.Facts) > 0
 	}
-	return len(m.Facts) > 0 || len(m.Lines) > 0 || m.Value != ""
+	return len(m.Facts) > 0 || len(m.Lines) > 0 || m.Value != "" || m.Summary != nil
 }
 
 // Response is a message that may hold an error, which the app displays in the frame, so that

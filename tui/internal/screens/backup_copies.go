@@ -1,6 +1,7 @@
 package screens
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -19,10 +20,13 @@ const (
 	placeReplica = "replica" // the folder of another replica
 )
 
-// backupRow is one backup, with all of its copies.
+// backupRow is one backup, with all of its copies, or a replaced store.
 type backupRow struct {
 	copies []backup.Entry // at least one; local ones come first
 	drill  *drill.Receipt // the latest drill of any copy, or nil
+
+	replacedKind  string // see backup.ReplacedStore; "" for a backup
+	relayEncrypts bool   // set for a replaced store if any backup is encrypted
 }
 
 // groupBackups returns a row for each backup of a list. The folder and the bucket number their
@@ -95,6 +99,8 @@ func (r backupRow) isOnAnotherReplica() bool {
 
 func (r backupRow) status() string {
 	switch {
+	case !r.isBackup():
+		return cmp.Or(replacedKinds[r.replacedKind].status, r.replacedKind)
 	case r.isDamaged() && r.isRestorable():
 		return "BAD COPY"
 	case r.isDamaged():

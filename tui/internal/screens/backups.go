@@ -16,7 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
-// newBackups lists the backups above the drills, and starts backups, drills and restores.
+// newBackups lists the backups and replaced stores above the drills, and starts backups, drills and restores.
 func newBackups() kit.Screen {
 	history := &drillHistory{}
 	allDrills := opens[backupRow](widget.Bind("drills", keyState.Keys()...), func() kit.Screen { return newDrills(history) })
@@ -40,7 +40,7 @@ func newBackups() kit.Screen {
 					return nil, err
 				}
 				drills, _ := history.load(ctx, e.Service) // the list of drills shows the error
-				return groupBackups(list, drills), nil
+				return withReplacedStores(ctx, e.Service, groupBackups(list, drills)), nil
 			})
 		},
 		Texts: func(r backupRow) (paths []string) {
@@ -55,6 +55,7 @@ func newBackups() kit.Screen {
 			verifyAction(),
 			{Key: widget.Bind("drill", "d"), NoRow: true, Dialog: drillDialog},
 			restoreAction(),
+			undoAction(),
 			allDrills,
 			{Key: widget.Bind("how to restore", "t"), Rare: true, Run: func(_ kit.Env, r backupRow) kit.Effect { return kit.Effect{Open: newBackup(r)} }},
 			{Key: widget.Bind("last drill", "l"), NoRow: true, Rare: true, Run: history.openLast},
@@ -64,6 +65,9 @@ func newBackups() kit.Screen {
 }
 
 func backupCells(e kit.Env, r backupRow) widget.Row {
+	if !r.isBackup() {
+		return replacedCells(e, r)
+	}
 	m := r.manifest()
 	return widget.Row{Alarm: r.isDamaged(), Faint: !r.isRestorable() && !r.isOnAnotherReplica(), Cells: []string{e.Age(m.At), r.status(), strings.Join(r.places(), "+"), r.drillWord(),
 		display.Size(m.Bytes), display.Count(m.Items), display.Count(m.Enrolments), filepath.Base(r.id()), r.problem()}}
@@ -94,7 +98,8 @@ func backupDialog(e kit.Env, _ []backupRow) kit.Dialog {
 
 // verifyAction verifies the first copy of a backup or, if one has failed a check, that one again.
 func verifyAction() kit.Action[backupRow] {
-	return kit.Action[backupRow]{Key: widget.Bind("verify", "v"), Dialog: func(e kit.Env, rows []backupRow) kit.Dialog {
+	whyNot := func(backupRow) string { return "this is a replaced store, not a backup: only a restore checks it" }
+	return kit.Action[backupRow]{Key: widget.Bind("verify", "v"), Applies: backupRow.isBackup, WhyNot: whyNot, Dialog: func(e kit.Env, rows []backupRow) kit.Dialog {
 		usual := rows[0].copies[max(0, slices.IndexFunc(rows[0].copies, isDamaged))]
 		d, chosen := rows[0].withCopyField(kit.Dialog{
 			Title: "Verify this backup?",
@@ -114,7 +119,7 @@ func verifyAction() kit.Action[backupRow] {
 // newBackup shows a backup's manifest, its copies and how to restore it.
 func newBackup(r backupRow) kit.Screen {
 	copier := kit.Copy(backupRow.id)
-	if r.isRestorable() {
+	if r.isRestorable() || r.canUndo() {
 		copier.Key.SetHelp("y", "copy the command")
 		copier.Run = func(e kit.Env, r backupRow) kit.Effect {
 			command, _ := howToRestore(e, r.copyForCommand(e))
@@ -122,7 +127,7 @@ func newBackup(r backupRow) kit.Screen {
 		}
 	}
 	return kit.NewDetail(kit.DetailSpec[backupRow]{Title: filepath.Base(r.id()), Initial: &r, Lines: backupLines,
-		Actions: []kit.Action[backupRow]{verifyAction(), restoreAction(), copier}})
+		Actions: []kit.Action[backupRow]{verifyAction(), restoreAction(), undoAction(), copier}})
 }
 
 // copyForCommand returns the copy that a suggested restore names. Every replica can read the bucket.
@@ -130,11 +135,16 @@ func (r backupRow) copyForCommand(e kit.Env) backup.Entry {
 	if e.Status.Backend == admin.BackendPostgreSQL {
 		return r.preferred(placeBucket)
 	}
-	return r.preferred(placeLocal)
+	b := r.preferred(placeLocal)
+	b.Receipt.Encrypted = r.needsIdentity(e) // so that the command asks for it
+	return b
 }
 
 func backupLines(e kit.Env, d kit.Detail[backupRow]) []string {
 	r, m := d.Value, d.Value.manifest()
+	if !r.isBackup() {
+		return replacedLines(e, r)
+	}
 	m.File, m.Offsite, m.Verified, m.Restore = r.id(), "", r.isRestorable() || r.isOnAnotherReplica(), "" // the other copies and the command follow
 	facts := e.Describer().Manifest(m, e.Status.Version)
 	for i, other := range r.copies[1:] {

@@ -137,7 +137,7 @@ func drillDialog(e kit.Env, selected []backupRow) kit.Dialog {
 	const effect = "The backup is restored into a temporary folder, served on loopback and checked. The live store is not changed."
 	d := kit.Dialog{Title: "Run a drill (a trial restore)?", Lines: []string{"the newest verified backup", "", effect}}
 	chosen := func(kit.Form) (string, error) { return "", nil }
-	if len(selected) > 0 {
+	if len(selected) > 0 && selected[0].isBackup() {
 		usual := selected[0].preferred(placeBucket)
 		d.Lines[0] = usual.Path
 		d, chosen = selected[0].withCopyField(d, usual)

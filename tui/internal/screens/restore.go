@@ -24,36 +24,53 @@ func restoreAction() kit.Action[backupRow] {
 	return kit.Action[backupRow]{
 		Key: widget.Bind("restore", "R"), Applies: backupRow.isRestorable,
 		WhyNot: func(r backupRow) string {
+			if !r.isBackup() {
+				return replacedKinds[r.replacedKind].note
+			}
 			if r.isOnAnotherReplica() {
 				return r.problem() + ": restore it there"
 			}
 			return "only a verified backup of this relay can be restored"
 		},
-		Dialog: func(e kit.Env, rows []backupRow) kit.Dialog {
-			b, setup := rows[0].preferred(placeLocal), e.Status.Setup
-			if b.Receipt.Encrypted && setup != nil && setup.RestoresByRestart && !setup.AgeIdentity {
-				return identityDialog(e, b)
-			}
-			return restoreDialog(e, b, "")
-		},
+		Dialog: firstRestoreDialog,
 	}
+}
+
+// firstRestoreDialog asks for an identity if the relay lacks one, and otherwise makes the plan.
+func firstRestoreDialog(e kit.Env, rows []backupRow) kit.Dialog {
+	b, setup := rows[0].preferred(placeLocal), e.Status.Setup
+	if rows[0].needsIdentity(e) && setup != nil && setup.RestoresByRestart && !setup.AgeIdentity {
+		return identityDialog(e, b)
+	}
+	return restoreDialog(e, b, "")
 }
 
 const identityFileLabel, identityKeyLabel = "identity file", "or paste the key"
 
-// identityDialog asks for the identity of an encrypted backup, and leads to the restore's dialog.
+// identityDialog asks for an age identity, and leads to the restore's dialog. It is optional unless b
+// itself is encrypted.
 func identityDialog(e kit.Env, b backup.Entry) kit.Dialog {
+	why := "The backup is encrypted, and the relay has no age identity."
+	if !b.Receipt.Encrypted {
+		why = "The revocations in the bucket are encrypted, and the relay has no age identity. Without one, they are not merged."
+	}
+	isSkipped := func(f kit.Form) bool {
+		return !b.Receipt.Encrypted && f.Value(identityFileLabel)+f.Value(identityKeyLabel) == ""
+	}
 	return kit.Dialog{
 		Title:  "Check " + filepath.Base(b.Path) + "?",
-		Lines:  []string{"The backup is encrypted, and the relay has no age identity. Yours is sent to the relay, which neither stores nor logs it. You confirm the restore in the next step."},
+		Lines:  []string{why + " Yours is sent to the relay, which neither stores nor logs it. You confirm the restore in the next step."},
 		Fields: []kit.Field{{Label: identityFileLabel, Hint: "on this machine"}, {Label: identityKeyLabel, Hint: "AGE-SECRET-KEY-1…", Secret: true}},
 		Validate: func(f kit.Form) error {
-			if (f.Value(identityFileLabel) == "") == (f.Value(identityKeyLabel) == "") {
+			if !isSkipped(f) && (f.Value(identityFileLabel) == "") == (f.Value(identityKeyLabel) == "") {
 				return errors.New("enter either the file or the key")
 			}
 			return nil
 		},
 		Apply: func(_ context.Context, _ admin.Action, f kit.Form) (kit.Result, error) {
+			if isSkipped(f) {
+				return kit.Result{Next: new(restoreDialog(e, b, ""))}, nil
+			}
 			identity, err := readIdentity(f)
 			if err != nil {
 				return kit.Result{}, err
@@ -97,12 +114,13 @@ func restoreDialog(e kit.Env, b backup.Entry, identity string) kit.Dialog {
 		word = typeable(e.RelayLabel, word)
 	}
 	return kit.Dialog{
-		Title: "Restore " + filepath.Base(b.Path) + "?", Reason: kit.OptionalReason, Task: r.task, Plan: r.plan, Apply: r.apply,
-		Caution: "The relay restarts and its store is replaced, even if you then quit.", ConfirmWord: word,
+		Title: "Restore " + filepath.Base(b.Path), Reason: kit.OptionalReason, Task: r.task, Plan: r.plan, Summary: r.planSummary, Apply: r.apply,
+		Caution: "The relay restarts, even if you quit.", ConfirmWord: word,
 	}
 }
 
-func (r *restore) plan(ctx context.Context) (lines []string, _ error) {
+// plan has the relay make the plan. It returns no lines, because planSummary describes it.
+func (r *restore) plan(ctx context.Context) ([]string, error) {
 	r.task.Report("starting", 0, 0)
 	st, err := r.Service.Status(ctx)
 	if err != nil {
@@ -111,9 +129,7 @@ func (r *restore) plan(ctx context.Context) (lines []string, _ error) {
 	if st.Setup == nil || !st.Setup.RestoresByRestart {
 		return nil, errors.New("this relay cannot restore while it runs: on the backup's row, t shows the steps")
 	}
-	if r.action.Force = slices.ContainsFunc(st.Conditions, func(c admin.Condition) bool { return c.ID == "store-damaged" }); r.action.Force {
-		lines = []string{"WARNING: the store is damaged, so this restore is forced. Revocations that cannot be read from it or from a bucket are lost."}
-	}
+	r.action.Force = slices.ContainsFunc(st.Conditions, func(c admin.Condition) bool { return c.ID == "store-damaged" })
 	r.planned, err = workflow.PlanRestore(ctx, r.Service, r.action, r.task.Report)
 	if errors.Is(err, admin.ErrUnhealthy) {
 		err = fmt.Errorf("the backup failed a check: %w", err)
@@ -122,30 +138,16 @@ func (r *restore) plan(ctx context.Context) (lines []string, _ error) {
 		return nil, err
 	}
 	r.keepPlan = context.AfterFunc(ctx, func() { r.planned.Cancel(ctx) })
-	return append(lines, planLines(r.planned.Receipt)...), nil
+	return nil, nil
 }
 
-// warningsFirst reorders a restore's facts, because a small window shows only the start.
-func warningsFirst(facts describe.Facts) (sorted describe.Facts) {
-	for _, isWarning := range []bool{true, false} {
-		for _, f := range facts {
-			if (f.Severity != "") == isWarning {
-				sorted = append(sorted, f)
-			}
-		}
+func (r *restore) planSummary() describe.Summary {
+	s := describe.RestorePlanSummary(r.planned.Receipt, r.RelayLabel, false)
+	if r.action.Force {
+		forced := alarmIf(true, "", "the store is damaged, so this restore is forced: revocations that cannot be read from it or from a bucket are lost")
+		s.Warnings = slices.Insert(s.Warnings, 0, forced)
 	}
-	return sorted
-}
-
-func planLines(plan backup.RestoreReceipt) (lines []string) {
-	for _, f := range warningsFirst(describe.RestorePlan(plan)) {
-		if f.Label == "" { // it continues the previous fact
-			lines[len(lines)-1] += " " + f.Value
-		} else {
-			lines = append(lines, f.Label+": "+f.Value)
-		}
-	}
-	return lines
+	return s
 }
 
 func (r *restore) apply(ctx context.Context, a admin.Action, _ kit.Form) (kit.Result, error) {
@@ -165,16 +167,16 @@ func (r *restore) apply(ctx context.Context, a admin.Action, _ kit.Form) (kit.Re
 
 // result describes a restore that has happened. Its value is the command that undoes it.
 func (r *restore) result(receipt backup.RestoreReceipt) kit.Result {
-	result, canUndo := kit.Result{Text: "✓ restored"}, receipt.Undo != ""
+	result := kit.Result{Text: "✓ restored", Summary: new(describe.RestoredSummary(receipt, r.RelayLabel))}
 	if n := len(receipt.Warnings); n > 0 {
 		result.Text = "! restored, with " + display.Plural(n, "warning")
 	}
-	receipt.Undo = "" // the relay's own command may not work from here
-	result.Text, result.Facts = result.Text+": the relay is serving again", warningsFirst(describe.Restored(receipt))
-	if !canUndo {
+	result.Text += ": the relay is serving again"
+	if receipt.Undo == "" {
 		return result
 	}
-	result.Text += ". To go back, run:"
+	result.Lines = []string{"", "To go back, press R on the newest replaced store in Backups, or run:"}
+	// The relay's own command may not work from here.
 	result.Value = describe.RestartCommand(receipt.Rollback, relayFlags(r.Env))
 	if r.StoreDir+r.ContextFlag == "" {
 		result.Value += " --token-file TOKEN_FILE"

@@ -47,7 +47,7 @@ func countIfAny(n int64) string {
 var stateTones = map[string]widget.Tone{
 	"live": widget.Good, "ok": widget.Good, "verified": widget.Good, "passed": widget.Good, "delivered": widget.Good, "active": widget.Good,
 	"pending": widget.Warn, "running": widget.Warn, "held": widget.Warn, "hash only": widget.Warn, "after restore": widget.Warn,
-	"FAILED": widget.Alarm, "no": widget.Faint,
+	"FAILED": widget.Alarm, "no": widget.Faint, "replaced": widget.Chart,
 }
 
 func stateTone(text string) widget.Tone { return stateTones[text] }

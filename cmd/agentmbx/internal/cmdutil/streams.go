@@ -7,6 +7,8 @@ import (
 	"os"
 	"os/user"
 
+	"github.com/charmbracelet/x/term"
+
 	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
@@ -21,6 +23,19 @@ func IsTerminal(w io.Writer) bool {
 	}
 	fi, err := f.Stat()
 	return err == nil && fi.Mode()&os.ModeCharDevice != 0
+}
+
+// TerminalSize returns the size of the terminal w, or 80 by 24 if that is unknown.
+func TerminalSize(w io.Writer) (width, height int) {
+	if q, ok := w.(quietWriter); ok {
+		w = q.to
+	}
+	if f, ok := w.(*os.File); ok {
+		if width, height, err := term.GetSize(f.Fd()); err == nil && width > 0 && height > 0 {
+			return width, height
+		}
+	}
+	return 80, 24
 }
 
 // ServiceUser is the user in docs/install/agentmbx-relay.service.

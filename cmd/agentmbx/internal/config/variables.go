@@ -23,7 +23,7 @@ var otherVariables = []variable{
 	{"MBX_TASK_THREAD", "set by work", "ID of the task's thread"},
 	{"MBX_TASK_KIND", "set by work", "the task's kind, such as request"},
 	{"MBX_TASK_ATTEMPT", "set by work", "1, or more if earlier workers died during the task"},
-	{"NO_COLOR", "TUI", "any non-empty value turns colour off"},
+	{"NO_COLOR", "TUI, restore, drill", "any non-empty value turns colour off"},
 }
 
 // Variables that select a remote relay. Flags override them.

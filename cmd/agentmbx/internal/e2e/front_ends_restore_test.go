@@ -36,12 +36,14 @@ func (restoringJob) compare(t *testing.T, w *twinRelays) {
 	printed.want(t, 0, "the relay is serving again")
 	printed.want(t, 0, "1 queued item kept")
 	byKeyboard := w.tui.changesOf(t, func() {
-		m := w.tui.typeInTUI(t, keystrokes{{"", "5"}, {"R restore", "R"}, {"would restore", ""}})
-		awaitFacts(t, m, func() []string { return restoreCounts(printed.errw, ": ") })
+		m := w.tui.typeInTUI(t, keystrokes{{"", "5"}, {"R restore", "R"}, {"to the backup of", ""}})
+		m.awaitText("enrolled-later will enrol again")
+		m.keys("C-o")
+		awaitFacts(t, m, func() []string { return restoreCounts(printed.errw) })
 		m.keys("-l", "deploy\r"+w.tui.url+"\r")
-		awaitFacts(t, m, func() []string {
-			return append(restoreCounts(printed.out, " "), "✓ restored", "To go back", "--restart --store-dir "+w.tui.dir)
-		})
+		awaitFacts(t, m, func() []string { return []string{"✓ restored", "To go back", "--restart --store-dir " + w.tui.dir} })
+		m.keys("C-o")
+		awaitFacts(t, m, func() []string { return restoreCounts(printed.out) })
 		newEpoch := testkit.Must(w.tui.api.Status(ctx)).Epoch
 		testkit.Equal(t, "the epoch has changed", newEpoch != oldEpoch, true)
 		m.keys("Escape")
@@ -81,13 +83,12 @@ func withoutLastSeen(changes []string) string {
 	return strings.Join(kept, "\n")
 }
 
-// restoreCounts returns the lines of a restore's report that are the same for both twins, with
-// separator after each label.
-func restoreCounts(report, separator string) (facts []string) {
+// restoreCounts returns the lines of a restore's report that are the same for both twins.
+func restoreCounts(report string) (facts []string) {
 	for _, line := range everyLine(report) {
 		label, value, _ := strings.Cut(line, "  ")
 		if slices.Contains([]string{"before", "after", "newer mail", "merged"}, label) {
-			facts = append(facts, label+separator+value)
+			facts = append(facts, label+" "+value)
 		}
 	}
 	return facts

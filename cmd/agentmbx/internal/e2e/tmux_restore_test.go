@@ -19,6 +19,7 @@ func TestRemoteRestoreByKeyboard(t *testing.T) {
 	manifest, _ := r.backup()
 	r.push()
 	r.revoke("alpha")
+	newClient("build-7").enrol(t, r.url)
 	adminURL := r.WaitForMatch(adminAddressLine)[1]
 
 	m := newTmux(t, 80, 24, []string{"LC_ALL=C.UTF-8"}, testkit.Program(t), "relay", "admin", "--url", adminURL, "--token-file", tokenFile, "--refresh", "300ms")
@@ -35,9 +36,9 @@ func TestRemoteRestoreByKeyboard(t *testing.T) {
 	m.keys("R")
 	m.awaitText("The backup is encrypted")
 	m.keys("Enter", r.identity.String(), "Enter", "y")
-	m.awaitText("would restore", "s3://", "To confirm, type")
+	m.awaitText("to the backup of", "from the bucket", "build-7 will enrol again", "To confirm, type")
 	m.keys("Enter", "restore", "Enter")
-	m.awaitText("the relay is serving again", "--token-file", "1 revocations")
+	m.awaitText("the relay is serving again", "--token-file", "1 later revocation is kept")
 	m.keys("Escape")
 	m.awaitText("Backups (")
 	m.keys("1")
@@ -50,6 +51,18 @@ func TestRemoteRestoreByKeyboard(t *testing.T) {
 	r.wantKeptOut(r.alpha)
 	wantPull(t, r.beta, r.process, 2)
 	wantRestored(t, r.dir, restoredMail{fromBackup: 1, kept: 1})
+
+	// The undo needs the identity too, for the revocations in the bucket.
+	m.keys(":", "backups rollback", "Enter")
+	m.awaitText("Backups (1)", "R undo restore")
+	m.keys("R")
+	m.awaitText("The revocations in the bucket are encrypted")
+	m.keys("Enter", r.identity.String(), "Enter", "y")
+	m.awaitText("to its store of", "1 -> 2")
+	m.keys("Enter", "restore", "Enter")
+	m.awaitText("✓ restored")
+	r.run("admin", "hosts").want(t, 0, "build-7")
+	r.wantKeptOut(r.alpha)
 	if log := r.run("log", "--json").out + r.Output.String(); strings.Contains(log, r.identity.String()) {
 		t.Error("a log has the identity")
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/backup/offsite"
@@ -38,7 +39,8 @@ bucket. FILE is a path, a name or s3:// URL as agentmbx relay backups lists it, 
 "latest" for the newest verified backup, from the backup folder if it is there.
 Without the identity of an encrypted off-site copy, only its hash is checked. The result
 is recorded in the relay log, with the age of the backup (RPO) and the time a restore
-takes (RTO).
+takes (RTO). A terminal shows the verdict and any failures; --details or a pipe shows
+every check.
 
 If the relay is running, it runs the drill. Otherwise this command locks and opens the
 store. If there is no store, or the relay cannot read FILE, this command drills FILE with
@@ -60,7 +62,9 @@ func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	target := connect.Bind(cmd, "backup-dir")
 	cmdutil.File.FlagVar(cmd, &identity, "identity", "", "age identity `file` to decrypt the backup with")
 	asJSON := cmdutil.JSONFlag(cmd)
+	details := cmd.Flags().Bool("details", false, "on a terminal, also show the checks that passed")
 	return target.SettingsBuilder(e).Run(func(ctx context.Context, s config.Settings, args []string) (err error) {
+		format := drillFormat{asJSON: *asJSON, details: *details}
 		a := admin.DrillArgs{File: cmp.Or(args...), Identity: identity}
 		if a.File != "" && !target.Remote() { // absolute, because the relay runs in another directory
 			a.File, err = storage.ResolveBackup(ctx, e.Err, s, a.File)
@@ -77,7 +81,7 @@ func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 				if a.File, err = remoteDrillFile(ctx, e, svc, a.File); err != nil {
 					return err
 				}
-				return drillViaService(ctx, e, svc, a, *asJSON)
+				return drillViaService(ctx, e, svc, a, format)
 			})
 		}
 		if _, err := os.Stat(a.File); err != nil && filepath.IsAbs(a.File) {
@@ -90,7 +94,7 @@ func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 				return errkind.Usage(err)
 			}
 		}
-		return runDrill(ctx, e, s, a, *asJSON)
+		return runDrill(ctx, e, s, a, format)
 	})
 }
 
@@ -108,7 +112,7 @@ func remoteDrillFile(ctx context.Context, e cmdutil.Streams, svc admin.API, name
 	return filepath.Abs(name)
 }
 
-func runDrill(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin.DrillArgs, asJSON bool) error {
+func runDrill(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin.DrillArgs, format drillFormat) error {
 	exists, err := storage.Locate(s).Available(ctx)
 	if err != nil {
 		return err
@@ -120,29 +124,29 @@ func runDrill(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin
 	outlivedStore := !exists && a.File != ""
 	isForeignURL := offsite.IsURL(a.File) && !owned
 	if outlivedStore || isForeignURL {
-		return drillWithoutStore(ctx, e, s, a, asJSON)
+		return drillWithoutStore(ctx, e, s, a, format)
 	}
 	return daemon.WithService(ctx, e, s, func(svc admin.API) error {
 		if ok, err := connect.CanRead(ctx, svc, a.File); err != nil {
 			return err
 		} else if ok {
-			return drillViaService(ctx, e, svc, a, asJSON)
+			return drillViaService(ctx, e, svc, a, format)
 		}
-		return drillWithoutStore(ctx, e, s, a, asJSON)
+		return drillWithoutStore(ctx, e, s, a, format)
 	})
 }
 
 // drillViaService asks the admin service to drill a backup and prints the result.
-func drillViaService(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.DrillArgs, asJSON bool) error {
+func drillViaService(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.DrillArgs, format drillFormat) error {
 	job := admin.JobDrill
 	if a.File != "" {
 		job = admin.JobDrillFile
 	}
-	return runReportingJob(ctx, e, svc, job, a, "drill", printDrill, asJSON)
+	return runReportingJob(ctx, e, svc, job, a, "drill", format.print, format.asJSON)
 }
 
 // drillWithoutStore drills a backup without the store. It requires only the relay's key.
-func drillWithoutStore(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin.DrillArgs, asJSON bool) error {
+func drillWithoutStore(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin.DrillArgs, format drillFormat) error {
 	key, _, err := storage.ReadKey(s, storage.KeyExisting)
 	if errors.Is(err, relay.ErrKeyLost) {
 		return errkind.Refused(errors.New("a drill requires the relay's key: set MBX_RELAY_KEY, or set --store-dir to the folder that contains relay.key"))
@@ -172,7 +176,7 @@ func drillWithoutStore(ctx context.Context, e cmdutil.Streams, s config.Settings
 	if err != nil {
 		return errkind.FromAdmin(err)
 	}
-	if err := cmdutil.Render(receipt, printDrill).Write(e, asJSON); err != nil {
+	if err := cmdutil.Render(receipt, format.print).Write(e, format.asJSON); err != nil {
 		return err
 	}
 	fmt.Fprintf(e.Err, "agentmbx: this drill is not in the relay log, because it ran without the store in %s\n", s.StoreDir)
@@ -180,6 +184,39 @@ func drillWithoutStore(ctx context.Context, e cmdutil.Streams, s config.Settings
 		return errkind.Unhealthy(fmt.Errorf("the drill of %s failed: %s", filepath.Base(receipt.File), receipt.FirstFault()))
 	}
 	return nil
+}
+
+// drillFormat holds the flags that choose a drill's output.
+type drillFormat struct{ asJSON, details bool }
+
+func (f drillFormat) print(e cmdutil.Streams, r drill.Receipt) error {
+	if f.details || !cmdutil.IsTerminal(e.Out) {
+		return printDrill(e, r)
+	}
+	return printSummary(e.Out, summariseDrill(r), 0)
+}
+
+// summariseDrill returns the verdict, which includes the times, and whatever needs the operator.
+func summariseDrill(r drill.Receipt) describe.Summary {
+	s := describe.Summary{
+		Title: "drill " + r.Verdict(),
+		Rows:  describe.Facts{{Label: "backup", Value: filepath.Base(r.File)}, {Label: "source", Value: r.Source}},
+	}
+	warn := func(severity, text string) {
+		s.Warnings = append(s.Warnings, describe.Fact{Value: text, Severity: severity})
+	}
+	for _, c := range r.Checks {
+		if !c.OK {
+			warn(admin.SeverityCritical, "FAIL "+c.Name+": "+c.Text)
+		}
+	}
+	if r.TakenAt.Sub(r.At) > time.Minute {
+		warn(admin.SeverityWarning, "the backup is dated in the future: a clock was or is wrong")
+	}
+	for _, path := range r.Removed {
+		warn(admin.SeverityWarning, "removed "+path+" to free disk space")
+	}
+	return s
 }
 
 // printDrill prints a drill's checks, followed by its verdict.

@@ -28,8 +28,11 @@ type restoreCommand struct {
 	target  *connect.Target
 	flags   *cmdutil.ActionFlags
 	restart bool
+	details bool
 
-	identityText string // for a running relay, if there is no --identity
+	identityText string         // for a running relay, if there is no --identity
+	label        string         // see relayLabel
+	shownRows    describe.Facts // of the plan, on a terminal
 }
 
 func NewRestore(e cmdutil.Streams) *cobra.Command {
@@ -49,6 +52,8 @@ restores. If that fails, it serves the old store. A remote relay requires full a
 and accepts only its listed backups and rollback copies. --dry-run shows only the plan.
 If no relay is running, the command restores the store itself, and asks only
 with --restart in a terminal.
+
+A terminal shows a summary of what changes. --details, a pipe and --json show every row.
 
 The restored store gets a new epoch. Senders then resend unconfirmed mail, receivers
 read their queues from the start, and duplicates are dropped.
@@ -86,11 +91,13 @@ backup and for a copy of the replaced store.`,
 	c := &restoreCommand{e: e, cmd: cmd, target: connect.Bind(cmd), flags: cmdutil.BindAction(cmd, false)}
 	cmd.Flag("reason").Usage += ", if the relay restarts"
 	cmd.Flags().BoolVar(&c.restart, "restart", false, "have the running relay restart itself to restore")
+	cmd.Flags().BoolVar(&c.details, "details", false, "on a terminal, show the file, the epochs and every count")
 	cmd.Flags().BoolVar(&c.Force, "force", false, "restore even if the current store is damaged or may be in use")
 	cmd.Flags().BoolVar(&c.KeyLost, "key-lost", false, "restore without the relay key; run agentmbx relay rekey afterwards")
 	cmdutil.File.FlagVar(cmd, &c.Identity, "identity", "", "age identity `file` to decrypt the backup with")
 	return c.target.SettingsBuilder(e).Run(func(ctx context.Context, s config.Settings, args []string) error {
 		c.DryRun = c.flags.DryRun
+		c.label = c.relayLabel(s)
 		err := backup.ExplainSpace(c.run(ctx, s, args[0]), s.StoreDir)
 		if errkind.IsSet(err) {
 			return err
@@ -174,10 +181,7 @@ func (c *restoreCommand) confirmStopped(ctx context.Context, s config.Settings, 
 	preview := c.RestoreOptions
 	preview.DryRun = true
 	return storage.Restore(ctx, c.e, s, file, preview, func(plan backup.RestoreReceipt) error {
-		if err := cmdutil.PrintFacts(c.e.Err, describe.RestorePlan(plan)); err != nil {
-			return err
-		}
-		return c.flags.Confirm(c.e, "no relay is running on "+s.StoreDir+": replace its store with this backup")
+		return c.confirmPlan(plan, "replace the store in "+s.StoreDir+", where no relay is running")
 	})
 }
 
@@ -196,14 +200,4 @@ func (c *restoreCommand) restartCommand(name, storeDir string) string {
 		command += " --identity " + input.ShellQuote(c.Identity)
 	}
 	return command
-}
-
-func (c *restoreCommand) print(r backup.RestoreReceipt, next string) error {
-	switch {
-	case c.flags.JSON:
-		return cmdutil.PrintJSON(c.e.Out, r)
-	case c.DryRun:
-		return cmdutil.PrintFacts(c.e.Out, describe.RestorePlan(r))
-	}
-	return cmdutil.PrintFacts(c.e.Out, append(describe.Restored(r), describe.Fact{Label: "next", Value: next}))
 }

@@ -8,10 +8,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
-	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
@@ -143,8 +143,9 @@ func (c *restoreCommand) viaRelay(ctx context.Context, relay *api.Client, a admi
 	if receipt.Undo != "" {
 		receipt.Undo = c.restartCommand(receipt.Rollback, relay.Location())
 	}
+	status := strings.Join([]string{"agentmbx relay status", selectionFlags(c.cmd, c.target, relay.Location())}, " ")
 	report := func(r backup.RestoreReceipt) error {
-		return c.print(r, "the relay is serving again, and takes a backup immediately; check it with agentmbx relay status")
+		return c.print(r, "the relay is serving again, and takes a backup immediately; check it with "+strings.TrimSpace(status))
 	}
 	if c.DryRun {
 		return report(receipt)
@@ -181,12 +182,9 @@ func (c *restoreCommand) confirm(plan backup.RestoreReceipt) error {
 	if c.flags.JSON && !asks {
 		return (&cmdutil.ActionFlags{Yes: c.flags.Yes}).Ask(c.e)
 	}
-	if err := cmdutil.PrintFacts(c.e.Err, describe.RestorePlan(plan)); err != nil {
+	if err := c.confirmPlan(plan, "restart the relay and replace its store with this backup"); err != nil {
 		return err
 	}
-	if err := c.flags.Confirm(c.e, "restart the relay and replace its store with this backup"); err != nil {
-		return err
-	}
-	fmt.Fprintln(c.e.Err, "asking the relay to restart; it then restores even if this command is interrupted")
+	fmt.Fprintln(c.e.Err, "asking the relay to restart; it restores even if this command is interrupted")
 	return nil
 }

@@ -1,0 +1,63 @@
+package describe
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+)
+
+func ordinaryRestore() backup.RestoreReceipt {
+	taken := time.Date(2027, 1, 5, 3, 17, 0, 0, time.UTC)
+	r := backup.RestoreReceipt{At: taken.Add(9 * time.Hour), TakenAt: taken, Rollback: "old.db", Undo: "a command",
+		Before: &store.Totals{Enrolments: 42, Items: 18}, After: store.Totals{Enrolments: 41, Items: 18},
+		LostHosts: new(int64(1)), LostHostNames: []string{"build-7"}}
+	r.Carried.Revocations = 2
+	return r
+}
+
+func planText(r backup.RestoreReceipt) string {
+	s := RestorePlanSummary(r, "relay.example", false)
+	rows, warnings := s.Lines(Layout{Width: 80, Wrap: func(text string, _ int) []string { return []string{text} }})
+	text := s.Title
+	for _, f := range append(rows, warnings...) {
+		text += "\n" + f.Label + f.Value
+	}
+	return text
+}
+
+func TestRestorePlanSummary(t *testing.T) {
+	testkit.Equal(t, "the plan", planText(ordinaryRestore()), `Restore relay.example to the backup of 03:17 UTC today (9 hours ago)?
+hosts    42 -> 41   build-7 will enrol again
+mail     18 queued, all kept
+access   2 later revocations are kept
+undo     the present store is kept`)
+
+	type receipt = backup.RestoreReceipt
+	for _, tt := range []struct {
+		name        string
+		change      func(*receipt)
+		want, avoid string
+	}{
+		{"half of the hosts", func(r *receipt) { *r.LostHosts = 21 }, "build-7 and 20 more", "!"},
+		{"most hosts, and others return", func(r *receipt) { *r.LostHosts = 22 }, "MOST hosts (22 of 42)", "ALL"},
+		{"an older relay", func(r *receipt) { r.LostHosts, r.LostHostNames, r.After.Enrolments = nil, nil, 0 }, "ALL hosts", "MOST"},
+		{"a host that the bucket revokes", func(r *receipt) { *r.LostHosts, r.LostHostNames = 0, nil }, "42 -> 41", "enrol"},
+		{"a hostile name", func(r *receipt) { r.LostHostNames[0] = "no host\x1b" }, `"no host?" will`, "\x1b"},
+		{"mail to resend", func(r *receipt) { r.NewerMail, r.After.Items = 7, 11 }, "18 -> 11 queued; senders must resend 7", "all kept"},
+		{"a damaged store", func(r *receipt) { r.Undo = "" }, "not possible", "all kept"},
+		{"a lost volume", func(r *receipt) { *r = receipt{After: r.After} }, "41 from the backup", "undo"},
+		{"no later changes", func(r *receipt) { r.Carried.Revocations = 0 }, "undo", "access"},
+		{"an older backup", func(r *receipt) { r.At = r.At.AddDate(0, 0, 3) }, "on 5 Jan 2027 (3 days ago)", "today"},
+		{"a store to remove", func(r *receipt) { r.Removed = []string{"/data/a.db"} }, "the replaced store a.db", "/data"},
+	} {
+		r := ordinaryRestore()
+		tt.change(&r)
+		if got := planText(r); !strings.Contains(got, tt.want) || strings.Contains(got, tt.avoid) {
+			t.Errorf("%s: got\n%s\nwant %q without %q", tt.name, got, tt.want, tt.avoid)
+		}
+	}
+}
