@@ -3,8 +3,10 @@ package drill
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
@@ -25,14 +27,18 @@ func (d *drill) checkIntegrity(ctx context.Context) error {
 	return nil
 }
 
-// compareContents compares every row of the restored store with the digests from the
-// backup's verification.
+// compareContents compares the rows of the restored store with the digests from the backup's
+// verification. It leaves the dedup rows, which are most of a store, to checkUntouched.
 func (d *drill) compareContents(ctx context.Context) error {
-	got, err := d.readContents(ctx, true)
+	got, err := d.readContents(ctx, sqlite.ContentsOptions{Wires: true, SkipDedup: true})
 	if err != nil {
 		return err
 	}
 	for _, part := range comparedParts {
+		if part == sqlite.PartDedup {
+			d.dedupCheckIndex = len(d.receipt.Checks)
+			continue
+		}
 		same, text := samePart(d.report.Read.Parts[part], got.Parts[part])
 		d.addCheck("same "+part, same, "%s", text)
 	}
@@ -60,8 +66,9 @@ func samePart(want, got sqlite.Part) (same bool, text string) {
 }
 
 // readContents returns the restored store's contents, excluding the test hosts.
-func (d *drill) readContents(ctx context.Context, wires bool) (sqlite.Contents, error) {
-	return d.st.Contents(ctx, sqlite.ContentsOptions{Wires: wires, Except: d.testHostKeys(), Progress: d.rowProgress("compare")})
+func (d *drill) readContents(ctx context.Context, o sqlite.ContentsOptions) (sqlite.Contents, error) {
+	o.Except, o.Progress = d.testHostKeys(), d.rowProgress("compare")
+	return d.st.Contents(ctx, o)
 }
 
 // rowProgress returns a callback that reports a row count as progress with an unknown total.
@@ -71,9 +78,15 @@ func (d *drill) rowProgress(stage string) func(int64) {
 
 // checkUntouched checks that the test mail did not change the data of real hosts.
 func (d *drill) checkUntouched(ctx context.Context) error {
-	got, err := d.readContents(ctx, false)
+	got, err := d.readContents(ctx, sqlite.ContentsOptions{})
 	if err != nil {
 		return err
+	}
+	dedup := backup.Check{Name: "same " + sqlite.PartDedup}
+	dedup.OK, dedup.Text = samePart(d.report.Read.Parts[sqlite.PartDedup], got.Parts[sqlite.PartDedup])
+	d.receipt.Checks = slices.Insert(d.receipt.Checks, d.dedupCheckIndex, dedup)
+	if !dedup.OK {
+		return errStop
 	}
 	var differ []string
 	for _, part := range comparedParts {

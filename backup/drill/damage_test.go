@@ -131,6 +131,7 @@ func TestEveryCheckCanFail(t *testing.T) {
 		{true, "ack", "push after ack", "accepted", []string{"DELETE FROM dedup WHERE target_pubkey = " + own("drill-c")}},
 		{true, "epoch", "epoch", "hosts would not notice", []string{"UPDATE meta SET v = 'EPOCH' WHERE k = 'epoch'"}},
 		{true, "untouched", "untouched", "items", []string{"DELETE FROM items WHERE rowid = " + first}},
+		{true, "untouched", "same dedup", "their contents differ", []string{"UPDATE dedup SET seq = seq + 1"}},
 		{false, "untouched", "untouched", "enrolments", []string{"UPDATE enrolments SET owner_fp = 'x' WHERE host_name = 'host-08'"}},
 	} {
 		t.Run(c.at+" "+c.fails+" "+c.text, func(t *testing.T) {

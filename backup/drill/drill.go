@@ -89,6 +89,8 @@ type drill struct {
 	report   backup.Report // result of the verification
 	restored backup.RestoreReceipt
 
+	dedupCheckIndex int // where the receipt lists the comparison of the dedup rows
+
 	lock      *sqlite.Lock // nil once the open store owns it
 	st        *sqlite.Store
 	relay     *relay.Relay

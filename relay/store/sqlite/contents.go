@@ -61,9 +61,10 @@ const (
 
 // ContentsOptions holds the options of the Contents methods.
 type ContentsOptions struct {
-	Wires    bool             // also check the wire bytes against their hash
-	Except   []wire.PublicKey // omit rows that contain one of these keys
-	Progress func(rows int64) // called periodically; may be nil
+	Wires     bool             // also check the wire bytes against their hash
+	Except    []wire.PublicKey // omit rows that contain one of these keys
+	SkipDedup bool             // report PartDedup as empty, without reading it
+	Progress  func(rows int64) // called periodically; may be nil
 }
 
 const maxQueues = 100 // the limit on Contents.Queues
@@ -148,7 +149,8 @@ func (cr *contentsReader) readParts(c *conn) (Contents, error) {
 func (cr *contentsReader) hasSchema(version int) bool { return cr.schema == 0 || cr.schema >= version }
 
 func (cr *contentsReader) hashPart(p partQuery, sum *partHasher) error {
-	if !cr.hasSchema(p.since) {
+	skipped := cr.SkipDedup && p.name == PartDedup
+	if skipped || !cr.hasSchema(p.since) {
 		return nil
 	}
 	if p.name == PartDedup && cr.hasSchema(8) {
