@@ -2,11 +2,12 @@ package backup
 
 import (
 	"crypto/sha256"
-	"fmt"
+	"encoding/binary"
 	"reflect"
 	"sync"
 
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // checkResults has what a [Restorer] has already checked. A nil one remembers nothing.
@@ -25,25 +26,51 @@ func (c *checkResults) covers(r Report) bool {
 	return r.SHA256 == c.report.SHA256 && reflect.DeepEqual(r.Receipt, c.report.Receipt)
 }
 
-// checkRecord is like the function checkRecord, but verifies equal records only once. It is safe
-// for concurrent use.
-func (c *checkResults) checkRecord(s sqlite.Signed) error {
+// checkBatch returns the result of checkRecord for each record, without verifying those that are
+// known to be valid. It is safe for concurrent use.
+func (c *checkResults) checkBatch(records []sqlite.Signed) []error {
+	faults := make([]error, len(records))
+	var rotations wire.RotationBatch
+	var unknown []int
+	for i, s := range records {
+		if !c.isValid(s) {
+			faults[i] = checkRecordWith(s, rotations.Parse)
+			unknown = append(unknown, i)
+		}
+	}
+	verified := rotations.Verify()
+	for _, i := range unknown {
+		if !verified {
+			faults[i] = checkRecord(records[i])
+		}
+		if faults[i] == nil && c != nil {
+			c.validRecords.Store(hashRecord(records[i]), true)
+		}
+	}
+	return faults
+}
+
+// checkRecord is checkBatch for one record.
+func (c *checkResults) checkRecord(s sqlite.Signed) error { return c.checkBatch([]sqlite.Signed{s})[0] }
+
+func (c *checkResults) isValid(s sqlite.Signed) bool {
 	if c == nil {
-		return checkRecord(s)
+		return false
 	}
-	id := hashRecord(s)
-	if _, known := c.validRecords.Load(id); known {
-		return nil
-	}
-	if err := checkRecord(s); err != nil {
-		return err
-	}
-	c.validRecords.Store(id, true)
-	return nil
+	_, known := c.validRecords.Load(hashRecord(s))
+	return known
 }
 
 // hashRecord hashes every field of s.
 func hashRecord(s sqlite.Signed) [sha256.Size]byte {
-	fields := fmt.Appendf(nil, "%q %v %v %q %q %d %v ", s.What, s.Host, s.Signers, s.Name, s.Sig, s.At.UnixMilli(), s.New)
-	return sha256.Sum256(append(fields, s.Record...))
+	b := make([]byte, 0, 1024)
+	b = binary.AppendVarint(b, s.At.UnixMilli())
+	for _, field := range [][]byte{[]byte(s.What), []byte(s.Name), []byte(s.Sig), s.Record, s.Host[:], s.New[:]} {
+		b = binary.AppendVarint(b, int64(len(field)))
+		b = append(b, field...)
+	}
+	for _, key := range s.Signers {
+		b = append(b, key[:]...)
+	}
+	return sha256.Sum256(b)
 }

@@ -217,22 +217,31 @@ func (job *restoreJob) checkCurrent(ctx context.Context, path string) (err error
 	if job.current.checkedOpen != nil {
 		check = f.RecheckWhile
 	}
+	verified := true
+	var signedErr error
 	if err := check(ctx, func(ctx context.Context) {
-		if !job.dryRun {
-			job.current.sum, job.current.sumErr = hashFile(ctx, path, io.Discard, func(done, total int64) { job.Progress("read the current store", done, total) })
-		}
+		runOnTwoCores(func() { job.hashCurrent(ctx) }, func() {
+			signedErr = f.Signed(ctx, func(s sqlite.Signed) error { verified = verified && job.checked.checkRecord(s) == nil; return nil })
+		})
 		job.Progress("check the current store", 0, 0)
 	}); err != nil {
 		return err
 	}
+	if signedErr != nil || verified {
+		return signedErr
+	}
 	// A damaged signed record would fail every backup of the restored store. A
 	// salvage leaves it out; that readmits no revoked host, so it needs no Force.
-	verified := true
-	err = f.Signed(ctx, func(s sqlite.Signed) error { verified = verified && job.checked.checkRecord(s) == nil; return nil })
-	if err != nil || verified {
-		return err
-	}
 	return job.salvageCurrent(ctx, path)
+}
+
+// hashCurrent hashes the current store for the manifest of its rollback copy.
+func (job *restoreJob) hashCurrent(ctx context.Context) {
+	if job.dryRun {
+		return
+	}
+	progress := func(done, total int64) { job.Progress("read the current store", done, total) }
+	job.current.sum, job.current.sumErr = hashFile(ctx, job.current.path, io.Discard, progress)
 }
 
 // copyCurrent copies the current store and its WAL into the work folder. The caller holds

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -20,7 +19,7 @@ const OmittedRotation = "{}"
 // checkRecords verifies every record that a host signed. The restored relay serves these
 // records again, and a restore compares their contents when it merges.
 func (v *verification) checkRecords(ctx context.Context, f *sqlite.File) error {
-	tally := recordTally{check: v.checked.checkRecord, oneCore: v.oneCore}
+	tally := recordTally{known: v.checked, oneCore: v.oneCore}
 	if err := f.Signed(ctx, tally.addRecord); err != nil {
 		return err
 	}
@@ -35,13 +34,13 @@ func (v *verification) checkRecords(ctx context.Context, f *sqlite.File) error {
 
 // A batch of records is checked when it reaches either limit.
 const (
-	maxPendingRecords = 256
+	maxPendingRecords = 1024
 	maxPendingBytes   = 1 << 20
 )
 
 // recordTally checks records in batches, and counts the results in the order of the records.
 type recordTally struct {
-	check        func(sqlite.Signed) error // safe for concurrent use
+	known        *checkResults // may be nil
 	oneCore      bool
 	pending      []sqlite.Signed
 	pendingBytes int
@@ -59,18 +58,15 @@ func (t *recordTally) addRecord(s sqlite.Signed) error {
 }
 
 func (t *recordTally) checkPending() {
-	faults := make([]error, len(t.pending))
-	var taken atomic.Int64
-	work := func() {
-		for i := taken.Add(1) - 1; i < int64(len(faults)); i = taken.Add(1) - 1 {
-			faults[i] = t.check(t.pending[i])
-		}
-	}
-	if t.oneCore {
-		work()
+	var faults, more []error
+	if half := len(t.pending) / 2; t.oneCore {
+		faults = t.known.checkBatch(t.pending)
 	} else {
-		runOnTwoCores(work)
+		runOnTwoCores(
+			func() { faults = t.known.checkBatch(t.pending[:half]) },
+			func() { more = t.known.checkBatch(t.pending[half:]) })
 	}
+	faults = append(faults, more...)
 	for i, s := range t.pending {
 		if faults[i] == nil {
 			continue
@@ -83,19 +79,21 @@ func (t *recordTally) checkPending() {
 	t.pending, t.pendingBytes = nil, 0
 }
 
-// runOnTwoCores calls work twice at once and waits for both. A panic reaches the caller.
-func runOnTwoCores(work func()) {
-	second := sync.OnceFunc(work)
+// runOnTwoCores calls two functions at once and waits for both. A panic reaches the caller.
+func runOnTwoCores(first, second func()) {
+	second = sync.OnceFunc(second)
 	go func() {
 		defer func() { _ = recover() }() // the deferred call below repeats it
 		second()
 	}()
 	defer second()
-	work()
+	first()
 }
 
 // checkRecord verifies a record as of its own time, because it may have expired since.
-func checkRecord(s sqlite.Signed) (err error) {
+func checkRecord(s sqlite.Signed) error { return checkRecordWith(s, wire.ParseRotation) }
+
+func checkRecordWith(s sqlite.Signed, parseRotation func([]byte) (wire.Rotation, error)) (err error) {
 	switch s.What {
 	case sqlite.SignedSenders: // after a rotation, a list is still signed by the earlier key
 		for _, k := range s.Signers {
@@ -130,7 +128,7 @@ func checkRecord(s sqlite.Signed) (err error) {
 		if string(s.Record) == OmittedRotation {
 			return nil
 		}
-		r, err := wire.ParseRotation(s.Record)
+		r, err := parseRotation(s.Record)
 		if err != nil {
 			return err
 		}

@@ -1,10 +1,14 @@
 package backup
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -12,7 +16,7 @@ func TestRecordsAreCountedInOrderAcrossBatches(t *testing.T) {
 	t.Parallel()
 	const total, valid = 2*maxPendingRecords + 3, 7
 	for _, oneCore := range []bool{true, false} {
-		tally := recordTally{check: checkRecord, oneCore: oneCore}
+		tally := recordTally{oneCore: oneCore}
 		for i := range total {
 			s := sqlite.Signed{What: sqlite.SignedRotation, Host: wire.PublicKey{byte(i), byte(i >> 8)}, Record: []byte("damaged")}
 			if i < valid {
@@ -26,6 +30,25 @@ func TestRecordsAreCountedInOrderAcrossBatches(t *testing.T) {
 		first := wire.PublicKey{valid}.Fingerprint()
 		if tally.checked != total || tally.bad != total-valid || !strings.Contains(tally.firstFault, first) {
 			t.Errorf("got %+v; want %d of %d invalid, first %s", tally, total-valid, total, first)
+		}
+	}
+}
+
+// Whichever byte of a rotation changes, a batch has the same results as separate checks.
+func TestBatchOfRecordsAgreesWithSeparateChecks(t *testing.T) {
+	t.Parallel()
+	from, to := backuptest.Key("alpha"), backuptest.Key("beta")
+	good := sqlite.Signed{What: sqlite.SignedRotation, Host: from.Public(), New: to.Public(),
+		Record: wire.MakeRotation(from, to, "alpha", wire.EncPublicKey{9}, day0)}
+	for _, known := range []*checkResults{nil, {}} {
+		for i := range good.Record {
+			changed := good
+			changed.Record = slices.Clone(good.Record)
+			changed.Record[i] ^= 1 << (i % 3)
+			want := fmt.Sprint([]error{nil, checkRecord(changed), nil})
+			for range 2 { // a failure must not be remembered as a success
+				testkit.Equal(t, fmt.Sprint("byte ", i), fmt.Sprint(known.checkBatch([]sqlite.Signed{good, changed, good})), want)
+			}
 		}
 	}
 }

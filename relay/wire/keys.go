@@ -67,11 +67,16 @@ func (k PublicKey) Thumbprint() string {
 
 // Verify reports whether sig is this key's signature of msg, in canonical base64.
 func (k PublicKey) Verify(msg []byte, sig string) bool {
+	b, ok := decodeSignature(sig)
+	return ok && ed25519.VerifyWithOptions(k[:], msg, b, asStandardLibrary)
+}
+
+func decodeSignature(sig string) (_ []byte, ok bool) {
 	if len(sig) != 88 {
-		return false
+		return nil, false
 	}
 	b, err := DecodeBase64(sig)
-	return err == nil && len(b) == ed25519.SignatureSize && ed25519.VerifyWithOptions(k[:], msg, b, asStandardLibrary)
+	return b, err == nil && len(b) == ed25519.SignatureSize
 }
 
 // asStandardLibrary accepts exactly the signatures that crypto/ed25519 accepts.
