@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -180,7 +181,7 @@ func (f *factWriter) writeHost(l string, k wire.PublicKey, labels []string, sc S
 	f.writeLine(err, "%s enc key %s %s %s", l, enc.EncPub, enc.Sig, formatTime(enc.At))
 	ad, err := r.EncAd(k)
 	f.writeLine(err, "%s enc ad %q %s %s", l, ad.Record, ad.Sig, formatTime(ad.At))
-	from, err := r.RotatedFrom(k, 1000)
+	from, err := r.RotatedFrom(k, math.MaxInt)
 	f.writeLine(err, "%s rotated from %v", l, f.keyLabels(from, false))
 	to, err := r.RotatedTo(k, 1000)
 	f.writeLine(err, "%s rotated to %v", l, f.keyLabels(to, false))

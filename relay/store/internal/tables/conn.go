@@ -41,6 +41,8 @@ type Conn struct {
 	OnError func(error)
 	// Fault lets tests fail a statement before or after it runs on SQLite.
 	Fault func(query string, done bool) error
+
+	openQueries int // calls of Query that are reading rows from SQLite
 }
 
 // statement is a prepared query. Its flags say whether it writes, whether it invalidates the
@@ -208,11 +210,18 @@ func (c *Conn) Query(each func(r Row) error, query string, args ...any) (err err
 		return c.recordFailure(err)
 	}
 	ctx := c.Context()
-	rows, err := s.QueryContext(ctx, c.args)
+	// The driver watches a context in a goroutine, which costs more than a lookup inside a scan.
+	watched := ctx
+	if c.openQueries > 0 {
+		watched = context.Background()
+	}
+	rows, err := s.QueryContext(watched, c.args)
 	if err != nil {
 		return c.recordFailure(err)
 	}
+	c.openQueries++
 	defer func() {
+		c.openQueries--
 		if e := rows.Close(); e != nil && err == nil {
 			err = c.recordFailure(e)
 		}

@@ -55,7 +55,7 @@ func (r Reader) findFormerDedup(k store.DedupKey, recent keyLister) (dedupEntry,
 
 const selectSameID = `SELECT sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at,
 	(SELECT lineage FROM former_keys WHERE host_pubkey = sender_pubkey),
-	(SELECT lineage FROM former_keys WHERE host_pubkey = target_pubkey) FROM dedup WHERE item_id = ? LIMIT ?`
+	(SELECT lineage FROM former_keys WHERE host_pubkey = target_pubkey) FROM dedup WHERE item_id = ? ` + limitParameter
 
 // rowsOfID returns the dedup rows of an ID. There may be more if it returns maxListedCopies or more.
 func (r Reader) rowsOfID(itemID string) ([]sameIDRow, error) {

@@ -56,3 +56,6 @@ func (c *Conn) queuedAndHeld(where, order string) string {
 	first := " ORDER BY " + order + " LIMIT ?3"
 	return c.byDialect(queued+" UNION ALL "+held, "SELECT * FROM (("+queued+first+") UNION ALL ("+held+first+")) i") + first
 }
+
+// limitParameter is "LIMIT ?" for a frequent query. SQLite recompiles the plain form on every run.
+const limitParameter = "LIMIT CAST(? AS bigint)"

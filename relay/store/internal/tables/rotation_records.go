@@ -158,8 +158,7 @@ func (r Reader) RotatedFrom(key wire.PublicKey, limit int) (keys []wire.PublicKe
 				keys, next = append(keys, k), append(next, k)
 			}
 			return nil
-		}, "SELECT old_pubkey FROM rotations WHERE new_pubkey = ? ORDER BY at DESC, old_pubkey DESC LIMIT ? + 0", // SQLite recompiles a plain LIMIT ? on every run
-			next[0], limit-len(keys))
+		}, "SELECT old_pubkey FROM rotations WHERE new_pubkey = ? ORDER BY at DESC, old_pubkey DESC "+limitParameter, next[0], limit-len(keys))
 		if err != nil {
 			return nil, err
 		}

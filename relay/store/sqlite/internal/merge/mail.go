@@ -184,6 +184,10 @@ func (m *merger) prepareInsert(it store.Item) error {
 	if err := m.tx.ForgetAcked(store.DedupKey{Sender: it.Sender, ItemID: it.ID, Target: it.Target}); err != nil {
 		return err
 	}
+	// Even an update of no row would clear the cache of each host's former keys.
+	if idle, err := m.tx.Conn.Exists("SELECT 1 FROM former_keys WHERE host_pubkey = ? AND sent <> 1", it.Sender); !idle || err != nil {
+		return err
+	}
 	return m.tx.Conn.Run("UPDATE former_keys SET sent = 1 WHERE host_pubkey = ?", it.Sender)
 }
 
