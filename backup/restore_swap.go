@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
 // swap puts the new store in place. The restore is committed once the rename has
@@ -40,6 +41,8 @@ func (job *restoreJob) swap(ctx context.Context) error {
 	job.swapped = true
 	if err := errors.Join(err, safefile.Sync(job.StoreDir)); err != nil {
 		lateErr = fmt.Errorf("%w, but the disk reported an error: %w; check the disk before you start the relay", ErrRestored, err)
+	} else {
+		sqlite.ClearDamage(job.StoreDir, job.Log)
 	}
 	job.Log.Info("store restored", "from", job.Source, "epoch", job.receipt.To, "rollback", job.receipt.Rollback)
 	if err := errors.Join(job.runStep("keep", func() error { return finishRestore(job.workDir, job.StoreDir) }), job.runStep("prune", job.pruneRollbacks)); err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"time"
@@ -23,7 +24,7 @@ const damageMarker = "relay.damaged"
 var _ store.DamageReporter = (*Store)(nil)
 
 // Damage returns the first corruption error of any read or write, or nil. The error
-// matches ErrDamaged. It persists until the store passes Check when it is opened.
+// matches ErrDamaged. It persists until a restore, or until the store passes Check when it is opened.
 func (s *Store) Damage() error {
 	if err := s.damage.Load(); err != nil {
 		return *err
@@ -50,8 +51,16 @@ func (s *Store) recordDamage(err error) {
 	}
 }
 
+// ClearDamage removes any record of damage in dir, so that the next start does not check the whole
+// store. The caller holds the lock, and the store that is durably in place has passed its checks.
+func ClearDamage(dir string, log *slog.Logger) {
+	if err := os.Remove(filepath.Join(dir, damageMarker)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		log.Warn("cannot remove the damage record; the next start checks the database again", "err", err)
+	}
+}
+
 // recheckDamage checks the whole store if damage was recorded. However the file was
-// restored or repaired, passing the check is what clears the record.
+// repaired, passing the check clears the record.
 func (s *Store) recheckDamage(ctx context.Context) error {
 	marker := filepath.Join(s.dir, damageMarker)
 	if _, err := os.Lstat(marker); errors.Is(err, fs.ErrNotExist) {
@@ -68,9 +77,7 @@ func (s *Store) recheckDamage(ctx context.Context) error {
 		s.recordDamage(tables.Tag(err, ErrDamaged))
 		return nil
 	}
-	if err := os.Remove(marker); err != nil {
-		s.log.Warn("cannot remove the damage record; the next start checks the database again", "err", err)
-	}
+	ClearDamage(s.dir, s.log)
 	return nil
 }
 

@@ -162,6 +162,9 @@ func TestRestoreWithRestartOfADamagedStore(t *testing.T) {
 		t.Errorf("the relay has restarted without --force:\n%s", p.Output)
 	}
 	run("restore", file, "--restart", "--yes", "--force").want(t, 0, "its readable rows were merged")
+	if strings.Contains(p.Output.String(), "damage was found earlier") {
+		t.Errorf("the relay has checked the restored store again:\n%s", p.Output)
+	}
 	run("backup").want(t, 0, "")
 	if got, err := beta.tryEnrol(p.url, nil); err != nil || got.enrol != http.StatusForbidden {
 		t.Errorf("the revoked host enrols: got %+v, %v; want 403", got, err)

@@ -152,7 +152,7 @@ func TestRestoreCommand(t *testing.T) {
 
 	// The printed undo command must be quoted correctly for a shell.
 	undo := exec.Command("sh", "-c", strings.Replace(r.Undo, "agentmbx", testkit.Program(t), 1))
-	if out, err := undo.CombinedOutput(); err != nil || !bytes.Contains(out, []byte("takes a backup immediately")) {
+	if out, err := undo.CombinedOutput(); err != nil || !bytes.Contains(out, []byte("will take a backup")) {
 		t.Fatalf("%s: %v\n%s", r.Undo, err, out)
 	}
 	p = serve(t, dir)

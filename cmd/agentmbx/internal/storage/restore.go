@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,6 +25,8 @@ type RestoreOptions struct {
 	KeyLost       bool   // ignore the configured relay key; a rekey must follow
 	IsLatest      bool   // see MeansLatest
 	Identity      string // file of age identities; "" uses the configured one
+	// Restorer, if set, lets a restore reuse the checks of its dry run.
+	Restorer *backup.Restorer
 }
 
 // Restore replaces a stopped relay's store with source, an absolute path or an s3:// URL,
@@ -40,7 +43,7 @@ func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source s
 		return err
 	}
 	r.dryRun, r.o.Force, r.o.KeyLost = o.DryRun, o.Force, o.KeyLost
-	r.isLatest = o.IsLatest
+	r.isLatest, r.stages = o.IsLatest, cmp.Or(o.Restorer, r.stages)
 	removeFolder, err := makeFolder(s.StoreDir)
 	if err != nil {
 		return err

@@ -66,7 +66,7 @@ backup enrol again automatically.
 The restore is atomic. The store that it replaces is kept in the rollback folder
 inside the store's folder, and the command prints how to undo the restore. The backup
 must be this relay's own; one from before a rekey is bound to the current key. The
-relay takes a new backup as soon as it starts.
+relay then takes a new backup; a large one first lets its hosts reconnect.
 
 If the relay key is lost, use --key-lost, and then run agentmbx relay rekey.
 MBX_RELAY_KEY and relay.key are then ignored, so they may already hold the new key.
@@ -165,7 +165,7 @@ func (c *restoreCommand) onStore(ctx context.Context, s config.Settings, name st
 	if err := c.confirmStopped(ctx, s, file); err != nil {
 		return errkind.With(errkind.Of(err), err)
 	}
-	next := "start the relay, which takes a backup immediately: " + s.StartCommand()
+	next := "start the relay, which will take a backup: " + s.StartCommand()
 	if c.KeyLost {
 		next = "replace the lost key: agentmbx relay rekey --store-dir " + s.StoreDir
 	}
@@ -178,6 +178,7 @@ func (c *restoreCommand) confirmStopped(ctx context.Context, s config.Settings, 
 	if !c.restart || c.DryRun || c.flags.Yes || !cmdutil.Interactive(c.e.In) {
 		return nil
 	}
+	c.Restorer = new(backup.Restorer)
 	preview := c.RestoreOptions
 	preview.DryRun = true
 	return storage.Restore(ctx, c.e, s, file, preview, func(plan backup.RestoreReceipt) error {

@@ -145,7 +145,7 @@ func (c *restoreCommand) viaRelay(ctx context.Context, relay *api.Client, a admi
 	}
 	status := strings.Join([]string{"agentmbx relay status", selectionFlags(c.cmd, c.target, relay.Location())}, " ")
 	report := func(r backup.RestoreReceipt) error {
-		return c.print(r, "the relay is serving again, and takes a backup immediately; check it with "+strings.TrimSpace(status))
+		return c.print(r, "the relay is serving again, and will take a backup; check it with "+strings.TrimSpace(status))
 	}
 	if c.DryRun {
 		return report(receipt)
