@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -23,11 +24,10 @@ type currentStore struct {
 	exists  bool
 	path    string // the checkpointed file to read; "" if the store is unreadable
 	info    store.Info
-	damage  error   // why it cannot be read or trusted
-	copied  bool    // path is a copy, because the original could not be checkpointed
-	sum     *digest // of the file at path; nil in a dry run
-	sumErr  error
-	salvage *sqlite.Salvage // its readable rows if it is damaged; nil if there are none
+	damage  error                   // why it cannot be read or trusted
+	copied  bool                    // path is a copy, because the original could not be checkpointed
+	hash    func() (*digest, error) // hashes the file at path, once; nil in a dry run
+	salvage *sqlite.Salvage         // its readable rows if it is damaged; nil if there are none
 
 	previewErr error // why a preview could not salvage a store that is being served
 	// checkedOpen is the store's file if that passed a full check while it was being served.
@@ -213,6 +213,11 @@ func (job *restoreJob) checkCurrent(ctx context.Context, path string) (err error
 		return err
 	}
 	job.current.path = path
+	if !job.dryRun {
+		job.current.hash = sync.OnceValues(func() (*digest, error) {
+			return hashFile(ctx, path, io.Discard, func(done, total int64) { job.Progress("merge", done, total) })
+		})
+	}
 	check := f.CheckWhile
 	if job.current.checkedOpen != nil {
 		check = f.RecheckWhile
@@ -220,10 +225,7 @@ func (job *restoreJob) checkCurrent(ctx context.Context, path string) (err error
 	verified := true
 	var signedErr error
 	if err := check(ctx, func(ctx context.Context) {
-		runOnTwoCores(func() { job.hashCurrent(ctx) }, func() {
-			signedErr = f.Signed(ctx, func(s sqlite.Signed) error { verified = verified && job.checked.checkRecord(s) == nil; return nil })
-		})
-		job.Progress("check the current store", 0, 0)
+		signedErr = f.Signed(ctx, func(s sqlite.Signed) error { verified = verified && job.checked.checkRecord(s) == nil; return nil })
 	}); err != nil {
 		return err
 	}
@@ -233,15 +235,6 @@ func (job *restoreJob) checkCurrent(ctx context.Context, path string) (err error
 	// A damaged signed record would fail every backup of the restored store. A
 	// salvage leaves it out; that readmits no revoked host, so it needs no Force.
 	return job.salvageCurrent(ctx, path)
-}
-
-// hashCurrent hashes the current store for the manifest of its rollback copy.
-func (job *restoreJob) hashCurrent(ctx context.Context) {
-	if job.dryRun {
-		return
-	}
-	progress := func(done, total int64) { job.Progress("read the current store", done, total) }
-	job.current.sum, job.current.sumErr = hashFile(ctx, job.current.path, io.Discard, progress)
 }
 
 // copyCurrent copies the current store and its WAL into the work folder. The caller holds

@@ -46,7 +46,10 @@ func (job *restoreJob) mergeIntoCopy(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		result, err := job.mergeCurrent(ctx, o)
+		var result sqlite.MergeResult
+		runOnTwoCores(
+			func() { result, err = job.mergeCurrent(ctx, o) },
+			func() { _, _ = job.hashRollback() }) // finishReceipt takes the result
 		switch {
 		case err == nil:
 			job.receipt.Carried, job.receipt.After = result, result.After

@@ -58,6 +58,11 @@ func (job *restoreJob) addWarning(format string, args ...any) {
 // finishReceipt completes the receipt and encodes it for the relay log. It runs inside the
 // merge transaction.
 func (job *restoreJob) finishReceipt(c sqlite.MergeResult) ([]byte, error) {
+	if sum, err := job.hashRollback(); err != nil {
+		return nil, err
+	} else if sum != nil {
+		job.receipt.RollbackBytes, job.receipt.RollbackSHA = sum.n, sum.hex()
+	}
 	job.receipt.Warnings = slices.Clone(job.earlyWarnings) // it is called again when a merge is retried
 	job.receipt.Carried, job.receipt.After, job.receipt.NewerMail = c, c.After, c.NewerMail
 	job.receipt.LostHosts = new(int64(len(c.LostHosts)))

@@ -66,14 +66,16 @@ func (job *restoreJob) nameRollback() error {
 		return nil
 	}
 	job.receipt.Undo = RestoreCommand(job.receipt.Rollback, job.StoreDir, false)
-	if job.receipt.Removed, err = job.surplusRollbacks(); err != nil {
-		return err
+	job.receipt.Removed, err = job.surplusRollbacks()
+	return err
+}
+
+// hashRollback returns the digest for the replaced store's manifest, or nil if it gets none.
+func (job *restoreJob) hashRollback() (*digest, error) {
+	if job.dryRun || !job.current.isIntact() {
+		return nil, nil
 	}
-	if job.dryRun || job.current.sumErr != nil {
-		return job.current.sumErr
-	}
-	job.receipt.RollbackBytes, job.receipt.RollbackSHA = job.current.sum.n, job.current.sum.hex()
-	return nil
+	return job.current.hash()
 }
 
 // saveRollback puts the current store into the work folder's rollback folder, as a hard
