@@ -12,7 +12,7 @@ import (
 type Signed struct {
 	What    string           // one of the Signed constants
 	Host    wire.PublicKey   // the host that it belongs to
-	Signers []wire.PublicKey // possible signers: the host's key and its former keys
+	Signers []wire.PublicKey // possible signers: the host's key and, if the record names another, its former keys
 	Name    string           // the host's name, if the record does not contain it
 	Record  []byte           // for SignedEncKey, the encryption key
 	Sig     string
@@ -48,7 +48,7 @@ func (f *File) EachSigned(ctx context.Context, each func(Signed) error) error {
 			if err := f.Conn.Query(func(r tables.Row) error {
 				s := Signed{What: kind.what, Host: r.Key(0), Record: r.Bytes(1), Sig: r.Text(2), Name: r.Text(3), At: r.Time(4), New: r.Key(5)}
 				s.Signers = []wire.PublicKey{s.Host}
-				if kind.what == SignedSenders {
+				if kind.what == SignedSenders && namedSigner(s.Record) != s.Host {
 					former, err := tables.Reader{Conn: f.Conn}.RotatedFrom(s.Host, maxFormerKeys)
 					if err != nil {
 						return err
@@ -71,14 +71,20 @@ func (f *File) EachSigned(ctx context.Context, each func(Signed) error) error {
 // imported store has lists that rotations moved, but lacks the rotations themselves,
 // because the TypeScript relay did not keep them.
 func (f *File) revokedSigner(list []byte) []wire.PublicKey {
+	key := namedSigner(list)
+	if e, err := (tables.Reader{Conn: f.Conn}).Enrolment(key); err != nil || e.Live() {
+		return nil // other checks report unreadable rows
+	}
+	return []wire.PublicKey{key}
+}
+
+// namedSigner returns the host key named in a sender list, or zero if the list is malformed.
+func namedSigner(list []byte) wire.PublicKey {
 	var by struct {
 		Key wire.PublicKey `json:"host_pubkey"`
 	}
 	if wire.Decode(list, &by) != nil {
-		return nil
+		return wire.PublicKey{}
 	}
-	if e, err := (tables.Reader{Conn: f.Conn}).Enrolment(by.Key); err != nil || e.Live() {
-		return nil // other checks report unreadable rows
-	}
-	return []wire.PublicKey{by.Key}
+	return by.Key
 }
