@@ -1,11 +1,14 @@
 package backup
 
 import (
+	"context"
+	"database/sql"
 	"errors"
 	"os"
 	"path/filepath"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -195,4 +198,41 @@ func TestHashOfASignedRecordCoversEveryField(t *testing.T) {
 		hashes[hashRecord(s)] = true
 	}
 	testkit.Equal(t, "different hashes", len(hashes), 1+reflect.TypeFor[sqlite.Signed]().NumField())
+}
+
+// The check during the outage must find whatever a full check finds outside the dedup tables.
+//
+//test:slow
+func TestRecheckFindsEachDamagedPageOutsideDedup(t *testing.T) {
+	t.Parallel()
+	whole, path := manyRefusals(t).db, filepath.Join(t.TempDir(), sqlite.FileName)
+	backuptest.WriteFile(t, path, whole)
+	var dedupPages string
+	db := testkit.Must(sql.Open("sqlite", path))
+	err := db.QueryRow("SELECT group_concat(pageno, ' ') FROM dbstat WHERE name LIKE 'dedup%'").Scan(&dedupPages)
+	testkit.NoError(t, errors.Join(err, db.Close()))
+	found := 0
+	for page := 1; page <= len(whole)/pageBytes; page++ {
+		if slices.Contains(strings.Fields(dedupPages), strconv.Itoa(page)) {
+			continue
+		}
+		damaged := slices.Clone(whole)
+		clear(damaged[(page-1)*pageBytes : page*pageBytes])
+		backuptest.WriteFile(t, path, damaged)
+		f, err := sqlite.OpenFile(path)
+		if sqlite.Damaged(err) {
+			continue
+		}
+		testkit.NoError(t, err)
+		want, got := f.Check(t.Context()), f.RecheckWhile(t.Context(), func(context.Context) {})
+		testkit.NoError(t, f.Close())
+		if sqlite.Damaged(got) != sqlite.Damaged(want) {
+			t.Errorf("page %d: got %v; want %v", page, got, want)
+		} else if got != nil {
+			found++
+		}
+	}
+	if found < 50 {
+		t.Errorf("got %d damaged pages; want one for each table and index", found)
+	}
 }
