@@ -75,6 +75,8 @@ func (job *restoreJob) finishReceipt(c sqlite.MergeResult) ([]byte, error) {
 	case job.current.previewErr != nil:
 		job.addWarning("the current store is damaged (%s): the restore merges its readable rows, but these figures omit them, because it could not be copied: %s",
 			firstLine(job.current.damage), firstLine(job.current.previewErr))
+	case job.current.salvage != nil && job.current.damage != nil && job.dryRun:
+		job.addWarning("the current store is damaged (%s): the restore merges its readable rows", firstLine(job.current.damage))
 	case job.current.salvage != nil && job.current.damage != nil:
 		job.addWarning("the replaced store is damaged (%s): its readable rows were merged", firstLine(job.current.damage))
 	case !job.current.isIntact() && len(job.accessRecords) > 0:

@@ -52,7 +52,7 @@ func summariseRestore(r backup.RestoreReceipt, details Facts) Summary {
 		s.Rows.add("copy", "from the bucket")
 	}
 	if r.Undo == "" && r.Rollback != "" {
-		s.Rows.addAs(admin.SeverityWarning, "undo", "not possible: the store is damaged, but its files are kept")
+		s.Rows.addAs(admin.SeverityWarning, "undo", "not possible: the store is damaged, but its files are kept in "+filepath.Dir(r.Rollback))
 	}
 	if len(r.LostHostNames) > 0 {
 		s.Details.add("enrol again", listSome(quoteNames(r.LostHostNames), lost))

@@ -19,7 +19,11 @@ func (m *merger) rebindBackup() error {
 	if err := rekey.Bind(m.tx, in.RelayKey, m.opts.Key, &receipt); err != nil {
 		return fmt.Errorf("bind the backup to the current key: %w", err)
 	}
-	m.addWarning("the backup predates a rekey: it was bound to %s and is now bound to the current key, %s; %d expiry notices were signed again",
-		in.RelayKey.Fingerprint(), m.opts.Key.Public().Fingerprint(), receipt.Notices)
+	notices := ""
+	if receipt.Notices > 0 {
+		notices = fmt.Sprintf("; %d expiry notices were signed again", receipt.Notices)
+	}
+	m.addWarning("the backup predates a rekey: it was bound to %s and is now bound to the current key, %s%s",
+		in.RelayKey.Fingerprint(), m.opts.Key.Public().Fingerprint(), notices)
 	return nil
 }
