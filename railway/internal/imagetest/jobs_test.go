@@ -11,6 +11,8 @@ import (
 
 	_ "modernc.org/sqlite"
 
+	"github.com/charmbracelet/x/ansi"
+
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -93,12 +95,14 @@ func (o *owner) checkRestored(before snapshot) (epoch string) {
 	return after.Epoch
 }
 
-// confirmRestore runs a restore that asks, and returns its output.
+// confirmRestore runs a restore that asks, and returns its output without colours.
 func (o *owner) confirmRestore(command string) string {
 	before := o.takeSnapshot()
 	printed := o.runInTerminal(command, "yes")
-	testkit.Contains(o.t, "the output", printed, o.checkRestored(before))
-	return printed
+	testkit.Contains(o.t, "the output", printed, "Restored relay.example to ")
+	epoch := o.checkRestored(before)
+	testkit.Contains(o.t, "the log", o.run("railway ssh -- agentmbx relay log --op restore --json"), epoch)
+	return ansi.Strip(printed)
 }
 
 func (o *owner) restore(backup string) (printed string) {
@@ -110,7 +114,7 @@ func (o *owner) restore(backup string) (printed string) {
 // undo returns to a store that holds delivered mail, and lacks the newest mail and revocation.
 func (o *owner) undo(restoreOutput string) {
 	o.backUpThenChange()
-	o.confirmRestore("railway ssh -- " + o.find(`(?m)^to go back +(.+)`, restoreOutput))
+	o.confirmRestore("railway ssh -- " + o.find(`(?m)^to go back: (.+)`, restoreOutput))
 }
 
 // damageStore zeroes the page whose number a query returns, and begins a deployment. A relay that

@@ -68,13 +68,13 @@ func (r readOnlyRoot) run(args ...string) commandResult {
 	return runToEnd(r.t, r.command(args...))
 }
 
-// deliver adds the rows of 40,000 delivered messages, too many to sort in SQLite's cache.
+// deliver adds the rows of 50,000 delivered messages, too many to sort in memory.
 func (r readOnlyRoot) deliver() {
 	db, err := sql.Open("sqlite", r.dir+"/relay.db")
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	_, err = db.Exec(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 40000)
+	_, err = db.Exec(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 50000)
 		INSERT INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at)
 		SELECT randomblob(32), printf('%026d', i), zeroblob(32), zeroblob(32), i, unixepoch() * 1000 FROM n`)
 	if err := errors.Join(err, db.Close()); err != nil {
