@@ -123,7 +123,12 @@ func TestPlans(t *testing.T) {
 			return tx.DenialsNaming("", "client", func(store.Denial) bool { return true })
 		},
 			[]string{"deny_client_id (client_id=?)"}, false},
-		{"prune denials", func(tx store.Tx) error { _, err := tx.PruneDenials(at, at, 10); return err },
+		{"prune denials", func(tx store.Tx) error {
+			long := at.Add(-time.Hour)
+			errAdd := tx.AddDenial(store.Denial{ClientID: "ended", Source: "operator", AddedAt: long.Add(-time.Hour), Until: long})
+			_, err := tx.PruneDenials(at, at, 10)
+			return errors.Join(errAdd, err)
+		},
 			[]string{"COVERING INDEX deny_until (until<", "INTEGER PRIMARY KEY (rowid=?)"}, false},
 		{"a deny list", func(tx store.Tx) error {
 			_, err := tx.DenyList("jti")

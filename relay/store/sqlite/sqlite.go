@@ -407,3 +407,16 @@ func (s *Store) HostVersion() (version uint64, stable bool) {
 	version, stable = s.hostVersion.Get()
 	return version, stable && !s.closed.Load()
 }
+
+// VersionOfHost is like [Store.HostVersion] for what is stored about one key, including its sender list
+// and the epoch. It ignores most changes to other hosts.
+func (s *Store) VersionOfHost(key wire.PublicKey) (version uint64, stable bool) {
+	version, stable = s.hostVersion.OfHost(key)
+	return version, stable && !s.closed.Load()
+}
+
+// VersionOfQueue is like [Store.VersionOfHost], and also changes when the key's queue gets an item.
+func (s *Store) VersionOfQueue(key wire.PublicKey) (version uint64, stable bool) {
+	version, stable = s.hostVersion.OfQueue(key)
+	return version, stable && !s.closed.Load()
+}

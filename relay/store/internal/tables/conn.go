@@ -21,6 +21,7 @@ type Conn struct {
 	stmts  map[string]statement
 	args   []driver.NamedValue
 	hosts  hostCache
+	scoped bool // see writeScoped
 
 	inserts          *insertBuffer // nil except on a store's writer
 	prefetched       *prefetched   // nil except on a remote writer
@@ -46,12 +47,12 @@ type Conn struct {
 }
 
 // statement is a prepared query. Its flags say whether it writes, whether it invalidates the
-// cache of hosts, and whether buffered items must be inserted before it runs.
+// cache of hosts or the versions of keys, and whether buffered items must be inserted before it runs.
 type statement struct {
 	driverStatement // nil on a remote connection
 
-	writes, changesHosts, needsItems bool
-	written                          []string // see tablesWrittenBy; only for a write on a remote connection
+	writes, changesHosts, changesKeys, needsItems bool
+	written                                       []string // see tablesWrittenBy; only for a write on a remote connection
 }
 
 func mayWrite(query string) bool { return !strings.HasPrefix(query, "SELECT") }
@@ -103,6 +104,7 @@ func (c *Conn) prepareStatement(query string, args []any) (driverStatement, erro
 	s, ok := c.stmts[query]
 	if !ok {
 		s = statement{writes: mayWrite(query), changesHosts: ChangesHosts(query), needsItems: needsItems(query)}
+		s.changesKeys = s.writes && mentionsAny(query, keyTables)
 		if c.local != nil {
 			p, err := c.local.Prepare(query)
 			if err != nil {
@@ -124,9 +126,15 @@ func (c *Conn) prepareStatement(query string, args []any) (driverStatement, erro
 		c.prefetched.invalidate(s.written)
 		c.results.invalidate(s.written)
 	}
-	if s.changesHosts {
+	switch {
+	case c.scoped && s.changesHosts:
+		c.hosts.version.begin(&c.hosts.version.hosts)
+	case c.scoped:
+	case s.changesHosts:
 		c.hosts.invalidate()
-	} else if strings.HasPrefix(query, "ROLLBACK") {
+	case s.changesKeys && c.hosts.version != nil:
+		c.hosts.version.begin(&c.hosts.version.shared)
+	case strings.HasPrefix(query, "ROLLBACK"):
 		c.hosts.clear()
 	}
 	if c.remote != nil {

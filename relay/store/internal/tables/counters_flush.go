@@ -31,7 +31,14 @@ func (c *counters) flush() error {
 		if err := c.refreshOldest(k, v); err != nil {
 			return err
 		}
-		return writeIfChanged(c, v, func(q queueRow) error { return putQueue(rows, k, q, v.stored) })
+		return writeIfChanged(c, v, func(q queueRow) error {
+			forget := func(_ *hostCache, version *HostVersion) {
+				if q.nextSeq != v.stored.nextSeq || q.queuedCount() > v.stored.queuedCount() {
+					version.begin(&version.ofQueue[slotOf(k)])
+				}
+			}
+			return db.writeScoped(forget, func() error { return putQueue(rows, k, q, v.stored) })
+		})
 	}); err != nil {
 		return err
 	}

@@ -98,8 +98,11 @@ func (t *Tx) ReplaceDenials(list []store.Denial, last int64) error {
 }
 
 func (t *Tx) PruneDenials(ended, added time.Time, limit int) (int64, error) {
-	return t.Conn.Exec("DELETE FROM deny WHERE "+t.Conn.inSubquery("id",
-		`SELECT id FROM deny INDEXED BY deny_until WHERE until < ? AND added_at < ? ORDER BY until, id LIMIT ?`), ended, added, limit)
+	const outdated = "SELECT id FROM deny INDEXED BY deny_until WHERE until < ? AND added_at < ? ORDER BY until, id LIMIT ?"
+	if found, err := t.Conn.Exists(outdated, ended, added, 1); err != nil || !found { // even an empty DELETE clears the caches
+		return 0, err
+	}
+	return t.Conn.Exec("DELETE FROM deny WHERE "+t.Conn.inSubquery("id", outdated), ended, added, limit)
 }
 
 // DenyListColumns are the columns that DenyListOf reads.

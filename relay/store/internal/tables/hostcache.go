@@ -3,7 +3,6 @@ package tables
 import (
 	"bytes"
 	"errors"
-	"sync/atomic"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -41,23 +40,8 @@ func (h *hostCache) clear() { *h = hostCache{version: h.version} }
 func (h *hostCache) invalidate() {
 	h.clear()
 	if h.version != nil {
-		h.version.beginChange()
+		h.version.begin(&h.version.hosts, &h.version.shared)
 	}
-}
-
-// HostVersion counts the changes to hostTables. It is odd while one is in progress.
-// Only the writer changes it.
-type HostVersion struct{ n atomic.Uint64 }
-
-func (v *HostVersion) beginChange() { v.n.Or(1) }
-
-// End marks the end of a transaction.
-func (v *HostVersion) End() { v.n.Add(v.n.Load() & 1) }
-
-// Get returns the version, and false while a change is in progress.
-func (v *HostVersion) Get() (version uint64, stable bool) {
-	version = v.n.Load()
-	return version, version&1 == 0
 }
 
 // memo holds the results of a lookup, including store.ErrNotFound.
@@ -68,8 +52,8 @@ type memoEntry[V any] struct {
 	err   error
 }
 
-// memoSize limits a memo's size. A full memo is cleared.
-const memoSize = 4096
+// memoSize limits a memo's size. A full memo drops an arbitrary entry.
+const memoSize = 16384
 
 func (m *memo[K, V]) getOrRead(key K, read func() (V, error)) (V, error) {
 	if e, ok := (*m)[key]; ok {
@@ -83,8 +67,14 @@ func (m *memo[K, V]) getOrRead(key K, read func() (V, error)) (V, error) {
 }
 
 func (m *memo[K, V]) put(key K, e memoEntry[V]) {
-	if *m == nil || len(*m) >= memoSize {
+	if *m == nil {
 		*m = memo[K, V]{}
+	}
+	if len(*m) >= memoSize {
+		for other := range *m {
+			delete(*m, other)
+			break
+		}
 	}
 	(*m)[key] = e
 }

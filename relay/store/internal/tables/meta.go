@@ -43,7 +43,9 @@ func (r Reader) Info() (in store.Info, err error) {
 
 func (t *Tx) SetEpoch(epoch string) error { return t.SetMeta("epoch", epoch) }
 
-func (t *Tx) SetHeartbeat(at time.Time) error { return t.SetMeta("heartbeat", at) }
+func (t *Tx) SetHeartbeat(at time.Time) error {
+	return t.Conn.writeScoped(func(h *hostCache, _ *HostVersion) { clear(h.info) }, func() error { return t.SetMeta("heartbeat", at) })
+}
 
 // SetMeta stores a value in the meta table.
 func (t *Tx) SetMeta(k string, v any) error {

@@ -50,8 +50,14 @@ func (t *Tx) PutSenderList(l store.SenderList) error {
 		return err
 	}
 	packed := packKeys(l.Senders)
-	if err := t.Conn.Send(upsert("sender_lists", "target_pubkey", "target_pubkey, senders, iat, record, sig"),
-		l.Target, packed, l.IAT, l.Record, l.Sig); err != nil {
+	forget := func(h *hostCache, v *HostVersion) {
+		h.listings = nil
+		v.begin(&v.ofHost[slotOf(l.Target)])
+	}
+	err = t.Conn.writeScoped(forget, func() error {
+		return t.Conn.Send(upsert("sender_lists", "target_pubkey", "target_pubkey, senders, iat, record, sig"), l.Target, packed, l.IAT, l.Record, l.Sig)
+	})
+	if err != nil {
 		return err
 	}
 	return t.indexSenders(l.Target, was, packed)
