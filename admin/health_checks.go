@@ -101,6 +101,7 @@ func (s *survey) checkRelay(ctx context.Context) (err error) {
 	if s.Status.Status, err = s.l.o.Relay.Status(ctx); err != nil {
 		return err
 	}
+	s.add(health.Overloaded.If(s.l.o.Relay.Overloaded()))
 	for _, f := range s.l.o.Relay.Findings(s.Status.Status) {
 		c := health.Lookup(f.ID).When(f.Text)
 		switch c.Kind {

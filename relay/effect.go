@@ -62,10 +62,17 @@ func (tx *txn) emitEffect(e Effect) error {
 	}
 	e.Item.Wire = nil
 	tx.effects = append(tx.effects, e)
-	if e.Kind == Held || e.Kind == Released || e.Kind == Discarded {
-		if err := tx.recordWithheld(e); err != nil {
-			return err
-		}
+	var err error
+	switch e.Kind {
+	case Held, Released, Discarded:
+		err = tx.recordWithheld(e)
+	case Revoked, Purged:
+		err = tx.notifyListers(e.Host)
+	case Rotated: // the lists name the new key by now
+		err = tx.notifyListers(e.Other)
+	}
+	if err != nil {
+		return err
 	}
 	e.wakePolls(tx)
 	for _, o := range tx.r.observers {

@@ -49,8 +49,8 @@ func (r *Relay) findCandidates(ctx context.Context, h SignedHeaders, hostVersion
 	if wire.CheckHopTime(h.TS, now) != nil || h.Sig == "" {
 		return nil, errUnauthenticated
 	}
-	version, stable := hostVersion()
-	cached := r.callers.get(version, h.callerName(), now)
+	version, stable := r.callerVersion(h, hostVersion)
+	cached := r.callers.list(h.callerName(), version, now)
 	if stable && !r.Suspended() && r.cachedStillValid(h, cached, now) {
 		return slices.Clone(cached), nil
 	}
@@ -71,7 +71,7 @@ func (r *Relay) findCandidates(ctx context.Context, h SignedHeaders, hostVersion
 		return nil
 	})
 	if stable && err == nil && !slices.ContainsFunc(list, func(c Candidate) bool { return c.refusal != nil }) {
-		r.callers.put(version, h.callerName(), cachedCallers{slices.Clone(list), now})
+		r.callers.put(h.callerName(), version, cachedCallers{slices.Clone(list), now})
 	}
 	return list, storeError(err)
 }
@@ -172,9 +172,9 @@ func (r *Relay) isCallerCached(key wire.PublicKey) bool {
 	if r.Shared() {
 		return false
 	}
-	version, stable := r.store.HostVersion()
 	h, now := SignedHeaders{Key: key.String()}, r.now()
-	return stable && r.cachedStillValid(h, r.callers.get(version, h.callerName(), now), now)
+	version, stable := r.callerVersion(h, r.store.HostVersion)
+	return stable && r.cachedStillValid(h, r.callers.list(h.callerName(), version, now), now)
 }
 
 // recheckCaller checks a caller again inside a transaction. It may have been revoked,

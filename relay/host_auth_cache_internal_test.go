@@ -11,14 +11,14 @@ import (
 func TestCallerCacheIsBounded(t *testing.T) {
 	t.Parallel()
 	var c callerCache
-	for i := range 2*maxCachedCallers + 1 {
+	for i := range 2*maxCacheEntries + 1 {
 		name := callerName{key: strconv.Itoa(i)}
-		c.put(0, name, cachedCallers{list: []Candidate{{}}})
-		if c.get(0, name, time.Time{}) == nil {
+		c.put(name, 0, cachedCallers{list: []Candidate{{}}})
+		if c.list(name, 0, time.Time{}) == nil {
 			t.Fatalf("entry %d: got nothing; want the entry that was just stored", i)
 		}
-		if len(c.entries) > maxCachedCallers {
-			t.Fatalf("got %d entries; want at most %d", len(c.entries), maxCachedCallers)
+		if len(c.entries) > maxCacheEntries {
+			t.Fatalf("got %d entries; want at most %d", len(c.entries), maxCacheEntries)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
@@ -50,33 +51,78 @@ func (r *Relay) Rotations(ctx context.Context, keys []wire.PublicKey) (records [
 // LookUpPeers is like [Relay.Rotations], and also returns those of keys and former that
 // belong to a revoked host. It returns no records for former.
 func (r *Relay) LookUpPeers(ctx context.Context, keys, former []wire.PublicKey) (records [][]byte, more bool, revoked []wire.PublicKey, err error) {
-	if len(keys) > MaxRotationKeys || len(former) > MaxFormerKeys {
-		return nil, false, nil, newError(BadRequest, "BAD_BATCH", fmt.Sprintf("more than %d keys or %d former keys", MaxRotationKeys, MaxFormerKeys))
+	l, _, err := r.lookUpPeers(ctx, wire.PublicKey{}, keys, former)
+	return l.Records, l.More, l.Revoked, err
+}
+
+// lookupID is the hash of a lookup's arguments.
+type lookupID [sha256.Size]byte
+
+func newLookupID(watcher wire.PublicKey, keys, former []wire.PublicKey) lookupID {
+	b := append(make([]byte, 0, 1+len(watcher)*(1+len(keys)+len(former))), byte(len(keys)))
+	for _, list := range [][]wire.PublicKey{{watcher}, keys, former} {
+		for _, key := range list {
+			b = append(b, key[:]...)
+		}
 	}
-	var chains []*chainCursor
+	return sha256.Sum256(b)
+}
+
+// cachedLookup is a lookup that found no record.
+type cachedLookup struct {
+	revoked []wire.PublicKey
+	watched bool
+	at      time.Time
+}
+
+// Limits of a cachedLookup. It expires because the end of a denial can reveal a record without a write.
+const (
+	cachedLookupLife = 10 * time.Minute
+	maxCachedRevoked = 16
+)
+
+// lookUpPeers makes a lookup. Unless watcher is zero, it also returns the result of isWatched.
+func (r *Relay) lookUpPeers(ctx context.Context, watcher wire.PublicKey, keys, former []wire.PublicKey) (l PeerLookup, watched bool, err error) {
+	if len(keys) > MaxRotationKeys || len(former) > MaxFormerKeys {
+		return l, false, newError(BadRequest, "BAD_BATCH", fmt.Sprintf("more than %d keys or %d former keys", MaxRotationKeys, MaxFormerKeys))
+	}
+	id, now := newLookupID(watcher, keys, former), r.now()
+	version, stable := r.versions.VersionOfHost(watcher)
+	if c, found := r.lookups.get(id, version); found && stable && now.Sub(c.at).Abs() < cachedLookupLife {
+		return PeerLookup{Revoked: slices.Clone(c.revoked)}, c.watched, nil
+	}
 	err = r.store.View(ctx, func(v store.Reader) error {
 		live, err := capability.ReaderOf(v).LiveKeys(keys)
 		if err != nil {
 			return err
 		}
-		chains = nil
+		var chains []*chainCursor
 		for i, key := range keys {
 			if _, isLive := live[key]; !isLive && !slices.Contains(keys[:i], key) {
 				chains = append(chains, &chainCursor{keys: []wire.PublicKey{key}})
 			}
 		}
-		if more, err = r.followChains(v, chains); err == nil {
-			revoked, err = revokedKeys(v, chains, withoutLiveHosts(former, live))
+		l, watched = PeerLookup{}, false
+		if l.More, err = r.followChains(v, chains); err != nil {
+			return err
 		}
+		for _, c := range chains {
+			l.Records = append(l.Records, c.records...)
+		}
+		others := withoutLiveHosts(former, live)
+		if l.Revoked, err = revokedKeys(v, chains, others); err != nil || watcher.IsZero() || len(l.Records) > 0 {
+			return err
+		}
+		watched, err = isWatched(v, watcher, keys, others, l.Revoked)
 		return err
 	})
 	if err != nil {
-		return nil, false, nil, storeError(err)
+		return PeerLookup{}, false, storeError(err)
 	}
-	for _, c := range chains {
-		records = append(records, c.records...)
+	if stable && len(l.Records) == 0 && len(l.Revoked) <= maxCachedRevoked {
+		r.lookups.put(id, version, cachedLookup{slices.Clone(l.Revoked), watched, now})
 	}
-	return records, more, revoked, nil
+	return l, watched, nil
 }
 
 // withoutLiveHosts returns the keys that are not among the former keys in live.
@@ -216,6 +262,11 @@ func (r *Relay) PublishRotations(ctx context.Context, from Caller, records [][]b
 		}
 		if len(links) == 0 {
 			return nil
+		}
+		for _, link := range links {
+			if err := tx.notifyListers(link.Old); err != nil {
+				return err
+			}
 		}
 		return tx.PublishRotations(from.Key, links)
 	})

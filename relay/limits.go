@@ -40,7 +40,11 @@ type Limits struct {
 	MaxWaitS          int64 // longest wait of one long poll, in seconds; 0 disables waiting
 	RotationsPerDay   int64 // key rotations of one host in any 24 hours; 0 means the default
 	AccountHosts      int64 // hosts of one account; 0 means no limit
+	MaxStreamS        int64 // longest streamed poll, in seconds; 0 disables them
 }
+
+// defaultMaxWaitS is the default of Limits.MaxWaitS.
+const defaultMaxWaitS = 25
 
 // LimitField describes one limit. The settings, the relay's info response and the
 // settings reference are all generated from [LimitFields].
@@ -80,9 +84,10 @@ func LimitFields(l *Limits) []LimitField {
 		{"body_bytes_in_flight", &l.BodyBytesInFlight, maxBody, 64 * gib, 256 * mib, unserved, "bytes of request bodies being read concurrently"},
 		{"polls_per_key", &l.PollsPerKey, 1, 1_000, 4, unserved, "concurrent long polls per host key"},
 		{"polls", &l.Polls, 1, 1_000_000, 20_000, unserved, "concurrent long polls in total"},
-		{"max_wait_s", &l.MaxWaitS, 0, 120, 25, served, "seconds a long poll may wait (0 disables waiting)"},
+		{"max_wait_s", &l.MaxWaitS, 0, 120, defaultMaxWaitS, served, "seconds a long poll may wait (0 disables waiting)"},
 		{"rotations_per_day", &l.RotationsPerDay, 1, 10_000, 24, served, "key rotations of one host in any 24 hours"},
 		{"account_hosts", &l.AccountHosts, 0, maxQuotaHosts, 0, unserved, "hosts of one account (0 means no limit)"},
+		{"max_stream_s", &l.MaxStreamS, 0, 900, 240, unserved, "seconds a long poll with keep-alives may last (0 disables them, as does a max_wait_s below 25)"},
 	}
 }
 
@@ -93,4 +98,13 @@ func DefaultLimits() Limits {
 		*f.Value = f.Default
 	}
 	return l
+}
+
+// StreamSeconds returns how long a streamed poll may last. An operator who has lowered MaxWaitS needs
+// short requests, so it is 0 then.
+func (l Limits) StreamSeconds() int64 {
+	if l.MaxWaitS < defaultMaxWaitS {
+		return 0
+	}
+	return l.MaxStreamS
 }

@@ -13,7 +13,7 @@ func TestDefaultLimits(t *testing.T) {
 		MaxQueueItems: 10_000, MaxQueueBytes: 52_428_800, MaxSenderItems: 2_000, MaxSenderBytes: 20_971_520,
 		MaxOwnerItems: 10_000, MaxOwnerBytes: 52_428_800, PushesPerMinute: 120, EnrolPerMinute: 30,
 		OpenChallenges: 10_000, Enrolments: 100_000, PerName: 16, RateKeys: 50_000,
-		BodyBytesInFlight: 268_435_456, PollsPerKey: 4, Polls: 20_000, MaxWaitS: 25, RotationsPerDay: 24,
+		BodyBytesInFlight: 268_435_456, PollsPerKey: 4, Polls: 20_000, MaxWaitS: 25, RotationsPerDay: 24, MaxStreamS: 240,
 	}
 	if l != want {
 		t.Errorf("got %+v; want %+v", l, want)

@@ -19,6 +19,7 @@ type Poll struct {
 	query    PullQuery
 	epoch    string        // of the first page
 	infoTag  string        // of the first page
+	peersTag string        // of the first page
 	deadline time.Time     // on the system clock; zero if the pull does not wait
 	woken    chan struct{} // has a value if the queue or access may have changed since the last read
 	notify   func()        // guarded by the pollTable's lock
@@ -51,12 +52,15 @@ func (p *Poll) Read(ctx context.Context, reserve func(bytes int64) bool) (page P
 	}
 	last := !time.Now().Before(p.deadline) || p.r.polls.isClosed()
 	page, err = p.r.readIntactPage(ctx, p.caller, p.query, reserve)
-	if p.epoch == "" {
-		p.epoch, p.infoTag = page.Epoch, page.InfoTag
-	} else if err == nil { // the host was present while it waited
-		p.r.lastSeen.Record(p.caller.Key, p.r.now())
+	if p.query.WatchPeers {
+		page.PeersTag = p.r.peersTag(p.caller.Key)
 	}
-	changed := page.Epoch != p.epoch || page.InfoTag != p.infoTag
+	if p.epoch == "" {
+		p.epoch, p.infoTag, p.peersTag = page.Epoch, page.InfoTag, page.PeersTag
+	} else if err == nil { // the host was present while it waited
+		p.RecordPresence()
+	}
+	changed := page.Epoch != p.epoch || page.InfoTag != p.infoTag || page.PeersTag != p.peersTag
 	return page, last || err != nil || len(page.Items) > 0 || page.More || changed, err
 }
 
@@ -73,6 +77,16 @@ func (p *Poll) Wait(ctx context.Context) error {
 
 // Deadline returns when the last Read is due.
 func (p *Poll) Deadline() time.Time { return p.deadline }
+
+// Extend lets a waiting poll last for the given time from now, but not beyond the caller's session.
+func (p *Poll) Extend(wait time.Duration) {
+	if !p.deadline.IsZero() {
+		p.deadline = time.Now().Add(p.r.untilSessionEnds(p.caller, wait))
+	}
+}
+
+// RecordPresence updates the last-seen time of a caller that is still waiting.
+func (p *Poll) RecordPresence() { p.r.lastSeen.Record(p.caller.Key, p.r.now()) }
 
 // Expire makes the next Read the last.
 func (p *Poll) Expire() { p.deadline = time.Time{} }

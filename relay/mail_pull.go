@@ -24,6 +24,8 @@ type PullQuery struct {
 
 	// WatchInfo sets Page.InfoTag, and ends the wait when that changes.
 	WatchInfo bool
+	// WatchPeers sets Page.PeersTag, and ends the wait when that changes.
+	WatchPeers bool
 }
 
 // Page is one page of a queue.
@@ -37,6 +39,9 @@ type Page struct {
 	// InfoTag is the current Info.Tag if PullQuery.WatchInfo is set, and otherwise "". It saves
 	// a host that is long-polling from asking for the info again.
 	InfoTag string
+	// PeersTag changes when a host in the caller's sender list is rotated or revoked; see
+	// [Relay.WatchPeers]. It is "" without PullQuery.WatchPeers, and on a shared store.
+	PeersTag string
 }
 
 // Pull returns the caller's queued items after q.After, including expired ones that
@@ -137,7 +142,14 @@ func (r *Relay) readPage(ctx context.Context, caller Caller, q PullQuery, reserv
 	if q.MaxBytes > 0 {
 		maxBytes = min(maxBytes, q.MaxBytes)
 	}
+	version, stable := r.versions.VersionOfQueue(caller.Key)
+	if stable {
+		if p, found := r.cachedEmptyPage(caller, q, version); found {
+			return p, nil
+		}
+	}
 	now := r.now()
+	var move *Move
 	ctx = r.withPrefetch(ctx, caller, now, func(p prefetcher) {
 		p.readForPull(q.After, limit+1)
 		if q.WatchInfo {
@@ -163,8 +175,7 @@ func (r *Relay) readPage(ctx context.Context, caller Caller, q PullQuery, reserv
 			return epochChangedError(&Position{in.Epoch, p.HeadSeq})
 		}
 		if q.WatchInfo {
-			move, err := ReadMove(v)
-			if err != nil {
+			if move, err = ReadMove(v); err != nil {
 				return err
 			}
 			p.InfoTag = r.configuredInfo().tagWith(move)
@@ -182,5 +193,8 @@ func (r *Relay) readPage(ctx context.Context, caller Caller, q PullQuery, reserv
 			return true
 		})
 	})
+	if stable && err == nil && !p.More {
+		r.queueEnds.put(caller.Key, version, queueEnd{epoch: p.Epoch, head: p.HeadSeq, last: p.LastSeq, move: move, hasMove: q.WatchInfo})
+	}
 	return p, storeError(err)
 }

@@ -35,7 +35,7 @@ func (m Memory) String() string {
 // SetMemory sets the value that [Relay.Status] reports. It changes no limit.
 func (r *Relay) SetMemory(m Memory) { r.memory.Store(&m) }
 
-// shortage is a period in which requests were refused for lack of memory, with no pause as
+// shortage is a period in which requests were refused or delayed, with no pause as
 // long as shortageGap. It is a problem once it has lasted for twice that time.
 type shortage struct {
 	mu          sync.Mutex
@@ -45,8 +45,15 @@ type shortage struct {
 const shortageGap = time.Minute
 
 // RecordShortage records that a request was refused, or a connection delayed, for lack of memory.
-func (r *Relay) RecordShortage() {
-	s, now := &r.shortage, r.now()
+func (r *Relay) RecordShortage() { r.shortage.record(r.now()) }
+
+// RecordOverload records that requests are queueing for too long.
+func (r *Relay) RecordOverload() { r.overload.record(r.now()) }
+
+// Overloaded reports whether requests have kept queueing for too long, for two minutes.
+func (r *Relay) Overloaded() bool { return r.overload.isProblem(r.now()) }
+
+func (s *shortage) record(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if now.Sub(s.last).Abs() >= shortageGap {

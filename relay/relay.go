@@ -3,6 +3,7 @@ package relay
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -74,10 +75,15 @@ type Relay struct {
 	refusedKeys *ratelimit.Limiter // by key; spent for a minute after the authority refuses it
 	tokenUses   *ratelimit.Limiter // by admin token; limits attempts to record its use
 	polls       *pollTable
+	versions    keyVersioner
 	callers     callerCache
+	queueEnds   versionedCache[wire.PublicKey, queueEnd]
+	lookups     versionedCache[lookupID, cachedLookup]
+	peerChanges peerChanges
 	clockWatch  clockWatch
 	fullQueues  fullQueues
-	shortage    shortage
+	shortage    shortage // of memory
+	overload    shortage // of time
 
 	env        *telemetry.Env
 	saving     sync.Mutex // held during a heartbeat, and while refusals are removed
@@ -94,6 +100,7 @@ type Relay struct {
 	forgetCursor atomic.Pointer[forgetCursor] // see findAbsentHosts
 
 	started     time.Time
+	startID     string       // see Info.StartID
 	heartbeat   atomic.Int64 // time of the last stored heartbeat, in Unix milliseconds
 	skew        atomic.Int64 // local clock minus the shared store's at that heartbeat, as a time.Duration
 	outage      atomic.Int64 // when a heartbeat last failed because of a StoreProblem, Unix milliseconds
@@ -200,6 +207,13 @@ func newRelay(o Options, detached bool) *Relay {
 		started:         o.Now(),
 	}
 	r.pending = &pendingList{r: r, saves: ratelimit.New(pendingSaves, 1)}
+	r.versions = noKeyVersions{}
+	if !r.Shared() {
+		r.startID = rand.Text()
+		if versions, ok := o.Store.(keyVersioner); ok {
+			r.versions = versions
+		}
+	}
 	r.clockWatch.r, r.fullQueues.r = r, r
 	r.authorityState.Store(o.Remember)
 	r.connectTelemetry()

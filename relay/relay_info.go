@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"strconv"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
@@ -23,6 +24,10 @@ type Info struct {
 	Move     *SignedMove // nil if no new URL is announced
 	Issuer   string      // the URL of the accounts issuer, or ""
 	Tag      string      // changes with Version, Limits, Move and Issuer; see Page.InfoTag
+
+	// StartID is random for each Relay. While it stays the same, the store has lost no commit
+	// without a new epoch. It is "" on a shared store, whose database can go back by itself.
+	StartID string
 }
 
 // Features are the optional parts of the protocol that the relay's store supports.
@@ -38,6 +43,7 @@ type You struct {
 	HeadSeq      int64
 	AckedThrough int64
 	Ad           *EncKeyInfo // nil if the host has no valid encryption key
+	SendersIAT   time.Time   // the time in its sender list, or zero
 }
 
 // Info describes the relay, and also the caller if caller is not nil.
@@ -71,6 +77,9 @@ func (r *Relay) Info(ctx context.Context, caller *Caller) (in Info, err error) {
 		if you.Ad, err = readEncKeyInfo(v, caller.Enrolment, r.now()); err != nil {
 			return err
 		}
+		if you.SendersIAT, err = capability.ReaderOf(v).SenderListTime(caller.Key); ignoreNotFound(err) != nil {
+			return err
+		}
 		in.You = you
 		return nil
 	})
@@ -79,7 +88,7 @@ func (r *Relay) Info(ctx context.Context, caller *Caller) (in Info, err error) {
 
 // configuredInfo returns the part of Info that does not come from the store.
 func (r *Relay) configuredInfo() Info {
-	in := Info{Key: r.pub, Version: r.version, Limits: r.Limits()}
+	in := Info{Key: r.pub, Version: r.version, Limits: r.Limits(), StartID: r.startID}
 	if issuer, ok := r.issuer.(interface{ IssuerURL() string }); ok {
 		in.Issuer = issuer.IssuerURL()
 	}

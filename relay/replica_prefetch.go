@@ -85,6 +85,7 @@ func prefetchInfo(v store.Reader, caller *Caller) {
 	if caller != nil {
 		_, _ = v.Head(caller.Key)
 		_, _ = v.Acked(caller.Key)
+		_, _ = capability.ReaderOf(v).SenderListTime(caller.Key)
 		prefetchEncKeys(v, caller.Key)
 	}
 }

@@ -15,6 +15,7 @@ type txn struct {
 	capability.Tx
 	r       *Relay
 	effects []Effect
+	listers listers // see notifyListers
 
 	prunedWithheld bool
 	accountMail    map[string]*accountMail // see mailOfAccount
@@ -31,10 +32,11 @@ func (r *Relay) view(ctx context.Context, fn func(store.Reader) error) error {
 // commit. fn may run more than once, with a new txn each time.
 func (r *Relay) update(ctx context.Context, fn func(tx *txn) error) error {
 	var effects []Effect
+	var toWake listers
 	err := r.store.Update(ctx, func(storeTx store.Tx) error {
 		tx := r.newTxn(storeTx)
 		err := fn(tx)
-		effects = tx.effects
+		effects, toWake = tx.effects, tx.listers
 		return err
 	})
 	if err == nil {
@@ -48,6 +50,7 @@ func (r *Relay) update(ctx context.Context, fn func(tx *txn) error) error {
 	}
 	if err == nil || errors.Is(err, store.ErrUnknownOutcome) { // the commit may have succeeded
 		r.wakePolls(effects)
+		r.wakeListers(toWake)
 	}
 	return storeError(err)
 }

@@ -85,8 +85,10 @@ func (c *call) readBody(limit int) (err error) {
 	}
 	body := c.slowBodies.Body(c.rc, c.r.Body, c.times.Body, c.bodyClaim.Held)
 	defer body.Release()
+	c.stopWork()
 	defer func() {
 		c.conn.Working()
+		c.startWork()
 		if c.bodyClaim.Held() > 0 && c.uploads.remove(c) {
 			err, c.bodyUnread = errBusy, true
 			c.relay.RecordShortage()

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"container/list"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -43,6 +44,10 @@ type call struct {
 	bodyClaim, workClaim, responseClaim budget.Claim
 	hasPageSlot                         bool
 
+	working *list.Element // see startWork
+
+	shed         bool          // it was refused because of an overload
+	streaming    bool          // it is a streamed poll whose response has begun
 	parked       bool          // a later call continues the request
 	status       int           // 0 until the response header is written
 	code         string        // the response's error code, if any
@@ -67,6 +72,7 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 			c.body = nil // not reused, because the code that panicked may still refer to it
 			c.handlePanic(p)
 		}
+		c.stopWork()
 		c.releaseBody()
 		c.releaseResponse()
 		if c.parked {
@@ -80,9 +86,11 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 			panic(http.ErrAbortHandler) // a partial response must not appear complete
 		}
 	}()
-	handler := c.findHandler()
+	var handler func(*call) error
 	if pull, ok := c.conn.Resume().(*parkedPull); ok {
 		handler = func(c *call) error { return c.resumePull(pull) }
+	} else {
+		handler = c.admit()
 	}
 	if err := handler(c); err != nil {
 		c.sendFailure(err)
@@ -110,7 +118,7 @@ func (c *call) handlePanic(p any) {
 // logRequest logs the request. It never logs the query, body, signature or full key.
 func (c *call) logRequest(took time.Duration) {
 	level := slog.LevelDebug
-	if c.status >= 500 && !c.clientClosed && c.failure == nil {
+	if c.status >= 500 && !c.clientClosed && !c.shed && c.failure == nil {
 		level = slog.LevelInfo
 	}
 	if !c.log.Enabled(c.ctx, level) {

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"time"
 )
 
 // Routes lists every endpoint as "METHOD /path".
@@ -24,3 +25,6 @@ func (s *Server) CanUpload(size int64) bool {
 	defer claim.Release()
 	return claim.Grow(context.Background(), 1, size, 0)
 }
+
+// Streamed polls in tests have a keep-alive every second.
+func init() { minKeepAlive = time.Second }

@@ -67,8 +67,9 @@ const SocketMemory = connlimit.SocketMemory
 // listener must not offer HTTP/2.
 func (f *Front) LimitConnections(n int) { f.connections.Store(int64(max(n, 1))) }
 
+// recordShortage records a delayed connection, unless an overload explains it. More memory would not help then.
 func (f *Front) recordShortage() {
-	if s := f.server.Load(); s != nil {
+	if s := f.server.Load(); s != nil && !s.admission.isLate() {
 		s.relay.RecordShortage()
 	}
 }

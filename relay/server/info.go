@@ -25,6 +25,9 @@ func (c *call) handleInfo() error {
 	if in.Move != nil && c.authenticated {
 		c.relay.RecordURL(c.ctx, c.caller, in.Move, c.usedURL())
 	}
+	if c.authenticated {
+		c.conn.ExpectMore()
+	}
 	return c.sendMarshalled(marshalInfo(in))
 }
 
@@ -50,6 +53,8 @@ type infoResponse struct {
 	Issuer          string         `json:"issuer,omitzero"`
 	Move            jsontext.Value `json:"move,omitzero"`
 	Tag             string         `json:"info_tag,omitzero"`
+	StartID         string         `json:"start_id,omitzero"`
+	MaxStreamS      int64          `json:"max_stream_s,omitzero"`
 	You             *callerInfo    `json:"you,omitzero"`
 }
 
@@ -59,6 +64,7 @@ type callerInfo struct {
 	HeadSeq      int64       `json:"head_seq"`
 	AckedThrough int64       `json:"acked_through"`
 	Ad           *encKeyInfo `json:"enc_ad"`
+	SendersIAT   string      `json:"senders_iat,omitzero"`
 }
 
 // encKeyInfo has null for a key that the host has not published.
@@ -70,7 +76,8 @@ type encKeyInfo struct {
 
 func marshalInfo(in relay.Info) ([]byte, error) {
 	r := infoResponse{V: 2, Key: in.Key.String(), Epoch: in.Epoch, Version: in.Version,
-		Limits: relay.LimitFields(&in.Limits), PushesPerMinute: in.Limits.PushesPerMinute, Issuer: in.Issuer, Tag: in.Tag}
+		Limits: relay.LimitFields(&in.Limits), PushesPerMinute: in.Limits.PushesPerMinute, Issuer: in.Issuer, Tag: in.Tag,
+		StartID: in.StartID, MaxStreamS: in.Limits.StreamSeconds()}
 	if in.Features.Rotations {
 		r.Features = append(r.Features, "rotations")
 	}
@@ -82,6 +89,9 @@ func marshalInfo(in relay.Info) ([]byte, error) {
 	}
 	if y := in.You; y != nil {
 		r.You = &callerInfo{Host: y.Host, Key: y.Key.String(), HeadSeq: y.HeadSeq, AckedThrough: y.AckedThrough, Ad: newEncKeyInfo(y.Ad)}
+		if !y.SendersIAT.IsZero() {
+			r.You.SendersIAT = wire.FormatTime(y.SendersIAT)
+		}
 	}
 	return json.Marshal(r, jsontext.AllowInvalidUTF8(true))
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/connlimit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -22,25 +23,34 @@ type parkedPull struct {
 	id           string
 	key          wire.PublicKey
 	began, since time.Time // the starts of the request and of its wait
+
+	stream     *connlimit.Stream // nil unless it is a streamed poll
+	afterError relay.Page        // ends a streamed poll that can no longer send a status
 }
 
 func (c *call) handlePull() error {
-	q, err := c.parsePullQuery()
+	q, stream, err := c.parsePullQuery()
 	if err != nil {
 		return err
 	}
 	c.releaseBody() // a long poll must not hold body memory while it waits
-	return c.servePull(&parkedPull{Poll: c.relay.StartPoll(c.caller, q), id: c.id, key: c.caller.Key, began: c.began})
+	c.conn.ExpectMore()
+	return c.servePull(&parkedPull{Poll: c.relay.StartPoll(c.caller, q), id: c.id, key: c.caller.Key, began: c.began}, stream)
 }
 
 // resumePull continues a parked request. Its next read checks the caller's access again.
 func (c *call) resumePull(pull *parkedPull) error {
 	c.id, c.began, c.caller.Key, c.authenticated = pull.id, pull.began, pull.key, true
-	return c.servePull(pull)
+	c.streaming = pull.stream.HasBegun()
+	c.conn.ExpectMore()
+	return c.servePull(pull, streamRequest{})
 }
 
-func (c *call) servePull(pull *parkedPull) error {
-	p, err := c.awaitPage(pull)
+func (c *call) servePull(pull *parkedPull, stream streamRequest) error {
+	p, err := c.awaitPage(pull, stream)
+	if c.streaming && err != nil && c.ctx.Err() == nil && !errors.Is(err, relay.ErrPollClosed) {
+		p, err = pull.afterError, nil // the next request gets the status, and reports any fault
+	}
 	if e, ok := errors.AsType[*relay.Error](err); ok && e.Kind == relay.Conflict && e.At != nil {
 		b := wire.AppendString([]byte(`{"error":`), e.Text)
 		b = wire.AppendString(append(b, `,"epoch":`...), e.At.Epoch)
@@ -50,6 +60,10 @@ func (c *call) servePull(pull *parkedPull) error {
 	if errors.Is(err, relay.ErrPollClosed) {
 		c.clientClosed, err = true, errClientClosed
 	}
+	if err != nil && c.status != 0 { // the client has left a streamed poll
+		c.clientClosed = true
+		return nil
+	}
 	if err == nil && !c.parked {
 		c.sendPage(func(out *pageWriter) { out.appendPage(p) })
 	}
@@ -57,7 +71,7 @@ func (c *call) servePull(pull *parkedPull) error {
 }
 
 // awaitPage returns the page that ends a pull, or parks the request.
-func (c *call) awaitPage(pull *parkedPull) (relay.Page, error) {
+func (c *call) awaitPage(pull *parkedPull, stream streamRequest) (relay.Page, error) {
 	defer func() {
 		if !c.parked {
 			pull.Close()
@@ -72,34 +86,38 @@ func (c *call) awaitPage(pull *parkedPull) (relay.Page, error) {
 			return page, err
 		}
 		c.releaseResponse()
-		pull.since = cmp.Or(pull.since, c.now())
+		c.stopWork()
+		if pull.since.IsZero() {
+			pull.since = c.now()
+			c.startStream(pull, stream, page)
+		}
 		brief, cancel := context.WithTimeout(c.ctx, parkAfter)
 		err = pull.Wait(brief)
 		cancel()
 		if err == nil {
 			continue
 		}
-		if c.parked = c.conn.Park(c.w, c.r, c.path, pull); c.parked {
+		if c.parked = c.status == 0 && c.conn.Park(c.w, c.r, c.path, pull); c.parked {
 			return page, nil
 		}
-		if err := pull.Wait(c.ctx); err != nil {
+		if err := c.waitInHandler(pull); err != nil {
 			return page, err
 		}
 	}
 }
 
-func (c *call) parsePullQuery() (q relay.PullQuery, err error) {
-	got, err := c.queryParams("after", "limit", "max_bytes", "epoch", "wait", "watch")
+func (c *call) parsePullQuery() (q relay.PullQuery, stream streamRequest, err error) {
+	got, err := c.queryParams("after", "limit", "max_bytes", "epoch", "wait", "watch", "stream", "info_tag", "peers_tag")
 	if err != nil {
-		return q, err
+		return q, stream, err
 	}
-	var limit, wait int64
+	var limit, wait, length int64
 	for _, p := range []struct {
 		name string
 		to   *int64
-	}{{"after", &q.After}, {"limit", &limit}, {"max_bytes", &q.MaxBytes}, {"wait", &wait}} {
+	}{{"after", &q.After}, {"limit", &limit}, {"max_bytes", &q.MaxBytes}, {"wait", &wait}, {"stream", &length}} {
 		if *p.to, err = integerParam(got, p.name); err != nil {
-			return q, err
+			return q, stream, err
 		}
 	}
 	limits := c.relay.Limits()
@@ -107,7 +125,11 @@ func (c *call) parsePullQuery() (q relay.PullQuery, err error) {
 	q.Wait = time.Duration(min(wait, limits.MaxWaitS)) * time.Second
 	q.MaxBytes = cmp.Or(q.MaxBytes, relay.DefaultPageBytes)
 	q.Epoch, q.WatchInfo = got["epoch"], got["watch"] == "info"
-	return q, nil
+	if q.WatchInfo {
+		q.WatchPeers = got["peers_tag"] != ""
+		stream = streamRequest{time.Duration(min(length, limits.StreamSeconds())) * time.Second, q.Wait, got["info_tag"], got["peers_tag"]}
+	}
+	return q, stream, nil
 }
 
 func (p *pageWriter) appendPage(pg relay.Page) {
@@ -130,6 +152,9 @@ func (p *pageWriter) appendPage(pg relay.Page) {
 	p.b = strconv.AppendBool(append(p.b, `,"more":`...), pg.More)
 	if pg.InfoTag != "" {
 		p.b = wire.AppendString(append(p.b, `,"info_tag":`...), pg.InfoTag)
+	}
+	if pg.PeersTag != "" {
+		p.b = wire.AppendString(append(p.b, `,"peers_tag":`...), pg.PeersTag)
 	}
 	p.b = append(p.b, '}')
 }

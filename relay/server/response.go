@@ -101,16 +101,25 @@ var (
 	noStore         = []string{"no-store"}
 	noSniff         = []string{"nosniff"}
 	connectionClose = []string{"close"}
+	chunked         = []string{"chunked"}
 )
 
-// writeHeader writes the response header. length is -1 if the body's length is unknown.
-func (c *call) writeHeader(status, length int) {
-	h := c.w.Header()
+func setCommonHeader(h http.Header, requestID string) {
 	h["Content-Type"] = typeJSON
 	h["Cache-Control"] = noStore
 	h["X-Content-Type-Options"] = noSniff
-	h["X-Request-Id"] = []string{c.id}
-	if length >= 0 {
+	h["X-Request-Id"] = []string{requestID}
+}
+
+// writeHeader writes the response header. length is -1 if the body's length is unknown.
+func (c *call) writeHeader(status, length int) {
+	c.stopWork()
+	h := c.w.Header()
+	setCommonHeader(h, c.id)
+	if c.streaming {
+		setStreamHeader(h, c.id)
+		h["Transfer-Encoding"] = chunked // or net/http would give a short body a length
+	} else if length >= 0 {
 		h["Content-Length"] = []string{strconv.Itoa(length)}
 	}
 	if c.bodyUnread {
@@ -118,7 +127,7 @@ func (c *call) writeHeader(status, length int) {
 		// stops net/http from reading the body before it responds.
 		h["Connection"] = connectionClose
 	}
-	if c.conn.Crowded() {
+	if !c.streaming && c.conn.ShouldClose() { // the header of a streamed poll may have been sent already
 		h["Connection"] = connectionClose
 	}
 	c.conn.AwaitClient()

@@ -16,6 +16,7 @@ func (c *call) handleLookUpRotations() error {
 	q := struct {
 		Keys   jsonField `json:"keys"`
 		Former jsonField `json:"former"`
+		Watch  jsonField `json:"watch"`
 	}{Former: jsonField("[]")}
 	if err := c.decodeBody(&q); err != nil {
 		return err
@@ -28,18 +29,26 @@ func (c *call) handleLookUpRotations() error {
 	if err != nil {
 		return err
 	}
-	records, more, revoked, err := c.relay.LookUpPeers(c.ctx, keys, former)
+	var l relay.PeerLookup
+	if string(q.Watch) == "true" {
+		l, err = c.relay.WatchPeers(c.ctx, c.caller, keys, former)
+	} else {
+		l.Records, l.More, l.Revoked, err = c.relay.LookUpPeers(c.ctx, keys, former)
+	}
 	if err != nil {
 		return err
 	}
-	b := append([]byte(`{"rotations":[`), bytes.Join(records, []byte{','})...)
-	b = strconv.AppendBool(append(b, `],"more":`...), more)
-	if len(revoked) > 0 {
-		list, err := wire.Marshal(revoked)
+	b := append([]byte(`{"rotations":[`), bytes.Join(l.Records, []byte{','})...)
+	b = strconv.AppendBool(append(b, `],"more":`...), l.More)
+	if len(l.Revoked) > 0 {
+		list, err := wire.Marshal(l.Revoked)
 		if err != nil {
 			return err
 		}
 		b = append(append(b, `,"revoked":`...), list...)
+	}
+	if l.PeersTag != "" {
+		b = wire.AppendString(append(b, `,"peers_tag":`...), l.PeersTag)
 	}
 	c.sendResponse(http.StatusOK, append(b, '}'))
 	return nil

@@ -85,6 +85,8 @@ type Server struct {
 	outages    failureLog
 	failures   failureLog
 	panics     failureLog
+	refusals   failureLog
+	admission  *admission
 	checks     readyChecks
 
 	lastBudget atomic.Pointer[memoryBudget]
@@ -105,6 +107,7 @@ func New(o Options) *Server {
 		publicURL: o.PublicURL,
 		prefix:    o.PathPrefix,
 		ids:       newRequestIDs(),
+		admission: newAdmission(),
 		pages:     &pageLimiter{held: map[wire.PublicKey]int{}},
 		uploads:   &uploadSet{interrupted: map[*call]bool{}},
 	}

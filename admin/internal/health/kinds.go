@@ -27,6 +27,9 @@ var (
 		Summary: "requests fail with an internal error", Next: "fix the cause, or report it with the relay's log"})
 	MemoryShort = declare(Kind{ID: "memory-short", Severity: Warning, HostCaused: true,
 		Summary: "the memory budget has been used up for two minutes", Next: "raise MBX_RELAY_MEMORY, or block the host that causes the load", Docs: "docs/reference/memory.md#when-memory-is-short"})
+	Overloaded = declare(Kind{ID: "overloaded", Severity: Notice, HostCaused: true,
+		Summary: "requests have queued for two minutes, so some are refused and mail is delayed",
+		Next:    "give the relay more cores or a faster disk, or block the host that causes the load", Docs: "docs/reference/limits.md#past-capacity"})
 	Maintenance = declare(Kind{ID: "maintenance", Severity: Warning, Shared: true, Alert: "maintenance", AlertAfter: promptly,
 		Summary: "maintenance mode is on: new mail is refused", Next: "run agentmbx relay admin maintenance off", Docs: "docs/operate/queues.md#pause-new-mail"})
 	QueueFull = declare(Kind{ID: "queue-full", Severity: Warning, Shared: true, Private: true, HostCaused: true, Alert: "queue-full", AlertAfter: promptly,

@@ -45,8 +45,13 @@ type Conn struct {
 	received    int // bytes of the current request
 	bulky       atomic.Bool
 
-	parked Request // see Park
-	unread []byte  // Read returns these bytes first
+	expectsMore bool // see ExpectMore
+	kept        int  // responses while the server was crowded
+
+	parked             Request // see Park
+	closesAfterParking bool
+	unread             []byte // Read returns these bytes first
+	unmatched          string // while Write drops a header, the rest of headerEnd
 }
 
 // floodStallTime replaces stallTime while stalled clients are being closed, so that the
@@ -89,6 +94,41 @@ func (c *Conn) Crowded() bool {
 	return l.draining || len(l.active) > l.limit()*3/4
 }
 
+// maxSeries is how many responses may keep a connection open on a crowded server.
+const maxSeries = 16
+
+// ExpectMore records that the client will send further requests without a pause.
+func (c *Conn) ExpectMore() {
+	if c != nil {
+		c.expectsMore = true
+	}
+}
+
+// ShouldClose reports whether the present response should close the connection. It is like Crowded, but
+// lets a client finish a series of requests, each of which would otherwise queue for a new connection.
+func (c *Conn) ShouldClose() bool {
+	if !c.Crowded() {
+		return false
+	}
+	c.listener.mu.Lock()
+	defer c.listener.mu.Unlock()
+	c.kept++
+	return !c.expectsMore || c.kept > maxSeries || c.listener.draining
+}
+
+// Queued returns how long ago the last bytes of the present request arrived, or 0 if that is unknown. It
+// includes the time in the kernel's queue of connections.
+func (c *Conn) Queued() time.Duration {
+	if c == nil {
+		return 0
+	}
+	tcp, ok := c.socket().(*net.TCPConn)
+	if !ok {
+		return 0
+	}
+	return sinceLastData(tcp)
+}
+
 // IsTLS replaces http.Request.TLS, which the server does not set for a Conn.
 func (c *Conn) IsTLS() (ok bool) {
 	if c != nil {
@@ -128,7 +168,9 @@ func (c *Conn) Read(b []byte) (n int, err error) {
 func (c *Conn) Write(b []byte) (written int, err error) {
 	c.inCalls.Add(1)
 	defer c.inCalls.Add(-1)
-	for piece := range slices.Chunk(b, maxWrite) {
+	body := c.dropHeader(b)
+	written = len(b) - len(body)
+	for piece := range slices.Chunk(body, maxWrite) {
 		n, err := c.Conn.Write(piece)
 		c.addProgress(n)
 		written += n

@@ -80,17 +80,9 @@ func (l *Listener) acceptAll() {
 
 // Accept returns the next new or resumed connection, once it is within the limit.
 func (l *Listener) Accept() (net.Conn, error) {
-	var c *Conn
-	select {
-	case c = <-l.resumed:
-	case next := <-l.accepted:
-		if next.err != nil {
-			return nil, next.err
-		}
-		c = &Conn{Conn: next.conn, listener: l}
-		c.limitBuffers()
-	case <-l.closed.Done():
-		return nil, net.ErrClosed
+	c, err := l.nextConn()
+	if err != nil {
+		return nil, err
 	}
 	for !l.admit(c) {
 		select {
@@ -103,6 +95,28 @@ func (l *Listener) Accept() (net.Conn, error) {
 		}
 	}
 	return c, nil
+}
+
+// nextConn prefers a resumed connection, whose request has been admitted already.
+func (l *Listener) nextConn() (*Conn, error) {
+	select {
+	case c := <-l.resumed:
+		return c, nil
+	default:
+	}
+	select {
+	case c := <-l.resumed:
+		return c, nil
+	case next := <-l.accepted:
+		if next.err != nil {
+			return nil, next.err
+		}
+		c := &Conn{Conn: next.conn, listener: l}
+		c.limitBuffers()
+		return c, nil
+	case <-l.closed.Done():
+		return nil, net.ErrClosed
+	}
 }
 
 // admit counts c as active if the limit allows it. Otherwise, if stalled clients have a

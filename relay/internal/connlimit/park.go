@@ -44,19 +44,24 @@ func (c *Conn) Park(w http.ResponseWriter, r *http.Request, path string, q Reque
 		c.listener.parked.Done()
 		return false
 	}
+	chunked := r.ProtoAtLeast(1, 1)
 	connection := "keep-alive"
-	if r.Close {
+	endsWithConnection := !chunked && streamOf(q) != nil
+	if r.Close || endsWithConnection {
 		connection = "close"
 	}
 	pipelined, _ := buffers.Peek(buffers.Reader.Buffered()) // reads nothing, so it cannot fail
 	early := string(pipelined) + string(c.unread)
-	next := &Conn{Conn: c.Conn, listener: c.listener, parked: q,
+	next := &Conn{Conn: c.Conn, listener: c.listener, parked: q, closesAfterParking: connection == "close",
 		unread: []byte("GET " + path + " " + r.Proto + "\r\nHost: parked\r\nConnection: " + connection + "\r\n\r\n" + early)}
 	go func() {
 		if early == "" {
-			next.wait()
+			next.wait(chunked)
 		} else {
 			q.Expire() // the client's next request is waiting behind this one
+		}
+		if streamOf(q).HasBegun() {
+			next.unmatched = headerEnd
 		}
 		select {
 		case next.listener.resumed <- next:
@@ -80,18 +85,37 @@ func (l *Listener) addParked() bool {
 	return !l.draining
 }
 
-// wait blocks in a read, so that one small goroutine notices both a disconnect and, through
-// the read deadline, the end of the wait. If a deadline cannot be set, the read fails too.
-func (c *Conn) wait() {
-	_ = c.SetReadDeadline(c.parked.Deadline())
+// wait returns when the request must resume, and sends its keep-alives until then.
+func (c *Conn) wait(chunked bool) {
+	stream, deadline := streamOf(c.parked), c.parked.Deadline()
+	for stream.IsDueBefore(deadline) {
+		if !c.waitUntil(stream.Next) || time.Now().Before(stream.Next) {
+			return
+		}
+		if !c.sendKeepAlive(stream, chunked) {
+			c.parked.Close()
+			c.closeSocket()
+			return
+		}
+	}
+	c.waitUntil(deadline)
+}
+
+// waitUntil blocks in a read, so that one small goroutine notices both a disconnect and, through
+// the read deadline, the end of the wait. If a deadline cannot be set, the read fails too. It reports
+// whether the client has stayed silent.
+func (c *Conn) waitUntil(deadline time.Time) (silent bool) {
+	_ = c.SetReadDeadline(deadline)
 	c.parked.Notify(func() { _ = c.SetReadDeadline(time.Unix(1, 0)) })
 	var b [1]byte
 	n, err := c.Conn.Read(b[:])
 	c.parked.Notify(nil)
 	c.unread = append(c.unread, b[:n]...)
-	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+	silent = errors.Is(err, os.ErrDeadlineExceeded)
+	if err != nil && !silent {
 		c.parked.Close()
 	}
+	return silent
 }
 
 // Resume returns the parked request that the current request continues, or nil.

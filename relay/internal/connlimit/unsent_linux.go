@@ -2,6 +2,7 @@ package connlimit
 
 import (
 	"net"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -24,4 +25,18 @@ func unsentBytes(c *net.TCPConn) (n int) {
 		}
 	})
 	return n
+}
+
+// sinceLastData returns how long ago the kernel last received data for c, or 0 if that is unknown.
+func sinceLastData(c *net.TCPConn) (d time.Duration) {
+	raw, err := c.SyscallConn()
+	if err != nil {
+		return 0
+	}
+	_ = raw.Control(func(fd uintptr) { // fails only if c is closed
+		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
+			d = time.Duration(info.Last_data_recv) * time.Millisecond
+		}
+	})
+	return d
 }

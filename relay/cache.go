@@ -1,0 +1,65 @@
+package relay
+
+import (
+	"sync"
+
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// keyVersioner is a store that counts the changes for each key, as the one on SQLite does. Both
+// methods follow the rules of store.HostVersioner.
+type keyVersioner interface {
+	// VersionOfHost changes with a key's access and sender list, with any host's revocation or
+	// rotation, and with the epoch and the policies.
+	VersionOfHost(wire.PublicKey) (version uint64, stable bool)
+	// VersionOfQueue also changes when the key's queue gets an item.
+	VersionOfQueue(wire.PublicKey) (version uint64, stable bool)
+}
+
+// noKeyVersions is the keyVersioner of any other store. Nothing is cached with it.
+type noKeyVersions struct{}
+
+func (noKeyVersions) VersionOfHost(wire.PublicKey) (uint64, bool)  { return 0, false }
+func (noKeyVersions) VersionOfQueue(wire.PublicKey) (uint64, bool) { return 0, false }
+
+func (r *Relay) hasKeyVersions() bool { return r.versions != noKeyVersions{} }
+
+// versionedCache holds values that were read from the store, each with the version that the store
+// reported before the read. Safe for concurrent use.
+type versionedCache[K comparable, V any] struct {
+	mu      sync.Mutex
+	entries map[K]versionedValue[V]
+}
+
+type versionedValue[V any] struct {
+	version uint64
+	value   V
+}
+
+// maxCacheEntries bounds a cache, which drops an arbitrary entry when it is full. The largest entries
+// take about 500 bytes.
+const maxCacheEntries = 16384
+
+func (c *versionedCache[K, V]) get(key K, version uint64) (value V, found bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e, ok := c.entries[key]; ok && e.version == version {
+		return e.value, true
+	}
+	return value, false
+}
+
+func (c *versionedCache[K, V]) put(key K, version uint64, value V) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.entries == nil {
+		c.entries = map[K]versionedValue[V]{}
+	}
+	if _, replaces := c.entries[key]; !replaces && len(c.entries) >= maxCacheEntries {
+		for other := range c.entries {
+			delete(c.entries, other)
+			break
+		}
+	}
+	c.entries[key] = versionedValue[V]{version, value}
+}
