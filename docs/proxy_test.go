@@ -1,6 +1,7 @@
 package docs_test
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"os"
@@ -13,7 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // TestProxies moves mail and receipts between two hosts through real proxies,
@@ -50,6 +53,7 @@ func TestProxies(t *testing.T) {
 				"--bind", "127.0.0.1", "--port", port[0], "--public-url", url, "--trust-proxy=xff")
 			r.start(url+"/readyz", program, r.configure(tc.program, strings.ReplaceAll(tc.config, "7374", port[0]), port[1])...)
 			r.pairHosts(url)
+			r.checkKeepAlives(url)
 			r.exchangeMail(append(slices.Repeat([]int{60_000}, 12), 10)) // over 1 MiB once encoded
 		})
 	}
@@ -162,6 +166,29 @@ func (r proxyRig) pairHosts(relayURL string) {
 	r.host("bb", "join", "127.0.0.1:"+port[0], token, "--addr", "127.0.0.1:"+port[1])
 	daemon.Kill()
 	r.sync("aa", "bb")
+}
+
+// checkKeepAlives checks that a streamed poll's keep-alive passes the proxy before its page does.
+func (r proxyRig) checkKeepAlives(relayURL string) {
+	ctx, cancel := context.WithTimeout(r.Context(), time.Minute)
+	defer cancel()
+	client := testkit.Must(relayclient.New(relayURL, relayclient.Options{}))
+	defer client.Close()
+	caller := relayclient.Caller{Host: "streamer", Key: testkit.Must(wire.GenerateKey())}
+	testkit.NoError(r, client.Enrol(ctx, caller, "", testkit.Must(client.Challenge(ctx, caller)), nil))
+	info := testkit.Must(client.Info(ctx, &caller))
+	q := relayclient.PageQuery{Wait: 5 * time.Second, Stream: info.MaxStream, WatchInfo: true, InfoTag: info.Tag}
+	keepAlives := 0
+	page, err := client.PollPage(ctx, caller, q, func(keepAlive bool) error {
+		if !keepAlive {
+			return nil
+		}
+		keepAlives++
+		return r.command(r.bin, "relay", "admin", "hosts", "revoke", "streamer", "--yes", "--reason", "test", "--store-dir", "store").Run()
+	})
+	testkit.NoError(r, err)
+	testkit.Equal(r, "keep-alives", keepAlives, 1)
+	testkit.Equal(r, "tag of the page that ends a revoked host's poll", page.InfoTag, "")
 }
 
 // exchangeMail queues one message per body size and checks that each arrives

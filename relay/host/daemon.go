@@ -88,7 +88,11 @@ func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 	g.Go(func() error { return newDispatcher(h).run(ctx) })
 	g.Go(func() error { return h.relay.pollLoop(ctx) })
 	g.Go(func() error { return h.lan.probeLoop(ctx) })
-	return g.Wait()
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	h.relay.ackBeforeStop(ctx)
+	return nil
 }
 
 // addIndexes completes a host.db that an older version created.

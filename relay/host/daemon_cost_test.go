@@ -3,22 +3,16 @@ package host
 //test:file slow core
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
-	"net/http/httptest"
-	"regexp"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
@@ -26,80 +20,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// meteredLink passes the daemons' requests to the relay, and counts them.
-type meteredLink struct {
-	relay *testRelay
-
-	mu       sync.Mutex
-	requests map[string]int // by method and path
-	items    int
-	frozen   bool          // no response arrives
-	delay    time.Duration // of each response
-	noTags   bool          // the relay responds as one before 0.10.0
-}
-
-var infoTagMember = regexp.MustCompile(`,"info_tag":"\w+"`)
-
-func (l *meteredLink) RoundTrip(in *http.Request) (*http.Response, error) {
-	var push struct{ Items []struct{} }
-	if in.Body != nil {
-		body := testkit.Must(io.ReadAll(in.Body))
-		in.Body = io.NopCloser(bytes.NewReader(body))
-		if err := json.Unmarshal(body, &push); err != nil {
-			return nil, err
-		}
-	}
-	l.change(func() {
-		l.requests[in.Method+" "+in.URL.Path]++
-		l.items += len(push.Items)
-	})
-	out := httptest.NewRecorder()
-	l.relay.mu.Lock()
-	handler := l.relay.handler
-	l.relay.mu.Unlock()
-	handler.ServeHTTP(out, asServed(in))
-	var frozen, noTags bool
-	var delay time.Duration
-	l.change(func() { frozen, noTags, delay = l.frozen, l.noTags, l.delay })
-	if err := backoff.Sleep(in.Context(), delay); err != nil {
-		return nil, err
-	}
-	if frozen {
-		<-in.Context().Done()
-	}
-	if noTags {
-		out.Body = bytes.NewBuffer(infoTagMember.ReplaceAll(out.Body.Bytes(), nil))
-		out.Header().Del("Content-Length")
-	}
-	if err := in.Context().Err(); err != nil {
-		return nil, err
-	}
-	return out.Result(), nil
-}
-
-func (l *meteredLink) change(fn func()) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	fn()
-}
-
-// takeCounts returns what was sent since the last call.
-func (l *meteredLink) takeCounts() (requests map[string]int, total, items int) {
-	l.change(func() {
-		requests, items = l.requests, l.items
-		l.requests, l.items = map[string]int{}, 0
-	})
-	for _, n := range requests {
-		total += n
-	}
-	return requests, total, items
-}
-
 // idlePair is two idle daemons on the clock of testing/synctest. They use only the relay.
 type idlePair struct {
 	*world
 	link        *meteredLink
 	alpha, beta *testHost
+	stop        map[*testHost]func() // stops a daemon
 }
 
 // withIdlePair runs a test with the program's own timeouts, so the test must not be parallel.
@@ -110,7 +36,7 @@ func withIdlePair(t *testing.T, run func(t *testing.T, p idlePair)) {
 		w := &world{t: t, clock: testkit.NewClock(t0), noSockets: true}
 		w.relay = newTestRelay(w, relay.DefaultLimits())
 		w.relay.url = "http://relay.example"
-		p := idlePair{world: w, link: &meteredLink{relay: w.relay, requests: map[string]int{}}}
+		p := idlePair{world: w, link: &meteredLink{relay: w.relay, requests: map[string]int{}}, stop: map[*testHost]func(){}}
 		p.alpha, p.beta = w.pairedHosts(false)
 		for _, h := range []*testHost{p.alpha, p.beta} {
 			testkit.NoError(t, h.AddMailbox(t.Context(), "reviewer", nil))
@@ -120,10 +46,11 @@ func withIdlePair(t *testing.T, run func(t *testing.T, p idlePair)) {
 			ctx, stop := context.WithCancel(t.Context())
 			ended := make(chan error)
 			go func() { ended <- h.Daemon(ctx, DaemonOptions{}) }()
-			defer func() {
+			p.stop[h] = sync.OnceFunc(func() {
 				stop()
 				testkit.NoError(t, <-ended)
-			}()
+			})
+			defer p.stop[h]()
 		}
 		p.pass(30 * time.Second)
 		p.link.takeCounts()
@@ -139,6 +66,12 @@ func (p idlePair) pass(d time.Duration) {
 		time.Sleep(simInstant)
 		synctest.Wait()
 	}
+}
+
+// settle waits until both daemons make streamed polls and no longer look up their peers every minute.
+func (p idlePair) settle() {
+	p.pass(90 * time.Second)
+	p.link.takeCounts()
 }
 
 // within fails the test unless done reports true before limit has passed.
@@ -189,10 +122,11 @@ func TestReadReceiptLeavesWithoutAnAck(t *testing.T) {
 func TestCostOfAnIdleHost(t *testing.T) {
 	withIdlePair(t, func(t *testing.T, p idlePair) {
 		const idle = 2 * maxInfoAge
+		p.settle()
 		p.pass(idle)
 		requests, total, _ := p.link.takeCounts()
-		if perDay := total / 2 * int(24*time.Hour/idle); perDay > 6000 {
-			t.Errorf("got %d requests a day; want at most 6000: %v", perDay, requests)
+		if perDay := total / 2 * int(24*time.Hour/idle); perDay > 700 {
+			t.Errorf("got %d requests a day; want at most 700: %v", perDay, requests)
 		}
 		testkit.Equal(t, "info requests", requests["GET /v2/relay/info"], 4)
 		if age := p.clock.Now().Sub(time.UnixMilli(p.alpha.relayRow().OKAt)); age > successInterval+hostdb.SessionCheckInterval {
@@ -217,12 +151,13 @@ func TestLookupOfManyFormerKeysIsOneRequest(t *testing.T) {
 				return err
 			}))
 		}
+		p.stop[p.beta]()
 		lookupsInAMinute := func() int {
-			p.pass(30 * time.Second)
 			p.link.takeCounts()
-			p.pass(time.Minute)
+			p.alpha.relay.requestRotationLookup()
+			p.pass(time.Minute - time.Second)
 			requests, _, _ := p.link.takeCounts()
-			return requests[lookup] - 1 // beta's
+			return requests[lookup]
 		}
 		testkit.Equal(t, "lookups", lookupsInAMinute(), 1)
 		p.link.change(func() { p.link.noTags = true })
@@ -250,7 +185,7 @@ func TestOldReceiptsAreReplayedAfterRecentOnes(t *testing.T) {
 func TestIdleHostKeepsAskingAnOlderRelay(t *testing.T) {
 	withIdlePair(t, func(t *testing.T, p idlePair) {
 		p.link.change(func() { p.link.noTags = true })
-		p.pass(time.Minute)
+		p.pass(maxStream + time.Minute)
 		p.link.takeCounts()
 		p.pass(time.Minute)
 		requests, _, _ := p.link.takeCounts()
@@ -258,7 +193,7 @@ func TestIdleHostKeepsAskingAnOlderRelay(t *testing.T) {
 	})
 }
 
-// Each change happens just after a long poll has begun, which is the worst time.
+// Each change happens just after a long poll has begun or has had a keep-alive, which are the worst times.
 func TestIdleHostNoticesChanges(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -278,13 +213,21 @@ func TestIdleHostNoticesChanges(t *testing.T) {
 			p.relay.revokeKey(p.alpha.Key())
 			return func() bool { return p.alpha.relayRow().Cause == hostdb.CauseRevoked }
 		}},
-		{"a peer is revoked", time.Minute, func(p idlePair) func() bool {
+		{"a peer is revoked", 15 * time.Second, func(p idlePair) func() bool {
 			p.relay.revokeKey(p.beta.Key())
 			return func() bool { return testkit.Must(p.alpha.Peers(p.t.Context()))[0].Revoked }
 		}},
-		{"a peer rotates its key", time.Minute, func(p idlePair) func() bool {
+		{"a peer rotates its key", 20 * time.Second, func(p idlePair) func() bool {
 			testkit.Must(p.beta.RotateKey(p.t.Context()))
 			return func() bool { return p.alpha.auditCount("peer.rotated") == 1 }
+		}},
+		{"the cursor is reset", 25 * time.Second, func(p idlePair) func() bool {
+			p.alpha.sql("UPDATE relays SET position = 0, acked = 0")
+			p.link.takeCounts()
+			return func() (pulled bool) {
+				p.link.change(func() { pulled = slices.Contains(p.link.order, "alpha GET /v2/relay/items") })
+				return pulled
+			}
 		}},
 		{"a new limit", 10 * time.Second, func(p idlePair) func() bool {
 			limits := relay.DefaultLimits()
@@ -301,8 +244,17 @@ func TestIdleHostNoticesChanges(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			withIdlePair(t, func(t *testing.T, p idlePair) {
+				p.settle()
 				p.beta.send(p.alpha, "ends alpha's poll")
 				synctest.Wait()
+				p.within(c.within, "the host notices", c.change(p))
+			})
+		})
+		t.Run(c.name+" after a keep-alive", func(t *testing.T) {
+			withIdlePair(t, func(t *testing.T, p idlePair) {
+				p.settle()
+				p.beta.send(p.alpha, "ends alpha's poll")
+				p.pass(maxPollWait + simInstant)
 				p.within(c.within, "the host notices", c.change(p))
 			})
 		})

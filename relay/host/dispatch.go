@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/pace"
 	"github.com/agentmbx/agentmbx/relay/host/internal/wake"
+	"github.com/agentmbx/agentmbx/relay/internal/retry"
 )
 
 // tickInterval is how often a daemon that is not idle checks for work without being woken. That
@@ -88,6 +89,7 @@ func (d *dispatcher) run(ctx context.Context) error {
 		case <-d.tickRequests:
 			d.woken, d.idleUntil = true, time.Time{}
 		case <-wakeUps:
+			d.relay.backoff.each((*retry.Backoff).Hurry)
 			d.woken, d.idleUntil = true, time.Time{}
 		}
 		for len(d.finished) > 0 {

@@ -31,7 +31,7 @@ func (d *dispatcher) startPass(ctx context.Context) error {
 		return err
 	}
 	// A pass changes the inputs too, so they alone must not start the next one.
-	changed := d.woken && inputs != d.relay.inputs
+	changed := d.woken && inputs.supersedes(d.relay.inputs)
 	d.woken = false
 	if b.isEmpty() && !changed && d.mustWait(time.Until(d.nextPass)) {
 		return nil
@@ -53,6 +53,9 @@ func (d *dispatcher) startPass(ctx context.Context) error {
 		return report, err
 	}, func(report Report) {
 		d.nextPass = time.Now().Add(d.checkInterval)
+		if wait := d.relay.backoff.untilReconnect(); wait > 0 && wait < d.checkInterval {
+			d.nextPass = time.Now().Add(wait)
+		}
 		if ctx.Err() != nil || report.leavesWork() {
 			d.nextPass = time.Now()
 		}
@@ -76,7 +79,7 @@ func (d *dispatcher) relayTakesRows() bool {
 
 // relayBatch returns the rows for the next pass, with an equal share for each peer.
 func (d *dispatcher) relayBatch(t *tx) (b batch, err error) {
-	if !d.relayTakesRows() || d.mustWait(d.relay.budget.UntilMail(time.Now())) {
+	if !d.relayTakesRows() || d.mustWait(max(d.relay.budget.UntilMail(time.Now()), d.relay.backoff.push.Remaining())) {
 		return b, nil
 	}
 	peers, err := d.peersWithWork(t)

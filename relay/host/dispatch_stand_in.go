@@ -55,6 +55,9 @@ func (s *standIn) runRound(ctx context.Context) error {
 	if !report.leavesWork() {
 		s.next = time.Now().Add(backoff.Double(firstStandInPause, maxStandInPause, s.rounds))
 	}
+	if failure := h.relay.backoff.pendingFailure(); failure != nil && failure.retry.AsksForPause() {
+		s.next = time.Now().Add(h.relay.backoff.open.Remaining())
+	}
 	s.rounds++
 	return err
 }

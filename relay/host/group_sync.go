@@ -20,7 +20,8 @@ func (s *session) syncGroups(ctx context.Context) error {
 	}
 	now := s.now().UnixMilli()
 	due := g.Due(now)
-	if len(due) == 0 {
+	mustWait := s.isDaemon.Load() && s.transport.backoff.push.Remaining() > 0
+	if len(due) == 0 || mustWait {
 		return nil
 	}
 	own, err := g.Own.Sign(s.self.Keyring().Key)

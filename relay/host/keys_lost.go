@@ -116,6 +116,9 @@ func (s *session) lookUpOwnKeys(ctx context.Context) error {
 	if err != nil || len(keys) == 1 || !s.features.Rotations {
 		return err
 	}
+	if s.hasChain { // every former key leads to the current one, which is live
+		return s.dropDoubtfulLosses(ctx)
+	}
 	keys = keys[max(0, len(keys)-1-maxOwnLookup):]
 	former := keys[:len(keys)-1]
 	got, err := s.client.LookUpPeers(ctx, s.relayCaller(), former, nil)
@@ -142,6 +145,11 @@ func (s *session) lookUpOwnKeys(ctx context.Context) error {
 		}
 		return s.db.Write(ctx, func(t *tx) error { return s.recordLostKey(t, l) })
 	}
+	return s.dropDoubtfulLosses(ctx)
+}
+
+// dropDoubtfulLosses follows a lookup that has found no loss.
+func (s *session) dropDoubtfulLosses(ctx context.Context) error {
 	if strings.HasPrefix(s.version, "0.7.") { // it serves rotations, but reports no revocations
 		return nil
 	}

@@ -5,32 +5,31 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"time"
+	"slices"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/internal/retry"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-const (
-	rotationLookupInterval = time.Minute
-	maxLookUps             = 20 // requests for one group of peers in one pass
-)
+// maxLookUps limits the requests for one group of peers in one pass.
+const maxLookUps = 20
 
-// lookUpRotations asks the relay whether any peer has rotated its key or was revoked. It
-// asks once a minute, after requestRotationLookup, or if force is set. The relay is not
-// trusted: rotatePeer verifies each record against the pinned key.
+// lookUpRotations asks the relay whether any peer has rotated its key or was revoked, if that is due
+// or force is set. The relay is not trusted: rotatePeer verifies each record against the pinned key.
 func (s *session) lookUpRotations(ctx context.Context, force bool) error {
-	s.transport.mu.Lock()
-	wanted := force || s.now().Sub(s.transport.lookedUp).Abs() >= rotationLookupInterval
-	due := s.features.Rotations && wanted
-	if due {
-		s.transport.lookedUp = s.now()
+	schedule := &s.transport.peers
+	digest, err := hostdb.ReadValue(ctx, s.db, hostdb.PeersDigest)
+	watched := watchedPeers{peers: s.enrolmentID() + " " + digest}
+	if err != nil || !s.features.Rotations || !schedule.startLookup(s.now(), watched.peers, force) {
+		return err
 	}
-	s.transport.mu.Unlock()
-	if !due {
-		return nil
+	lookUp := s.client.LookUpPeers
+	if s.hasStartID && s.isDaemon.Load() {
+		lookUp = s.client.WatchPeers
 	}
+	var tags []string
 	maxFormer := relayclient.MaxFormerKeys
 	if s.olderRelay {
 		maxFormer = relayclient.MaxRotationKeys
@@ -41,19 +40,31 @@ func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 			keys, former, err = hostdb.LookupKeys(t, page, relayclient.MaxRotationKeys, maxFormer)
 			return err
 		})
-		if err != nil || len(keys)+len(former) == 0 {
+		if err != nil {
 			return err
 		}
-		got, err := s.client.LookUpPeers(ctx, s.relayCaller(), keys, former)
+		if len(keys)+len(former) == 0 {
+			if tags = slices.Compact(tags); len(tags) == 1 {
+				watched.tag = tags[0]
+			}
+			schedule.finishLookup(watched)
+			return nil
+		}
+		got, err := lookUp(ctx, s.relayCaller(), keys, former)
 		if statusOf(err) == http.StatusBadRequest && len(former) > relayclient.MaxRotationKeys { // an older replica
 			page, tries, maxFormer = 0, 0, relayclient.MaxRotationKeys
 			continue
 		}
 		if err != nil { // not fatal, because mail for other peers can still be sent
 			s.log.Warn("cannot look up key rotations: mail with a peer that changed its key may be delayed", "relay", s.url, "err", err)
-			s.transport.doubts.Add(1)
+			if cause := retry.CauseOf(err); cause.AsksForPause() {
+				schedule.postpone(cause.After)
+			} else {
+				s.transport.doubts.Add(1)
+			}
 			return ctx.Err()
 		}
+		tags = append(tags, got.PeersTag)
 		if len(got.Records) > 0 {
 			if _, err := applyAll(ctx, s.db, got.Records, s.transport.host.rotatePeer); err != nil {
 				return err
@@ -74,9 +85,7 @@ func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 // requestRotationLookup makes the next tick look up rotations. It is called when a peer
 // seems to have a new key.
 func (rt *relayTransport) requestRotationLookup() {
-	rt.mu.Lock()
-	rt.lookedUp = time.Time{}
-	rt.mu.Unlock()
+	rt.peers.requestLookup()
 	rt.markSessionStale()
 }
 

@@ -63,7 +63,7 @@ func TestQuarantineIsReleasedWhenTheChainArrives(t *testing.T) {
 		w.clock.Advance(time.Second)
 		msgs = append(msgs, beta.sendByRelay(alpha, "hello"))
 	}
-	alpha.relay.lookedUp = w.clock.Now()
+	alpha.relay.peers.lookedUp = w.clock.Now()
 	testkit.Equal(t, "quarantined", alpha.tick().Relay.Quarantined, 2)
 	testkit.Equal(t, "released by the next tick", alpha.tick().Retried, 2)
 	runRounds(alpha, beta)

@@ -50,6 +50,7 @@ func (s *session) pushControl(ctx context.Context, mail []*controlMail) error {
 		m.untried = true
 	}
 	err := s.pushControlBatches(ctx, mail)
+	s.transport.backoff.recordPush(err)
 	failure, atRelay := errors.AsType[*relayError](err)
 	if !atRelay {
 		return err

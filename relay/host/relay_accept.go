@@ -60,6 +60,9 @@ func (ps *pusher) sendItems(ctx context.Context, batch []outgoingItem) (results 
 		results, err = ps.client.Push(ctx, ps.relayCaller(), items)
 		return err
 	})
+	if err == nil {
+		ps.transport.backoff.push.Reset()
+	}
 	return results, err
 }
 

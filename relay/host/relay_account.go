@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/internal/retry"
 	"github.com/agentmbx/agentmbx/relay/outbound"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -88,7 +89,7 @@ func (rt *relayTransport) fetchCredential(ctx context.Context, url string) (*cre
 
 // outageCodes mean that the relay could not decide about an enrolment. They cause no
 // backoff beyond that of any failed request.
-var outageCodes = []string{"STORE_UNAVAILABLE", "UNKNOWN_OUTCOME"}
+var outageCodes = []string{"STORE_UNAVAILABLE", "UNKNOWN_OUTCOME", "BUSY", "STARTING", "STOPPING"}
 
 // answerChallenge enrols by signing the relay's challenge. It presents the token in cred
 // or, if cred is nil, any saved invite.
@@ -178,6 +179,7 @@ func (s *session) enrolmentError(status *relayclient.StatusError, cred *credenti
 	case status.Status == http.StatusForbidden && status.Code == codeDenied && status.ReasonCode == "" && cred != nil:
 		failure.state = hostdb.RelayDenied
 	}
+	failure.retry = retry.CauseOf(status)
 	if d := s.now().Sub(status.Date); timeReasons[status.ReasonCode] && !status.Date.IsZero() && d.Abs() > time.Minute {
 		failure.detail += fmt.Sprintf("; the relay's clock differs from this host's by %s", d.Abs().Round(time.Second))
 	}
@@ -306,6 +308,7 @@ func (s *session) renewToken(ctx context.Context) error {
 		if failure.rateLimited {
 			pause = failure.wait
 		}
+		pause = max(pause, failure.retry.After)
 	}
 	if row.RenewError != "" {
 		row.RenewAt = now.Add(pause).UnixMilli()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
@@ -30,18 +31,50 @@ func (s *session) ackReceipts(ctx context.Context) error {
 	if s.transport.unacked.Swap(0) == 0 {
 		return nil
 	}
-	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
-	if err != nil || r.Epoch != s.epoch || r.Acked >= r.Position {
-		return err
-	}
-	restored, err := s.ackThrough(ctx, r.Position)
+	restored, err := s.ackStored(ctx)
 	if restored || err != nil {
 		s.transport.doubts.Add(1)
+		s.transport.backoff.recordPull(err)
 	}
 	if _, failed := errors.AsType[*relayError](err); failed {
 		return nil // it must not hold up mail; the next poll repeats the ack, and reports a failure
 	}
 	return err
+}
+
+// ackStored acknowledges every stored item, unless that has been done.
+func (s *session) ackStored(ctx context.Context) (restored bool, err error) {
+	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
+	if err != nil || r.Epoch != s.epoch || r.Acked >= r.Position {
+		return false, err
+	}
+	if err := s.checkKey(); err != nil { // the position may be the new key's
+		return false, err
+	}
+	return s.ackThrough(ctx, r.Position)
+}
+
+// stopAckTimeout is the longest that the last ack delays the stop of a daemon.
+const stopAckTimeout = 2 * time.Second
+
+// ackBeforeStop acknowledges what a stopping daemon has received. Those items would otherwise count against
+// its quotas, and look undelivered to the operator, until its next start.
+func (rt *relayTransport) ackBeforeStop(ctx context.Context) {
+	rt.mu.Lock()
+	s := rt.lastOpened
+	rt.mu.Unlock()
+	if s == nil || s.v1 || s.url != rt.relayURL() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopAckTimeout)
+	defer cancel()
+	r, err := hostdb.Load(ctx, rt.db, hostdb.LoadRelay, s.url)
+	if err == nil && r.State != hostdb.RelayMismatch && !hostdb.IsRefusal(r.State) {
+		_, err = s.ackStored(ctx)
+	}
+	if err != nil {
+		rt.log.Info("cannot ack the last items before stopping: the next start will", "err", err)
+	}
 }
 
 // ackThrough acknowledges the stored items up to lastSeq. A failure loses nothing, because

@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/internal/retry"
 )
 
 // Request sizes. A full push fits nginx's default body limit, and a full push or
@@ -85,6 +86,9 @@ func (s *session) smallerMayWork(ctx context.Context, err error) bool {
 	case http.StatusRequestEntityTooLarge:
 		return true
 	case http.StatusUnauthorized, http.StatusNotFound, http.StatusConflict, http.StatusTooManyRequests, http.StatusServiceUnavailable:
+		return false
+	}
+	if retry.CauseOf(err).After > 0 {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeouts.Of(infoTimeout))

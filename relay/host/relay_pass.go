@@ -3,17 +3,9 @@ package host
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
-	"fmt"
-	"net/http"
-	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/outbound"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // RelayReport is the result of one pass, the exchange with the relay during a tick. State
@@ -57,53 +49,180 @@ func (rt *relayTransport) runPass(ctx context.Context, rows []outboxRow, receipt
 		rt.setSession(nil)
 		return report, false, err
 	}
+	p := &pass{relayTransport: rt, url: url, batch: batch{rows: rows, receipts: receipts}, pull: pull, session: rt.currentSession(), fault: hostdb.FaultSession}
 	defer settleBehind(rows)
-	// While the long poll shows that the relay is up, new rows use the open session and save a
-	// round trip. If they fail, the session may be the cause, so they are retried with the next one.
-	s, kind := rt.currentSession(), hostdb.FaultSession
-	reopen := pull || (batch{rows: rows, receipts: receipts}).hasRetries()
-	if !reopen && !rt.isFresh(s) {
-		s, err = rt.continueSession(ctx, s)
-		reopen = s == nil && err == nil
-	}
-	if reopen {
-		if s, err = rt.openSession(ctx, url, false); err == nil {
-			kind = hostdb.FaultPush
-			rt.setSession(s)
-		}
-	}
-	if err == nil {
-		more, err = s.exchangeMail(ctx, rows, receipts, pull, &report)
-	}
-	if err != nil {
-		if err := rt.recordPassFailure(ctx, rows, receipts, kind, err); err != nil {
-			return report, false, err
+	more, err = p.run(ctx)
+	switch {
+	case errors.Is(err, errNotDue):
+		return p.report, false, nil
+	case errors.Is(err, errMailFirst):
+		rt.unreachable.Store(false)
+		rt.setSession(nil)
+		rt.requestTick()
+		return RelayReport{State: hostdb.RelayOK}, false, nil
+	case err != nil:
+		if err := rt.recordPassFailure(ctx, rows, receipts, p.fault, err); err != nil {
+			return p.report, false, err
 		}
 	}
 	failure, failed := errors.AsType[*relayError](err)
 	rt.unreachable.Store(failed && failure.state == hostdb.RelayDown && !failure.pushOnly)
 	switch {
-	case err == nil && s.v1:
-		report.State = hostdb.RelayV1
+	case err == nil && p.session.v1:
+		p.report.State = hostdb.RelayV1
 	case err == nil:
-		report.State = hostdb.RelayOK
+		p.report.State = hostdb.RelayOK
 	case failed:
-		rt.setSession(nil)
-		report.State, report.Detail = failure.state, rt.explainFailure(ctx, url, failure)
-		if s == nil || s.v1 { // otherwise receiveMail has recorded any failure to read the queue
+		rt.retireSession(failure)
+		p.report.State, p.report.Detail = failure.state, rt.explainFailure(ctx, url, failure)
+		if p.session == nil || p.session.v1 { // otherwise receiveMail has recorded any failure to read the queue
 			if err := rt.recordBehind(ctx, url, true, ""); err != nil {
-				return report, false, err
+				return p.report, false, err
 			}
 		}
-		if failure.backingOff {
+		// A new stored state would cost a relay that is too busy for a push another session.
+		busyPush := rt.isDaemon.Load() && failure.pushOnly && failure.retry.Busy
+		if failure.backingOff || busyPush {
 			rt.logState(ctx, url, failure.state, failure)
-			return report, false, nil
+			return p.report, false, nil
 		}
 	default:
 		rt.setSession(nil)
-		return report, false, err
+		return p.report, false, err
 	}
-	return report, more, rt.recordState(ctx, url, report.State, failure)
+	return p.report, more, rt.recordState(ctx, url, p.report.State, failure)
+}
+
+// retireSession makes the next pass open a new session after a failure. A daemon's long poll
+// keeps the present one if the relay is only busy, or has refused only a push.
+func (rt *relayTransport) retireSession(failure *relayError) {
+	switch daemon := rt.isDaemon.Load(); {
+	case daemon && failure.retry.Busy:
+	case daemon && failure.pushOnly:
+		rt.markSessionStale()
+	default:
+		rt.setSession(nil)
+	}
+}
+
+// pass is the state of one call of runPass.
+type pass struct {
+	*relayTransport
+	url   string
+	batch batch
+	pull  bool
+
+	session *session     // nil if none could be opened
+	fault   hostdb.Fault // of the rows, if the pass fails
+	pushed  bool
+	pushErr error
+	report  RelayReport
+}
+
+// These end a daemon's pass without a result.
+var (
+	errNotDue    = errors.New("the backoff has not ended")
+	errMailFirst = errors.New("the next pass has the mail that a new epoch has queued")
+)
+
+func (p *pass) run(ctx context.Context) (more bool, err error) {
+	if p.isDaemon.Load() && p.pull && p.backoff.pull.Remaining() > 0 {
+		if p.batch.isEmpty() {
+			return false, errNotDue
+		}
+		p.pull = false
+	}
+	if err := p.ensureSession(ctx); err != nil {
+		return false, err
+	}
+	s := p.session
+	if s.v1 {
+		return false, p.exchangeV1(ctx)
+	}
+	p.push(ctx, s)
+	if !p.pull || !mayStillPull(p.pushErr) {
+		return false, p.pushErr
+	}
+	more, err = s.receiveMail(ctx, 0, &p.report)
+	return more, cmp.Or(err, p.pushErr)
+}
+
+// ensureSession sets p.session. While the long poll shows that the relay is up, new rows use the open
+// session and save a round trip. If they fail, the session may be the cause, so they are retried with
+// the next one, unless the relay was busy.
+func (p *pass) ensureSession(ctx context.Context) (err error) {
+	retries := p.batch.hasRetries() && !p.backoff.push.WasBusy()
+	if !p.pull && !retries {
+		if p.isFresh(p.session) {
+			return nil
+		}
+		if p.session, err = p.continueSession(ctx, p.session); err != nil {
+			p.backoff.recordOpen(err)
+			return err
+		}
+		if p.session != nil {
+			return nil
+		}
+	}
+	p.session = nil
+	var beforePublishing func(*session) error
+	if p.isDaemon.Load() {
+		if failure := p.backoff.pendingFailure(); failure != nil && p.batch.isEmpty() {
+			return errNotDue
+		} else if failure != nil {
+			return failure
+		}
+		beforePublishing = func(s *session) error { return p.pushFirst(ctx, s) }
+	}
+	p.session, err = p.openSession(ctx, p.url, false, beforePublishing)
+	p.backoff.recordOpen(err)
+	if err == nil {
+		p.fault = hostdb.FaultPush
+		p.setSession(p.session)
+	}
+	return err
+}
+
+// pushFirst pushes the mail before s publishes its records again, because it needs none of them.
+func (p *pass) pushFirst(ctx context.Context, s *session) error {
+	if s.newEpoch { // the batch lacks the mail that was requeued, which is older
+		due, err := hostdb.ReadValue(ctx, p.db, hostdb.MailQueue.DueHosts)
+		if err != nil || len(due) == 0 {
+			return err
+		}
+		return errMailFirst
+	}
+	if len(p.batch.rows) == 0 {
+		return nil
+	}
+	if p.push(ctx, s); mayStillPull(p.pushErr) {
+		return nil
+	}
+	return p.pushErr
+}
+
+// push pushes the batch, unless it has done so.
+func (p *pass) push(ctx context.Context, s *session) {
+	if p.pushed {
+		return
+	}
+	p.pushed, p.pushErr = true, s.pushMail(ctx, p.batch.rows, p.batch.receipts, &p.report)
+	p.backoff.recordPush(p.pushErr)
+	if failure := outageOf(p.pushErr); failure != nil && failure.status != 0 {
+		failure.pushOnly = true
+	}
+}
+
+func (p *pass) exchangeV1(ctx context.Context) error {
+	for i := range p.batch.receipts {
+		p.batch.receipts[i].setRelayError(hostdb.NoFault, "a v1 relay does not support receipts")
+	}
+	err := p.session.exchangeV1(ctx, p.batch.rows, &p.report)
+	p.backoff.recordPull(err)
+	if err != nil {
+		return err
+	}
+	return p.recordDrained(ctx, p.url, p.session.opened)
 }
 
 // recordPassFailure records cause as the failure reason of every item that was meant for
@@ -125,24 +244,6 @@ func (rt *relayTransport) recordPassFailure(ctx context.Context, rows []outboxRo
 	return err
 }
 
-func (s *session) exchangeMail(ctx context.Context, rows []outboxRow, receipts []pendingReceipt, pull bool, report *RelayReport) (more bool, err error) {
-	if s.v1 {
-		for i := range receipts {
-			receipts[i].setRelayError(hostdb.NoFault, "a v1 relay does not support receipts")
-		}
-		if err := s.exchangeV1(ctx, rows, report); err != nil {
-			return false, err
-		}
-		return false, s.transport.recordDrained(ctx, s.url, s.opened)
-	}
-	pushErr := s.pushMail(ctx, rows, receipts, report)
-	if !pull || !mayStillPull(pushErr) {
-		return false, pushErr
-	}
-	more, err = s.receiveMail(ctx, 0, report)
-	return more, cmp.Or(err, pushErr)
-}
-
 // mayStillPull reports whether a pull is worth trying after a push that returned pushErr. A
 // relay that rejects pushes, for example because its disk is full, may still serve pulls,
 // which free space there.
@@ -152,113 +253,4 @@ func mayStillPull(pushErr error) bool {
 		return pushErr == nil
 	}
 	return failure.state == hostdb.RelayUnavailable || failure.pushOnly
-}
-
-// relayError reports that the relay cannot be used for the rest of this pass.
-type relayError struct {
-	state, detail string // shown to the operator
-	cause         hostdb.Cause
-	hold          bool          // back off before contacting the relay again
-	wait          time.Duration // a fixed delay that replaces the growing backoff
-	reason        string        // the relay's code for a refused token
-	backingOff    bool          // the backoff from an earlier failure has not ended
-	pushOnly      bool          // the relay responds, and only pushes fail
-	rateLimited   bool          // a request got 429
-}
-
-func (e *relayError) Error() string { return e.state + ": " + e.detail }
-
-func (e *relayError) Is(target error) bool { return e.rateLimited && target == ErrRateLimited }
-
-// translateError converts a request's error to a *relayError. If the relay no longer knows
-// this host, the host enrols again in the next pass. If the relay rejects it right after an
-// enrolment, the host backs off.
-func (s *session) translateError(err error) error {
-	var status *relayclient.StatusError
-	switch {
-	case errors.Is(err, context.Canceled):
-		return err
-	case errors.As(err, &status) && status.Status == http.StatusUnauthorized:
-		if err := s.checkKey(); err != nil {
-			return err
-		}
-		if err := s.checkNotLeft(context.Background()); err != nil {
-			return err
-		}
-		if err := s.db.Write(context.Background(), func(t *tx) error { return hostdb.ForgetEnrolment(t, s.url) }); err != nil {
-			return err
-		}
-		token, readErr := hostdb.Load(context.Background(), s.db, hostdb.LoadSession, s.url)
-		if readErr != nil {
-			return readErr
-		}
-		// The machine may have slept since it enrolled.
-		justEnrolled := s.enrolled && !s.isRenewalDue()
-		mayHaveExpired := !justEnrolled || token.Expired(s.now().UnixMilli(), "")
-		switch {
-		case status.Code == codeDenied:
-			return &relayError{state: hostdb.RelayDenied, hold: true, detail: status.Error(), cause: causeOf(err)}
-		case status.Code == codeSessionExpired && mayHaveExpired:
-			return &relayError{state: hostdb.RelaySessionExpired, detail: "the account token for this session has expired"}
-		case !justEnrolled:
-			return &relayError{state: hostdb.RelayUnavailable, detail: "a signed request was rejected: " + status.Error(), cause: causeOf(err)}
-		}
-		if d := s.now().Sub(status.Date); !status.Date.IsZero() && d.Abs() > wire.HopSkew {
-			return &relayError{state: hostdb.RelaySkew, hold: true,
-				detail: fmt.Sprintf("the relay's clock differs from this host's by %s: correct the clock that is wrong", d.Abs().Round(time.Second))}
-		}
-		return &relayError{state: hostdb.RelayRefused, hold: true, detail: "a signed request was rejected right after enrolment: " + status.Error(), cause: causeOf(err)}
-	case errors.As(err, &status):
-		return &relayError{state: hostdb.RelayUnavailable, detail: status.Error(), cause: causeOf(err), rateLimited: status.Status == http.StatusTooManyRequests}
-	case outbound.IsCloudflare(err): // a rule may match only some requests, so others are still tried
-		return &relayError{state: hostdb.RelayUnavailable, detail: err.Error(), cause: causeOf(err)}
-	case errors.Is(err, relayclient.ErrUnreachable):
-		return &relayError{state: hostdb.RelayDown, detail: err.Error(), cause: causeOf(err)}
-	case errors.Is(err, relayclient.ErrBadResponse):
-		return &relayError{state: hostdb.RelayBadResponse, detail: err.Error()}
-	}
-	return err
-}
-
-// statusOf returns the HTTP status of a relay's error response, or 0. A refusal by Cloudflare
-// counts as 403, so that a rule that matches one item does not hold up the others.
-func statusOf(err error) int {
-	if outbound.IsCloudflare(err) {
-		return http.StatusForbidden
-	}
-	if status, ok := errors.AsType[*relayclient.StatusError](err); ok {
-		return status.Status
-	}
-	return 0
-}
-
-// causeOf classifies the error of a request to the relay. It returns "" for most errors.
-func causeOf(err error) hostdb.Cause {
-	status, responded := errors.AsType[*relayclient.StatusError](err)
-	_, notTLS := errors.AsType[tls.RecordHeaderError](err)
-	_, untrusted := errors.AsType[x509.UnknownAuthorityError](err)
-	_, invalid := errors.AsType[*tls.CertificateVerificationError](err)
-	switch {
-	case responded && status.Code == "REVOKED":
-		return hostdb.CauseRevoked
-	case responded && status.Code == "NAME_TAKEN" && status.Status == http.StatusConflict:
-		return hostdb.CauseNameTaken
-	case responded && status.ByIssuer:
-		return hostdb.CauseIssuerDenied
-	case responded && hostdb.CauseOfReason[status.ReasonCode] != "":
-		return hostdb.CauseOfReason[status.ReasonCode]
-	case outbound.Failure(err) != nil, responded && status.MaybeProxy:
-		return hostdb.CauseProxy
-	case outbound.IsCloudflare(err):
-		return hostdb.CauseCloudflare
-	case responded && status.NeedsHTTPS:
-		return hostdb.CauseNeedsHTTPS
-	case notTLS:
-		return hostdb.CauseNoHTTPS
-	case untrusted:
-		return hostdb.CauseUntrustedCert
-	case invalid:
-		return hostdb.CauseInvalidCert
-	}
-	return ""
 }

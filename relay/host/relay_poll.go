@@ -1,15 +1,12 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"net/http/httptrace"
-	"sync"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/backoff"
-	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -41,6 +38,10 @@ func (rt *relayTransport) pollLoop(ctx context.Context) error {
 			}
 			continue
 		}
+		if rt.backoff.pull.Remaining() > 0 {
+			rt.backoff.pull.Wait(ctx)
+			continue
+		}
 		var report RelayReport
 		started := rt.now()
 		_, err := s.receiveMail(ctx, min(time.Duration(s.limits.MaxWaitS)*time.Second, maxPollWait), &report)
@@ -60,8 +61,10 @@ func (rt *relayTransport) pollLoop(ctx context.Context) error {
 		case errors.As(err, &failure):
 			rt.dropSession(s)
 			rt.recordPollFailure(ctx, s.url, failure)
-			rt.requestTick() // open a new session
-			_ = backoff.Sleep(ctx, pollPause)
+			rt.requestTick()              // open a new session
+			if outageOf(failure) == nil { // otherwise it has a backoff
+				_ = backoff.Sleep(ctx, pollPause)
+			}
 		case err != nil:
 			rt.log.Error("receiving mail failed; will retry", "err", err)
 			_ = backoff.Sleep(ctx, pollPause)
@@ -105,53 +108,42 @@ func (s *session) requestPage(ctx context.Context, q relayclient.PageQuery) (rel
 	if q.Wait == 0 {
 		return s.client.PullPage(ctx, s.relayCaller(), q)
 	}
+	rt := s.transport
 	q.WatchInfo = true
-	started := time.Now()
-	pollCtx, stop := s.watchPoll(ctx, q.Wait)
-	page, err := s.client.PullPage(pollCtx, s.relayCaller(), q)
-	stop()
-	if err != nil || !s.info.isConfirmedBy(page, q, time.Since(started)) {
-		s.transport.doubts.Add(1)
-		s.transport.requestTick()
+	if s.hasStartID {
+		q.PeersTag = cmp.Or(rt.peers.knownTag(), "unknown")
+	}
+	if rt.streams.extend(&q, s.maxStream); q.Stream > 0 {
+		q.InfoTag = cmp.Or(rt.streams.infoTag, s.info.tag)
+	}
+	page, err := s.awaitPage(ctx, q)
+	rt.streams.infoTag = page.InfoTag
+	if err == nil {
+		rt.streams.recordPage(page)
+	} else if !errors.Is(err, errRestarted) {
+		rt.streams.recordFailure()
+	}
+	if err != nil || !s.info.isConfirmedBy(page, rt.streams.last) {
+		rt.doubts.Add(1)
+		rt.requestTick()
 	}
 	return page, err
 }
 
 // isConfirmedBy reports whether the page that ended a long poll agrees with the info.
-func (in infoStamp) isConfirmedBy(page relayclient.Page, q relayclient.PageQuery, waited time.Duration) bool {
+func (in infoStamp) isConfirmedBy(page relayclient.Page, poll pollRecord) bool {
+	q := poll.query
+	peersChanged := q.PeersTag != "" && page.PeersTag != "" && page.PeersTag != q.PeersTag
 	switch {
 	case page.InfoTag != in.tag, page.Epoch != q.Epoch, page.HeadSeq < q.After:
 		return false
 	case len(page.Items) > 0:
 		return true
-	case waited < q.Wait*9/10: // the relay is stopping, and may come back with older data
+	case poll.endedEarly() && !peersChanged: // the relay is stopping, and may come back with older data
 		return false
 	}
 	// If items have come and gone, a copy of this home may have acked them.
 	return page.HeadSeq <= max(q.After, in.headSeq)
-}
-
-// watchPoll reports the relay as unreachable if a long poll that uses pollCtx is overdue. The
-// poll continues until its own timeout, because the relay may only be slow. The caller must
-// call stop when the poll has ended.
-func (s *session) watchPoll(ctx context.Context, wait time.Duration) (pollCtx context.Context, stop func()) {
-	waiting, responded := context.WithCancel(ctx)
-	var watcher sync.WaitGroup
-	watcher.Go(func() {
-		rt := s.transport
-		if backoff.Sleep(waiting, wait+timeouts.Of(pollGrace)) != nil || rt.currentSession() == nil {
-			return
-		}
-		failure := &relayError{state: hostdb.RelayDown, detail: "relay unreachable: the response to a long poll is overdue"}
-		rt.recordPollFailure(ctx, s.url, failure)
-		rt.markSessionStale()
-		rt.requestTick() // a new session shows whether only that connection is dead
-	})
-	pollCtx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotFirstResponseByte: responded})
-	return pollCtx, func() {
-		responded()
-		watcher.Wait()
-	}
 }
 
 func (rt *relayTransport) recordPollFailure(ctx context.Context, url string, failure *relayError) {

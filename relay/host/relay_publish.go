@@ -4,6 +4,8 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -21,7 +23,7 @@ const (
 
 // publishEncKey publishes this host's encryption key advertisement if the relay lacks it,
 // if it expires soon, and otherwise once a day. The rotation chain and the sender list are
-// republished with it, because the relay's info does not show whether it still has them.
+// republished with it, unless the relay has shown that it has them.
 func (s *session) publishEncKey(ctx context.Context, you *relayclient.You) error {
 	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
 	if err != nil {
@@ -103,12 +105,8 @@ func (s *session) publishSenders(ctx context.Context, keys []wire.PublicKey) err
 	if err != nil {
 		return err
 	}
-	slices.SortFunc(keys, func(a, b wire.PublicKey) int { return strings.Compare(a.String(), b.String()) })
-	sum := sha256.New()
-	for _, k := range keys {
-		sum.Write(k[:])
-	}
-	want := s.enrolmentID() + " " + hex.EncodeToString(sum.Sum(nil))
+	digest := sendersDigest(keys)
+	want := s.enrolmentID() + " " + digest
 	neverNeeded := len(keys) == 0 && r.SendersIAT == 0
 	if r.SendersFor == want || neverNeeded {
 		return nil
@@ -138,5 +136,44 @@ func (s *session) publishSenders(ctx context.Context, keys []wire.PublicKey) err
 	if err != nil {
 		return s.translateSetupError(err)
 	}
-	return s.db.Write(ctx, func(t *tx) error { return hostdb.SetSendersPublished(t, s.url, want, iat) })
+	return s.db.Write(ctx, func(t *tx) error {
+		if err := hostdb.SetFact(t, hostdb.SenderListFact, s.describeSenderList(digest, iat)); err != nil {
+			return err
+		}
+		return hostdb.SetSendersPublished(t, s.url, want, iat)
+	})
+}
+
+// sendersDigest sorts keys, and returns their hash.
+func sendersDigest(keys []wire.PublicKey) string {
+	slices.SortFunc(keys, func(a, b wire.PublicKey) int { return strings.Compare(a.String(), b.String()) })
+	sum := sha256.New()
+	for _, k := range keys {
+		sum.Write(k[:])
+	}
+	return hex.EncodeToString(sum.Sum(nil))
+}
+
+func (s *session) describeSenderList(digest string, iat int64) string {
+	return fmt.Sprint(s.hostKey.Public(), " ", digest, " ", iat)
+}
+
+// confirmSenderList saves publishing the sender list again if the relay's has the time of the one that
+// this host published last, and the peers are still the same.
+func (s *session) confirmSenderList(ctx context.Context, you *relayclient.You) error {
+	if s.enrolled || you == nil || you.SendersIAT.IsZero() {
+		return nil
+	}
+	var digest string
+	iat := you.SendersIAT.UnixMilli()
+	return s.db.WriteIf(ctx, func(t *tx) (bool, error) {
+		r, err := hostdb.LoadRelay(t, s.url)
+		if err != nil || r.SendersFor != "" {
+			return false, err
+		}
+		keys, errKeys := hostdb.PeerKeys(t)
+		last, errLast := hostdb.Fact(t, hostdb.SenderListFact)
+		digest = sendersDigest(keys)
+		return last == s.describeSenderList(digest, iat), errors.Join(errKeys, errLast)
+	}, func(t *tx) error { return hostdb.SetSendersPublished(t, s.url, s.enrolmentID()+" "+digest, iat) })
 }

@@ -44,6 +44,10 @@ func (s *session) receiveMail(ctx context.Context, wait time.Duration, report *R
 	defer s.transport.receiving.Release(1)
 	started := s.now()
 	more, err = s.readQueue(ctx, wait, report)
+	s.transport.backoff.recordPull(err)
+	if emptyAt := s.transport.streams.last.emptyAt; wait > 0 && emptyAt.After(started) && !emptyAt.After(s.now()) {
+		started = emptyAt
+	}
 	switch {
 	case ctx.Err() != nil:
 		if err == nil {
@@ -173,9 +177,10 @@ func (s *session) pullPage(ctx context.Context, after int64, wait time.Duration,
 		switch {
 		case err == nil && q.MaxBytes < first && page.More:
 			return page, s.transport.updateLink(ctx, s.url, func(l *hostdb.Link) { l.Pull = hostdb.SizeLimit{Bytes: q.MaxBytes, At: s.now().UnixMilli()} })
-		case err == nil, q.Wait == 0 && q.Limit == 1, !s.smallerMayWork(ctx, err):
+		case err == nil, errors.Is(err, errRestarted), q.Wait == 0 && q.Limit == 1, !s.smallerMayWork(ctx, err):
 			return page, err
 		case q.Wait > 0:
+			s.transport.streams.recordCut()
 			q.Wait = 0
 		default:
 			q.MaxBytes = max(q.MaxBytes/4, smallRequest)

@@ -7,18 +7,18 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/internal/retry"
 )
 
 const (
 	rateLimitWindow = time.Minute      // assumed if a 429 has no Retry-After
-	maxRetryAfter   = 5 * time.Minute  // the operator may raise a limit before it ends
 	rateLimitJitter = 15 * time.Second // keeps the hosts of one address from returning together
 )
 
 // rateLimitDelay returns how long to wait after a 429. It does not grow with further refusals:
 // hosts that share an address would then leave most of its limit unused.
 func rateLimitDelay(status *relayclient.StatusError) time.Duration {
-	return min(cmp.Or(status.RetryAfter, rateLimitWindow), maxRetryAfter) + rand.N(rateLimitJitter)
+	return min(cmp.Or(status.RetryAfter, rateLimitWindow), retry.MaxRetryAfter) + rand.N(rateLimitJitter)
 }
 
 // translateSetupError is translateError for a request without which no session opens. After a 429,

@@ -77,6 +77,7 @@ func (s *session) detectRestore(ctx context.Context, before *hostdb.Relay, info 
 // store was replaced. rewind is empty if the epoch changed, and otherwise describes the
 // evidence that the relay lost data.
 func (s *session) recoverFromRestore(ctx context.Context, epoch, rewind string) error {
+	s.transport.peers.requestLookup()
 	return s.db.Write(ctx, func(t *tx) error {
 		r, err := hostdb.LoadRelay(t, s.url)
 		if err != nil {

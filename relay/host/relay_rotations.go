@@ -128,6 +128,7 @@ func (s *session) sendRotation(ctx context.Context, record []byte, sent *sentRot
 // lacks. A restored store may have a former key live beside the current one, or another copy's rotation.
 func (s *session) confirmRotations(ctx context.Context) error {
 	records, err := hostdb.ReadValue(ctx, s.db, hostdb.AssumedRotations)
+	wholeChain := s.features.Rotations && len(records) > 0 && slices.EqualFunc(records, s.self.Keyring().Rotations, bytes.Equal)
 	for err == nil && len(records) > 0 {
 		n := len(records) // a relay without lookups cannot confirm them
 		if s.features.Rotations {
@@ -138,12 +139,14 @@ func (s *session) confirmRotations(ctx context.Context) error {
 			}
 		}
 		if n == 0 {
+			wholeChain = false
 			_, err = s.sendRotation(ctx, records[0], new(sentRotations))
 		} else {
 			err = s.db.Write(ctx, func(t *tx) error { return hostdb.MarkRotationsStored(t, s.url, records[n-1]) })
 		}
 		records = records[max(n, 1):]
 	}
+	s.hasChain = wholeChain
 	return err
 }
 
@@ -193,7 +196,7 @@ func (s *session) recordRefusedRotation(t *tx, r wire.Rotation, status *relaycli
 // a relay that never knew the earlier keys.
 func (s *session) publishRotations(ctx context.Context) error {
 	records := s.self.Keyring().Rotations
-	for s.features.Rotations && len(records) > 0 {
+	for s.features.Rotations && !s.hasChain && len(records) > 0 {
 		err := s.client.PublishRotations(ctx, s.relayCaller(), records)
 		switch status := statusOf(err); {
 		case err == nil:

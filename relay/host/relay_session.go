@@ -40,6 +40,10 @@ type session struct {
 	info       infoStamp
 	knownKeys  map[wire.PublicKey]knownEncKey // by peer; only passes use it
 	maxUnacked int64                          // how many receipts may wait for a later ack
+	maxStream  time.Duration                  // see relayclient.Info
+	hasStartID bool                           // the relay is one process, and reports changes of peers
+	newEpoch   bool                           // the epoch differs from that of the previous session
+	hasChain   bool                           // a lookup has shown that the relay has all of this host's rotations
 	enrolled   bool                           // the host enrolled during this pass
 	pairing    bool                           // a recent link awaits a request or a reply
 	renewAt    time.Time                      // when to renew the token; zero without a token
@@ -60,7 +64,10 @@ const (
 // openSession fetches the relay's info and verifies its key. It then updates the epoch,
 // rotations, enrolment, encryption key, pairings, sender list and groups as needed. It returns a
 // *relayError if the relay cannot be used. If urgent is set, it ignores an earlier failure's backoff.
-func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bool) (*session, error) {
+//
+// If the host is enrolled and only has to publish its records again, as after a restore, openSession
+// first calls beforePublishing, unless that is nil.
+func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bool, beforePublishing func(*session) error) (*session, error) {
 	defer rt.takeTurn(ctx)()
 	c, err := rt.clientFor(url)
 	if err != nil { // config.json was edited to hold an invalid URL
@@ -113,6 +120,7 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 	s.quotaBytes = cmp.Or(min(info.Served["max_sender_bytes"], info.Served["max_queue_bytes"]), math.MaxInt64)
 	s.shareItems = info.Served["max_sender_items"]
 	s.maxUnacked = min(maxUnackedReceipts, s.shareItems/10, info.Served["max_queue_items"]/10)
+	s.maxStream, s.hasStartID, s.newEpoch = info.MaxStream, info.StartID != "", r.Epoch != info.Epoch
 	s.info = s.stampInfo(info, doubts)
 	rt.budget.SetLimit(cmp.Or(info.PushesPerMinute, pace.DefaultRelayLimit))
 	if err := s.detectRestore(ctx, r, info); err != nil {
@@ -127,13 +135,24 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 	if err := s.detectClone(ctx, info.You); err != nil {
 		return nil, err
 	}
+	if err := s.recordStart(ctx, info.StartID); err != nil {
+		return nil, err
+	}
+	if beforePublishing != nil && !s.enrolled {
+		if err := s.ifRepublishing(ctx, beforePublishing); err != nil {
+			return nil, err
+		}
+	}
 	if err := s.confirmRotations(ctx); err != nil {
 		return nil, err
 	}
 	if err := s.publishEncKey(ctx, info.You); err != nil {
 		return nil, err
 	}
-	if err := s.syncPeers(ctx, r.Epoch != s.epoch || s.enrolled); err != nil {
+	if err := s.confirmSenderList(ctx, info.You); err != nil {
+		return nil, err
+	}
+	if err := s.syncPeers(ctx, s.newEpoch || s.enrolled); err != nil {
 		return nil, err
 	}
 	if !hostdb.IsWorking(r.State) && r.State != "" {
@@ -145,6 +164,23 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 		setLimits(l, info)
 		l.Enrolled = true
 	})
+}
+
+// recordStart stores when this host first saw the relay's present start; see hostdb.RetryAfterOutage.
+func (s *session) recordStart(ctx context.Context, id string) error {
+	return s.db.WriteIf(ctx, func(t *tx) (bool, error) {
+		known, _, err := hostdb.RelayStart(t)
+		return known != id, err
+	}, func(t *tx) error { return hostdb.SetRelayStart(t, id) })
+}
+
+// ifRepublishing calls do if the host has published its records before, and must do so again.
+func (s *session) ifRepublishing(ctx context.Context, do func(*session) error) error {
+	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
+	if err != nil || r.AdFor != "" || r.AdAt == 0 {
+		return err
+	}
+	return do(s)
 }
 
 // continueSession replaces the current session with a fresh one that has the same info. It makes

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -14,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/pace"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/internal/retry"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -26,6 +28,10 @@ type relayTransport struct {
 	budget *pace.Budget  // of pushes
 	opened chan struct{} // signals pollLoop that there is a session
 	inputs sessionInputs // at the start of the last pass; only a dispatcher that holds Host.tickMu uses it
+
+	backoff relayBackoff
+	peers   peerSchedule
+	streams streamState // only the holder of receiving uses it
 
 	turnTimeout time.Duration // the constant of that name; tests change it
 
@@ -50,8 +56,8 @@ type relayTransport struct {
 	client      *relayclient.Client
 	clientURL   string
 	session     *session  // the session that was opened last
+	lastOpened  *session  // the same, but never reset after a failure
 	republished time.Time // when the relay was last found without this host's encryption key
-	lookedUp    time.Time // when the relay was last asked for peers' rotations
 	logged      string    // the URL, state and cause that logState reported last
 	drained     time.Time // when the relay's queue was last read to its end
 }
@@ -92,7 +98,7 @@ func (rt *relayTransport) clientFor(url string) (*relayclient.Client, error) {
 
 func (rt *relayTransport) setSession(s *session) {
 	rt.mu.Lock()
-	rt.session = s
+	rt.session, rt.lastOpened = s, cmp.Or(s, rt.lastOpened)
 	rt.mu.Unlock()
 	if s.usesLongPoll() {
 		select {
@@ -104,21 +110,33 @@ func (rt *relayTransport) setSession(s *session) {
 
 // sessionInputs is the local state that openSession acts on. After a change, the open session is stale.
 type sessionInputs struct {
-	url, stored string
-	hostKey     wire.PublicKey
+	url, stored, state string
+	hostKey            wire.PublicKey
+}
+
+// supersedes reports whether a session that was opened with the earlier inputs is stale. The
+// relay's return to a working state is the result of opening one.
+func (in sessionInputs) supersedes(earlier sessionInputs) bool {
+	if hostdb.IsWorking(in.state) {
+		earlier.state = in.state
+	}
+	return in != earlier
 }
 
 func (rt *relayTransport) loadInputs(t *tx) (in sessionInputs, err error) {
 	in.url, in.hostKey = rt.relayURL(), rt.self.PublicKey()
-	in.stored, err = hostdb.SessionInputs(t, in.url)
+	in.stored, in.state, err = hostdb.SessionInputs(t, in.url)
 	return in, err
 }
 
 func (rt *relayTransport) setInputs(in sessionInputs) {
-	if in != rt.inputs {
-		rt.inputs = in
+	if in.url != rt.inputs.url {
+		rt.backoff.each((*retry.Backoff).Reset)
+	}
+	if in.supersedes(rt.inputs) {
 		rt.markSessionStale()
 	}
+	rt.inputs = in
 }
 
 func (rt *relayTransport) currentSession() *session {
@@ -206,7 +224,7 @@ func (rt *relayTransport) recordState(ctx context.Context, url, state string, fa
 		}
 		if failure.hold {
 			r.Holds++
-			r.HoldUntil = t.Now + refusalBackoff(r.Holds).Milliseconds()
+			r.HoldUntil = t.Now + max(refusalBackoff(r.Holds), failure.retry.After).Milliseconds()
 		}
 		return r.SaveState(t)
 	})
@@ -260,5 +278,5 @@ func refusalBackoff(times int64) time.Duration {
 
 // longestBackoff returns the most that a host waits after any failure, given its count of refusals.
 func longestBackoff(times int64) time.Duration {
-	return max(refusalBackoff(times), maxRetryAfter+rateLimitJitter)
+	return max(refusalBackoff(times), retry.MaxRetryAfter+rateLimitJitter)
 }

@@ -101,6 +101,9 @@ type request struct {
 	maxBytes  int64         // size limit of a successful response
 	wait      time.Duration // how long the relay may hold a long poll
 	secret    []byte        // the part of body that errors must not quote
+
+	heard      func(keepAlive bool) error // nil except for a pull; see Client.PollPage
+	keepAlives int                        // how many may precede the body
 }
 
 // response is a relay's response. If the status is not 200, a body that is incomplete or
@@ -149,6 +152,11 @@ func (c *Client) roundTrip(caller context.Context, call request) (a response, er
 	a.date, _ = http.ParseTime(res.Header.Get("Date"))
 	a.retry = res.Header.Get("Retry-After")
 	switch {
+	case a.status == http.StatusOK && call.heard != nil:
+		if err := call.skipKeepAlives(ctx, res, watchdog); err != nil {
+			return a, err
+		}
+		fallthrough
 	case a.status == http.StatusOK:
 		a.body, err = readBounded(res, call.maxBytes)
 	case a.status > http.StatusOK: // a 1xx response has no body, and reading its connection could block
@@ -164,6 +172,27 @@ func (c *Client) roundTrip(caller context.Context, call request) (a response, er
 		return a, call.unreachableError(ctx, err)
 	}
 	return a, nil
+}
+
+// skipKeepAlives reads the line feeds before the page in a streamed poll's response. Each gives the
+// relay the poll's wait again.
+func (r *request) skipKeepAlives(ctx context.Context, res *http.Response, watchdog *progress.Watchdog) error {
+	for range r.keepAlives {
+		var b [1]byte
+		watchdog.AwaitBody(r.wait)
+		if _, err := io.ReadFull(res.Body, b[:]); err != nil {
+			return r.unreachableError(ctx, err)
+		}
+		if b[0] != '\n' {
+			res.Body = io.NopCloser(io.MultiReader(bytes.NewReader(b[:]), res.Body))
+			watchdog.AwaitBody(0)
+			break
+		}
+		if err := r.heard(true); err != nil {
+			return err
+		}
+	}
+	return r.heard(false)
 }
 
 func (c *Client) newHTTPRequest(ctx context.Context, call request) (*http.Request, error) {

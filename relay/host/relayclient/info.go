@@ -28,6 +28,7 @@ type youResponse struct {
 	HeadSeq      *int64         `json:"head_seq"`
 	AckedThrough *int64         `json:"acked_through"`
 	EncAd        jsontext.Value `json:"enc_ad"`
+	SendersIAT   jsontext.Value `json:"senders_iat"`
 }
 
 func parseInfo(body []byte, caller *Caller) (Info, error) {
@@ -43,6 +44,8 @@ func parseInfo(body []byte, caller *Caller) (Info, error) {
 		PushRate jsontext.Value            `json:"pushes_per_minute"`
 		Issuer   jsontext.Value            `json:"issuer"`
 		Tag      jsontext.Value            `json:"info_tag"`
+		StartID  jsontext.Value            `json:"start_id"`
+		Stream   jsontext.Value            `json:"max_stream_s"`
 	}
 	if err := decode(body, &a); err != nil {
 		return Info{}, err
@@ -65,6 +68,10 @@ func parseInfo(body []byte, caller *Caller) (Info, error) {
 	}
 	if n, ok := jsonInteger(a.PushRate); ok && n > 0 {
 		in.PushesPerMinute = int(min(n, math.MaxInt32))
+	}
+	in.StartID = jsonTag(a.StartID)
+	if n, ok := jsonInteger(a.Stream); ok && n > 0 {
+		in.MaxStream = time.Duration(min(n, int64(maxStream/time.Second))) * time.Second
 	}
 	if a.You == nil {
 		return in, nil
@@ -90,7 +97,11 @@ func (y *youResponse) parse() (*You, error) {
 		return nil, badResponse("pubkey is not a key")
 	}
 	ad, err := parseYouAd(y.EncAd)
-	return &You{Host: *y.Host, Key: key, HeadSeq: *y.HeadSeq, AckedThrough: *y.AckedThrough, Ad: ad}, err
+	you := &You{Host: *y.Host, Key: key, HeadSeq: *y.HeadSeq, AckedThrough: *y.AckedThrough, Ad: ad}
+	if iat, invalid := wire.ParseTime(jsonString(y.SendersIAT)); invalid == nil { // without it, the host only publishes its list again
+		you.SendersIAT = iat
+	}
+	return you, err
 }
 
 func parseYouAd(v jsontext.Value) (*YouAd, error) {

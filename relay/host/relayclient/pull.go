@@ -17,6 +17,7 @@ import (
 const (
 	maxPull         = 10_000
 	maxWait         = 25 * time.Second
+	maxStream       = 15 * time.Minute
 	maxItem         = 4 << 20             // wire bytes; the largest that any relay accepts
 	maxItemEntry    = maxItem/3*4 + 4<<10 // the encoded size of such an item in a page
 	maxItemOverhead = 2 << 10             // an item's encoded size without its wire bytes
@@ -40,6 +41,16 @@ type PageQuery struct {
 
 	// WatchInfo asks for Page.InfoTag, and ends the wait when that changes. Older relays ignore it.
 	WatchInfo bool
+
+	// The other fields require WatchInfo, and older relays ignore them too.
+
+	// PeersTag, if not "", asks for Page.PeersTag, and ends the wait when that changes. It is the
+	// last value that the caller knows.
+	PeersTag string
+	// Stream lets the poll last this long, with a keep-alive after each Wait. The relay declines
+	// if InfoTag or PeersTag is out of date.
+	Stream  time.Duration
+	InfoTag string
 }
 
 // Pull is PullPage without a byte limit.
@@ -53,6 +64,12 @@ func (c *Client) Pull(ctx context.Context, caller Caller, after int64, limit int
 // returned with WireOK false, so that it does not block the rest. Any other fault in the
 // page is ErrBadResponse.
 func (c *Client) PullPage(ctx context.Context, caller Caller, q PageQuery) (Page, error) {
+	return c.PollPage(ctx, caller, q, func(bool) error { return nil })
+}
+
+// PollPage is like [Client.PullPage], and calls heard for each keep-alive and when the page begins
+// to arrive. If heard returns an error, the poll ends with it.
+func (c *Client) PollPage(ctx context.Context, caller Caller, q PageQuery, heard func(keepAlive bool) error) (Page, error) {
 	limit := max(1, min(q.Limit, maxPull))
 	seconds := int(max(0, min(q.Wait, maxWait)) / time.Second)
 	target := "/v2/relay/items?after=" + strconv.FormatInt(q.After, 10) + "&limit=" + strconv.Itoa(limit)
@@ -70,7 +87,14 @@ func (c *Client) PullPage(ctx context.Context, caller Caller, q PageQuery) (Page
 	}
 	pull := request{
 		operation: "pull", method: "GET", target: target, caller: &caller, wait: time.Duration(seconds) * time.Second,
-		maxBytes: maxPageBytes(limit),
+		maxBytes: maxPageBytes(limit), heard: heard,
+	}
+	if q.PeersTag != "" {
+		pull.target += "&peers_tag=" + url.QueryEscape(q.PeersTag)
+	}
+	if stream := int(min(q.Stream, maxStream) / time.Second); stream > seconds && seconds > 0 {
+		pull.target += "&stream=" + strconv.Itoa(stream) + "&info_tag=" + url.QueryEscape(q.InfoTag)
+		pull.keepAlives = stream/seconds + 1 // one read more finds the page
 	}
 	return fetch(ctx, c, pull, func(body []byte) (Page, error) { return parsePage(body, limit) })
 }
@@ -83,6 +107,7 @@ func parsePage(body []byte, limit int) (Page, error) {
 		LastSeq *int64         `json:"last_seq"`
 		More    *bool          `json:"more"`
 		InfoTag jsontext.Value `json:"info_tag"`
+		Peers   jsontext.Value `json:"peers_tag"`
 	}{Items: pageItems{limit: limit}}
 	err := decode(body, &a)
 	switch {
@@ -93,7 +118,8 @@ func parsePage(body []byte, limit int) (Page, error) {
 	case !isLabel(a.Epoch) || !validCounts(a.HeadSeq, a.LastSeq) || !a.Items.present || a.More == nil:
 		return Page{}, errMembers
 	}
-	return Page{Epoch: *a.Epoch, HeadSeq: *a.HeadSeq, LastSeq: *a.LastSeq, More: *a.More, Items: a.Items.list, InfoTag: jsonString(a.InfoTag)}, nil
+	return Page{Epoch: *a.Epoch, HeadSeq: *a.HeadSeq, LastSeq: *a.LastSeq, More: *a.More, Items: a.Items.list,
+		InfoTag: jsonString(a.InfoTag), PeersTag: jsonTag(a.Peers)}, nil
 }
 
 // pageItems decodes at most limit items of a page.

@@ -34,6 +34,12 @@ type Info struct {
 	Issuer   string // the unchecked URL of the accounts issuer; "" without one, and before 0.10.0
 	Tag      string // changes with the version, limits, move and issuer; "" before 0.10.0
 
+	// StartID is random for each start of a relay that is one process, and otherwise "". While it and
+	// the epoch stay the same, the relay has lost nothing. Such a relay supports Client.WatchPeers.
+	StartID string
+	// MaxStream is the longest PageQuery.Stream that the relay allows, or 0.
+	MaxStream time.Duration
+
 	// PushesPerMinute is the relay's rate limit for one host, or 0 if it is not published.
 	PushesPerMinute int
 }
@@ -63,6 +69,9 @@ type You struct {
 	HeadSeq      int64
 	AckedThrough int64
 	Ad           *YouAd // nil for none
+
+	// SendersIAT is the time in the caller's sender list; zero without one, and before 0.11.0.
+	SendersIAT time.Time
 }
 
 // YouAd holds the encryption keys that the relay has for the caller: the v2 key with its
@@ -112,6 +121,8 @@ type Page struct {
 	More    bool
 	Items   []PulledItem
 	InfoTag string // the current Info.Tag, or ""; see PageQuery.WatchInfo
+
+	PeersTag string // see PageQuery.PeersTag
 }
 
 // Acked is the response to an ack.

@@ -171,6 +171,14 @@ func jsonString(v jsontext.Value) string {
 	return string(b)
 }
 
+// jsonTag returns the value of a JSON string that is safe to store and to send back, or else "".
+func jsonTag(v jsontext.Value) string {
+	if s := jsonString(v); isLabel(&s) && !strings.Contains(s, " ") {
+		return s
+	}
+	return ""
+}
+
 // jsonInteger returns the value of a whole JSON number, clamped to ±maxInteger. v must be
 // valid JSON.
 func jsonInteger(v jsontext.Value) (int64, bool) {

@@ -35,11 +35,24 @@ type PeerLookup struct {
 	Records [][]byte
 	More    bool
 	Revoked []wire.PublicKey // keys of revoked hosts, on the relay's word alone
+
+	// PeersTag, if not "", promises that the result stays the same for as long as Page.PeersTag
+	// has this value. Only [Client.WatchPeers] asks for it.
+	PeersTag string
 }
 
 // LookUpPeers is like [Client.Rotations], and also asks which of keys and former belong to
 // a revoked host. It gets no records for former. A relay before 0.8.0 reports no revocations.
 func (c *Client) LookUpPeers(ctx context.Context, caller Caller, keys, former []wire.PublicKey) (l PeerLookup, err error) {
+	return c.lookUp(ctx, caller, keys, former, false)
+}
+
+// WatchPeers is like [Client.LookUpPeers], and also asks for PeerLookup.PeersTag.
+func (c *Client) WatchPeers(ctx context.Context, caller Caller, keys, former []wire.PublicKey) (PeerLookup, error) {
+	return c.lookUp(ctx, caller, keys, former, true)
+}
+
+func (c *Client) lookUp(ctx context.Context, caller Caller, keys, former []wire.PublicKey, watch bool) (l PeerLookup, err error) {
 	if len(keys)+len(former) == 0 {
 		return l, nil
 	}
@@ -50,7 +63,8 @@ func (c *Client) LookUpPeers(ctx context.Context, caller Caller, keys, former []
 	q.body, err = wire.Marshal(struct {
 		Keys   []wire.PublicKey `json:"keys"`
 		Former []wire.PublicKey `json:"former,omitempty"`
-	}{keys, former})
+		Watch  bool             `json:"watch,omitzero"`
+	}{keys, former, watch})
 	if err != nil {
 		return l, q.wrapError(err)
 	}
@@ -62,6 +76,7 @@ func parseLookup(body []byte) (l PeerLookup, err error) {
 		Rotations *recordList      `json:"rotations"`
 		More      *bool            `json:"more"`
 		Revoked   []wire.PublicKey `json:"revoked"`
+		PeersTag  jsontext.Value   `json:"peers_tag"`
 	}
 	if err := decode(body, &a); err != nil {
 		return l, err
@@ -72,7 +87,7 @@ func parseLookup(body []byte) (l PeerLookup, err error) {
 	if *a.More && len(*a.Rotations) == 0 {
 		return l, badResponse("more is set on an empty page")
 	}
-	return PeerLookup{*a.Rotations, *a.More, a.Revoked}, nil
+	return PeerLookup{*a.Rotations, *a.More, a.Revoked, jsonTag(a.PeersTag)}, nil
 }
 
 // recordList is an array of at most maxChain unverified records.

@@ -50,12 +50,17 @@ func (w *Watchdog) RoundTrip(t http.RoundTripper, r *http.Request) (*http.Respon
 	if err != nil {
 		return nil, err
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.received, w.active = newMeter(w.grace, w.grace), &w.received
-	w.timer.Reset(w.grace)
+	w.AwaitBody(0)
 	res.Body = w.observeBody(&w.received, res.Body)
 	return res, nil
+}
+
+// AwaitBody starts to time the response's body afresh. wait is extra time for the server.
+func (w *Watchdog) AwaitBody(wait time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.received, w.active = newMeter(w.grace+wait, w.grace+wait), &w.received
+	w.timer.Reset(w.grace + wait)
 }
 
 // Stop releases the timer and cancels the context.

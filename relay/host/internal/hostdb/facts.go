@@ -29,6 +29,8 @@ var factKinds = []factKind{
 	{RelayFact, "0.7.0", notPurged, unchecked},
 	{causeFact + "*", "0.8.0", notPurged, unchecked},
 	{issuerFact + "*", "0.10.0", notPurged, unchecked},
+	{relayStartFact, "0.11.0", notPurged, unchecked},
+	{SenderListFact, "0.11.0", notPurged, unchecked},
 	{moveFact, "0.8.0", notPurged, isDamage},
 	{NewestMoveFact + "*", "0.8.0", notPurged, unchecked},
 	{leftFact, "0.10.0", notPurged, isDamage},
@@ -96,6 +98,10 @@ const (
 	causeFact = "cause "
 	// issuerFact is followed by a URL, and is the accounts issuer that this relay last named.
 	issuerFact = "issuer "
+	// relayStartFact is the ID of the relay's last start, a space and the time when this host first saw it.
+	relayStartFact = "relay start"
+	// SenderListFact is the signing key, the hash and the time of the sender list that was published last.
+	SenderListFact = "sender list"
 	// moveFact is a Move.
 	moveFact = "move"
 	// NewestMoveFact is followed by a relay's key, and is the time of the newest announcement followed.

@@ -3,6 +3,8 @@ package hostdb
 import (
 	"errors"
 	"fmt"
+	"strconv"
+	"strings"
 	"time"
 )
 
@@ -86,7 +88,7 @@ const unnoticedRestore = 10 * time.Minute
 
 // RetryAfterOutage retries the items that failed while the relay was unavailable. The
 // outage may have been a restore, so it also resends the items that the relay accepted just
-// before it.
+// before it, except those that it accepted since its present start.
 func RetryAfterOutage(t *Tx, url string) error {
 	if err := RetrySessionFaults(t); err != nil {
 		return err
@@ -100,8 +102,35 @@ func RetryAfterOutage(t *Tx, url string) error {
 		return nil
 	}
 	from, to := l.BehindSince+(FirstResend-unnoticedRestore).Milliseconds(), l.BehindSince+FirstResend.Milliseconds()
+	start, seenAt, err := RelayStart(t)
+	if err != nil {
+		return err
+	}
+	if start != "" {
+		to = min(to, seenAt+FirstResend.Milliseconds())
+	}
 	err = t.Exec("UPDATE relay_sent SET resend_after = 0 WHERE state = 'relay-accepted' AND resends = 0 AND state_at + resend_after BETWEEN ? AND ?", from, to)
 	return errors.Join(err, RequeueReceipts(t, "resend_at BETWEEN ?2 AND ?3", from, to))
+}
+
+// RelayStart returns the ID that the relay gave its last start, and when this host first saw it. The
+// ID is "" if the relay gives none.
+func RelayStart(t *Tx) (id string, seenAt int64, err error) {
+	text, err := Fact(t, relayStartFact)
+	id, at, _ := strings.Cut(text, " ")
+	seenAt, malformed := strconv.ParseInt(at, 10, 64)
+	if malformed != nil {
+		return "", 0, err
+	}
+	return id, seenAt, err
+}
+
+// SetRelayStart stores the result of RelayStart.
+func SetRelayStart(t *Tx, id string) error {
+	if id == "" {
+		return deleteFact(t, relayStartFact)
+	}
+	return SetFact(t, relayStartFact, fmt.Sprint(id, " ", t.Now))
 }
 
 // StartOver assumes that a relay has lost its store. It resets the cursor, and arranges for

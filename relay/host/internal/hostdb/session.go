@@ -50,12 +50,15 @@ func (s Session) Save(t *Tx, url string) error {
 
 // SessionInputs returns a string that changes with the stored state that opening a session acts
 // on: the relay's pin, enrolment and backoff, the token's renewal, the pairings, the groups and the peers' keys.
-func SessionInputs(t *Tx, url string) (string, error) {
-	return Value[string](t, `SELECT json_array(
-		(SELECT json_array(hex(key), expected, served, epoch, enrolled, ad_for, senders_for, state, hold_until) FROM relays WHERE url = ?1),
+// It also returns the relay's state.
+func SessionInputs(t *Tx, url string) (inputs, state string, err error) {
+	_, err = t.Get(`SELECT json_array(
+		(SELECT json_array(hex(key), expected, served, epoch, enrolled, ad_for, senders_for, hold_until) FROM relays WHERE url = ?1),
 		(SELECT renew_at FROM sessions WHERE url = ?1),
 		(SELECT group_concat(value) FROM facts WHERE name IN (?2, ?3, ?4)),
-		(SELECT group_concat(hex(key)) FROM peers))`, url, pairingsFact, pairingsWithTermsFact, groupChangesFact)
+		(SELECT group_concat(hex(key)) FROM peers)),
+		coalesce((SELECT state FROM relays WHERE url = ?1), '')`, []any{url, pairingsFact, pairingsWithTermsFact, groupChangesFact}, &inputs, &state)
+	return inputs, state, err
 }
 
 // RenewSessionNow makes the next pass fetch a new token.

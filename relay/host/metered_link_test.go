@@ -1,0 +1,144 @@
+package host
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"sync"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+)
+
+// meteredLink passes the daemons' requests to the relay, and counts them.
+type meteredLink struct {
+	relay *testRelay
+
+	mu       sync.Mutex
+	requests map[string]int // by method and path
+	order    []string       // each request's host, method and path
+	items    int
+	linkFaults
+}
+
+type linkFaults struct {
+	frozen   bool          // no response arrives, or continues
+	delay    time.Duration // of each response
+	noTags   bool          // the relay responds as one before 0.10.0
+	buffers  bool          // a response arrives only when it is complete
+	cutAfter time.Duration // the longest that a request may take, or 0
+
+	// refuse, if set, may respond instead of the relay.
+	refuse func(out http.ResponseWriter, route string) (refused bool)
+}
+
+var tagMembers = regexp.MustCompile(`,"(info_tag|peers_tag|start_id|max_stream_s)":[^,}]+`)
+
+func (l *meteredLink) RoundTrip(in *http.Request) (*http.Response, error) {
+	var push struct{ Items []struct{} }
+	if in.Body != nil {
+		body := testkit.Must(io.ReadAll(in.Body))
+		in.Body = io.NopCloser(bytes.NewReader(body))
+		if err := json.Unmarshal(body, &push); err != nil {
+			return nil, err
+		}
+	}
+	route := in.Method + " " + in.URL.Path
+	l.change(func() {
+		l.requests[route]++
+		l.order = append(l.order, in.Header.Get("X-Mbx-Host")+" "+route)
+		l.items += len(push.Items)
+	})
+	faults := l.faults()
+	if out := httptest.NewRecorder(); faults.refuse != nil && faults.refuse(out, route) {
+		return out.Result(), nil
+	}
+	l.relay.mu.Lock()
+	handler := l.relay.handler
+	l.relay.mu.Unlock()
+	if handler == nil {
+		return nil, errors.New("connection refused")
+	}
+	ctx, cut := context.WithCancel(in.Context())
+	if faults.cutAfter > 0 {
+		time.AfterFunc(faults.cutAfter, cut)
+	}
+	res := relaytest.ServeInMemory(handler, asServed(in.WithContext(ctx)))
+	res.Body = linkBody{res.Body, l, in.Context(), cut}
+	err := errors.Join(backoff.Sleep(ctx, l.faults().delay), l.awaitThaw(in.Context()))
+	if faults = l.faults(); err == nil && (faults.buffers || faults.noTags) {
+		var body []byte
+		if body, err = io.ReadAll(res.Body); faults.noTags {
+			body = tagMembers.ReplaceAll(body, nil)
+		}
+		res.Body.Close()
+		res.Body = io.NopCloser(bytes.NewReader(body))
+	}
+	if err != nil {
+		res.Body.Close()
+		return nil, errors.Join(errors.New("connection reset"), in.Context().Err())
+	}
+	return res, nil
+}
+
+// awaitThaw blocks until the request ends if the link is frozen.
+func (l *meteredLink) awaitThaw(request context.Context) error {
+	if l.faults().frozen {
+		<-request.Done()
+	}
+	return request.Err()
+}
+
+// linkBody is a response's body on its way through a link.
+type linkBody struct {
+	io.ReadCloser
+	link    *meteredLink
+	request context.Context
+	cut     func()
+}
+
+func (b linkBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if ended := b.link.awaitThaw(b.request); ended != nil {
+		return 0, ended
+	}
+	if errors.Is(err, context.Canceled) {
+		err = io.ErrUnexpectedEOF
+	}
+	return n, err
+}
+
+func (b linkBody) Close() error {
+	b.cut()
+	return b.ReadCloser.Close()
+}
+
+func (l *meteredLink) change(fn func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	fn()
+}
+
+func (l *meteredLink) faults() (f linkFaults) {
+	l.change(func() { f = l.linkFaults })
+	return f
+}
+
+// takeCounts returns what was sent since the last call.
+func (l *meteredLink) takeCounts() (requests map[string]int, total, items int) {
+	l.change(func() {
+		requests, items = l.requests, l.items
+		l.requests, l.items, l.order = map[string]int{}, 0, nil
+	})
+	for _, n := range requests {
+		total += n
+	}
+	return requests, total, items
+}

@@ -1,0 +1,129 @@
+package host
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/internal/retry"
+	"github.com/agentmbx/agentmbx/relay/outbound"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// relayError reports that the relay cannot be used for the rest of this pass.
+type relayError struct {
+	state, detail string // shown to the operator
+	cause         hostdb.Cause
+	hold          bool          // back off before contacting the relay again
+	wait          time.Duration // a fixed delay that replaces the growing backoff
+	reason        string        // the relay's code for a refused token
+	backingOff    bool          // the backoff from an earlier failure has not ended
+	pushOnly      bool          // the relay responds, and only pushes fail
+	rateLimited   bool          // a request got 429
+	status        int           // of the response, if the state is hostdb.RelayUnavailable for that alone
+	retry         retry.Cause
+}
+
+func (e *relayError) Error() string { return e.state + ": " + e.detail }
+
+func (e *relayError) Is(target error) bool { return e.rateLimited && target == ErrRateLimited }
+
+// translateError converts a request's error to a *relayError. If the relay no longer knows
+// this host, the host enrols again in the next pass. If the relay rejects it right after an
+// enrolment, the host backs off.
+func (s *session) translateError(err error) error {
+	var status *relayclient.StatusError
+	switch {
+	case errors.Is(err, context.Canceled):
+		return err
+	case errors.As(err, &status) && status.Status == http.StatusUnauthorized:
+		if err := s.checkKey(); err != nil {
+			return err
+		}
+		if err := s.checkNotLeft(context.Background()); err != nil {
+			return err
+		}
+		if err := s.db.Write(context.Background(), func(t *tx) error { return hostdb.ForgetEnrolment(t, s.url) }); err != nil {
+			return err
+		}
+		token, readErr := hostdb.Load(context.Background(), s.db, hostdb.LoadSession, s.url)
+		if readErr != nil {
+			return readErr
+		}
+		// The machine may have slept since it enrolled.
+		justEnrolled := s.enrolled && !s.isRenewalDue()
+		mayHaveExpired := !justEnrolled || token.Expired(s.now().UnixMilli(), "")
+		switch {
+		case status.Code == codeDenied:
+			return &relayError{state: hostdb.RelayDenied, hold: true, detail: status.Error(), cause: causeOf(err)}
+		case status.Code == codeSessionExpired && mayHaveExpired:
+			return &relayError{state: hostdb.RelaySessionExpired, detail: "the account token for this session has expired"}
+		case !justEnrolled:
+			return &relayError{state: hostdb.RelayUnavailable, detail: "a signed request was rejected: " + status.Error(), cause: causeOf(err)}
+		}
+		if d := s.now().Sub(status.Date); !status.Date.IsZero() && d.Abs() > wire.HopSkew {
+			return &relayError{state: hostdb.RelaySkew, hold: true,
+				detail: fmt.Sprintf("the relay's clock differs from this host's by %s: correct the clock that is wrong", d.Abs().Round(time.Second))}
+		}
+		return &relayError{state: hostdb.RelayRefused, hold: true, detail: "a signed request was rejected right after enrolment: " + status.Error(), cause: causeOf(err)}
+	case errors.As(err, &status):
+		return &relayError{state: hostdb.RelayUnavailable, detail: status.Error(), cause: causeOf(err),
+			rateLimited: status.Status == http.StatusTooManyRequests, status: status.Status, retry: retry.CauseOf(err)}
+	case outbound.IsCloudflare(err): // a rule may match only some requests, so others are still tried
+		return &relayError{state: hostdb.RelayUnavailable, detail: err.Error(), cause: causeOf(err), status: statusOf(err)}
+	case errors.Is(err, relayclient.ErrUnreachable):
+		return &relayError{state: hostdb.RelayDown, detail: err.Error(), cause: causeOf(err), retry: retry.CauseOf(err)}
+	case errors.Is(err, relayclient.ErrBadResponse):
+		return &relayError{state: hostdb.RelayBadResponse, detail: err.Error()}
+	}
+	return err
+}
+
+// statusOf returns the HTTP status of a relay's error response, or 0. A refusal by Cloudflare
+// counts as 403, so that a rule that matches one item does not hold up the others.
+func statusOf(err error) int {
+	if outbound.IsCloudflare(err) {
+		return http.StatusForbidden
+	}
+	if status, ok := errors.AsType[*relayclient.StatusError](err); ok {
+		return status.Status
+	}
+	return 0
+}
+
+// causeOf classifies the error of a request to the relay. It returns "" for most errors.
+func causeOf(err error) hostdb.Cause {
+	status, responded := errors.AsType[*relayclient.StatusError](err)
+	_, notTLS := errors.AsType[tls.RecordHeaderError](err)
+	_, untrusted := errors.AsType[x509.UnknownAuthorityError](err)
+	_, invalid := errors.AsType[*tls.CertificateVerificationError](err)
+	switch {
+	case responded && status.Code == "REVOKED":
+		return hostdb.CauseRevoked
+	case responded && status.Code == "NAME_TAKEN" && status.Status == http.StatusConflict:
+		return hostdb.CauseNameTaken
+	case responded && status.ByIssuer:
+		return hostdb.CauseIssuerDenied
+	case responded && hostdb.CauseOfReason[status.ReasonCode] != "":
+		return hostdb.CauseOfReason[status.ReasonCode]
+	case outbound.Failure(err) != nil, responded && status.MaybeProxy:
+		return hostdb.CauseProxy
+	case outbound.IsCloudflare(err):
+		return hostdb.CauseCloudflare
+	case responded && status.NeedsHTTPS:
+		return hostdb.CauseNeedsHTTPS
+	case notTLS:
+		return hostdb.CauseNoHTTPS
+	case untrusted:
+		return hostdb.CauseUntrustedCert
+	case invalid:
+		return hostdb.CauseInvalidCert
+	}
+	return ""
+}

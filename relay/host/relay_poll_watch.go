@@ -1,0 +1,81 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
+	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+)
+
+// awaitPage makes one long poll, and records its course in the transport's streamState. At each keep-alive
+// it does what the end of a plain poll would. It returns errRestarted if that shows the poll to be outdated.
+func (s *session) awaitPage(ctx context.Context, q relayclient.PageQuery) (relayclient.Page, error) {
+	record := &s.transport.streams.last
+	*record = pollRecord{query: q}
+	started, startedOnHost := time.Now(), s.now()
+	stopWatching := s.watchPoll(ctx, q.Wait)
+	page, err := s.client.PollPage(ctx, s.relayCaller(), q, func(keepAlive bool) error {
+		stopWatching()
+		if !keepAlive {
+			return nil
+		}
+		stopWatching = s.watchPoll(ctx, q.Wait)
+		if record.keepAlives == 0 {
+			record.firstAfter = time.Since(started)
+		}
+		// Count instead of reading the clock: a machine that has slept reads old keep-alives.
+		record.keepAlives++
+		record.emptyAt = startedOnHost.Add(time.Duration(record.keepAlives) * q.Wait)
+		s.transport.peers.recordPoll(q.PeersTag, record.emptyAt) // the relay streams only with the right tag
+		if err := s.checkPollCurrent(ctx, q); err != nil {
+			return err
+		}
+		return s.transport.recordDrained(ctx, s.url, record.emptyAt)
+	})
+	stopWatching()
+	record.lasted = time.Since(started)
+	s.transport.peers.recordPoll(page.PeersTag, startedOnHost.Add(record.lasted))
+	return page, err
+}
+
+// checkPollCurrent returns errRestarted if a new poll would differ from q, or would begin with an ack.
+func (s *session) checkPollCurrent(ctx context.Context, q relayclient.PageQuery) error {
+	rt := s.transport
+	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
+	if err != nil {
+		return errors.Join(errRestarted, err) // the next poll reports it
+	}
+	current := rt.currentSession()
+	sameSession := current.usesLongPoll() && current.url == s.url && current.hostKey.Public() == s.hostKey.Public()
+	ackIsDue := r.Acked < r.Position && rt.unacked.Load() == 0
+	if !sameSession || r.Epoch != q.Epoch || r.Position != q.After || ackIsDue {
+		return errRestarted
+	}
+	return nil
+}
+
+// watchPoll reports the relay as unreachable unless stop is called within wait and a grace period. The
+// poll continues until its own timeout, because the relay may only be slow.
+func (s *session) watchPoll(ctx context.Context, wait time.Duration) (stop func()) {
+	waiting, responded := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		rt := s.transport
+		if backoff.Sleep(waiting, wait+timeouts.Of(pollGrace)) != nil || rt.currentSession() == nil {
+			return
+		}
+		failure := &relayError{state: hostdb.RelayDown, detail: "relay unreachable: the response to a long poll is overdue"}
+		rt.recordPollFailure(ctx, s.url, failure)
+		rt.markSessionStale()
+		rt.requestTick() // a new session shows whether only that connection is dead
+	})
+	return func() {
+		responded()
+		watcher.Wait()
+	}
+}

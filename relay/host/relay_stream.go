@@ -1,0 +1,97 @@
+package host
+
+import (
+	"math/rand/v2"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+)
+
+// A streamed poll lasts minutes, and the relay sends a keep-alive whenever a plain poll would end. A
+// proxy may buffer or cut such a response. So a host first makes a probe: a streamed poll that ends
+// as soon as a plain one, and has a keep-alive halfway.
+const (
+	probeWait   = 10 * time.Second
+	probeLength = 2 * probeWait
+	maxStream   = 4 * time.Minute
+
+	// streamLimitLife is how long a host keeps to a limit that a proxy has shown.
+	streamLimitLife = time.Hour
+)
+
+// streamState is what a host has learned about streamed polls on its way to the relay. Its
+// times come from the system clock.
+type streamState struct {
+	proven  bool // a probe has passed
+	started bool // a keep-alive has followed the last probe or failure
+
+	limit      time.Duration
+	limitUntil time.Time
+
+	infoTag string // of the last page
+	last    pollRecord
+}
+
+// pollRecord describes the course of one long poll.
+type pollRecord struct {
+	query      relayclient.PageQuery
+	keepAlives int
+	firstAfter time.Duration // when the first keep-alive arrived
+	lasted     time.Duration
+	emptyAt    time.Time // on the host's clock, a time at which the queue was still empty; or zero
+}
+
+// extend turns a plain poll into a probe or a streamed poll, if the relay and the proxy allow it.
+func (st *streamState) extend(q *relayclient.PageQuery, offered time.Duration) {
+	limit := min(offered, maxStream)
+	if time.Now().Before(st.limitUntil) {
+		limit = min(limit, st.limit)
+	}
+	switch {
+	case q.Wait < maxPollWait || limit <= q.Wait:
+	case !st.proven:
+		q.Wait, q.Stream = probeWait, probeLength
+	case !st.started: // hosts that connected together must not poll together
+		q.Stream = limit - rand.N(limit-q.Wait).Truncate(time.Second)
+	default:
+		q.Stream = limit
+	}
+}
+
+// recordPage learns from the page that ended the last poll.
+func (st *streamState) recordPage(page relayclient.Page) {
+	p := st.last
+	st.started = st.started || p.keepAlives > 0
+	if p.query.Wait != probeWait || p.query.Stream == 0 || len(page.Items) > 0 || p.keepAlives == 0 || p.endedEarly() {
+		return
+	}
+	st.proven, st.started = p.lasted-p.firstAfter > probeWait/2, false
+	if !st.proven { // the keep-alive came with the page
+		st.setLimit(0)
+	}
+}
+
+// recordFailure follows a failed poll. If that had to wait for its failure, the way to the relay may have changed.
+func (st *streamState) recordFailure() {
+	st.proven, st.started = st.proven && st.last.lasted < st.last.query.Wait, false
+}
+
+// recordCut shortens later polls, because the last one failed although the relay is up.
+func (st *streamState) recordCut() {
+	if p := st.last; p.query.Stream > 0 && p.lasted >= p.query.Wait {
+		st.setLimit((p.lasted * 3 / 4).Truncate(time.Second))
+	}
+}
+
+func (st *streamState) setLimit(limit time.Duration) {
+	st.limit, st.limitUntil = limit, time.Now().Add(streamLimitLife)
+}
+
+// endedEarly reports whether the poll ended before its time. A relay may decline to stream it.
+func (p pollRecord) endedEarly() bool {
+	length := p.query.Wait
+	if p.keepAlives > 0 {
+		length = p.query.Stream
+	}
+	return p.lasted < length-min(length, maxPollWait)/10
+}
