@@ -38,8 +38,8 @@ bench-cluster: ## measure the database traffic of idle replicas, and the time of
 	MBX_TEST_POSTGRES=required $(TEST) -tags integration -run '^$$' -bench ClusterIdle -benchtime 1x ./cmd/agentmbx/internal/e2e
 	MBX_TEST_POSTGRES=required $(TEST) -tags integration -run '^$$' -bench ClusterFailover -benchtime 5x ./cmd/agentmbx/internal/e2e
 
-bench-fleet: build ## run 10,000 hosts on an aged store through a backup, a restart and a restore (BENCH_FLAGS='-fleet-hosts 1000 -replicas')
-	$(GO) run -trimpath ./relay/bench -fleet -idle 30s -bin bin/agentmbx $(BENCH_FLAGS)
+bench-fleet: build ## run 10,000 hosts on an aged store through a backup, a restart, a restore and an overload (BENCH_FLAGS='-fleet-hosts 1000 -replicas')
+	$(GO) run -trimpath ./relay/bench -fleet -idle 60s -bin bin/agentmbx $(BENCH_FLAGS)
 
 bin/release-%:
 	source=$$(mktemp -d) && trap 'rm -rf "$$source"' EXIT && git archive $* | tar -xf - -C "$$source" && \

@@ -10,10 +10,14 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"syscall"
 	"time"
 )
 
 const maxHeaderBytes = 64 << 10
+
+// minEvicted is the idle time after which a crowded relay may have closed a connection.
+const minEvicted = 200 * time.Millisecond
 
 // These are variables so that tests can change them.
 var (
@@ -102,7 +106,7 @@ func (t *Transport) getConn(r *http.Request) (*conn, error) {
 		return nil, err
 	}
 	for c := t.popIdle(); c != nil; c = t.popIdle() {
-		if time.Since(c.idleSince) < maxIdle {
+		if idle := time.Since(c.idleSince); idle < maxIdle && (idle < minEvicted || c.isOpen()) {
 			return c, nil
 		}
 		_ = c.Close()
@@ -114,6 +118,22 @@ func (t *Transport) getConn(r *http.Request) (*conn, error) {
 	c := &conn{Conn: nc, limit: io.LimitedReader{R: nc}}
 	c.reader = bufio.NewReaderSize(&c.limit, 8<<10)
 	return c, nil
+}
+
+// isOpen reports whether an idle connection has received nothing, not even its end. http.Transport
+// has a goroutine that notices that.
+func (c *conn) isOpen() bool {
+	socket, ok := c.Conn.(syscall.Conn)
+	if !ok {
+		return true
+	}
+	raw, err := socket.SyscallConn()
+	if err != nil {
+		return false
+	}
+	var errPeek error
+	err = raw.Control(func(fd uintptr) { _, _, errPeek = syscall.Recvfrom(int(fd), make([]byte, 1), syscall.MSG_PEEK) })
+	return err == nil && errors.Is(errPeek, syscall.EAGAIN)
 }
 
 func (t *Transport) popIdle() (c *conn) {

@@ -102,9 +102,7 @@ func (l link) RoundTrip(r *http.Request) (_ *http.Response, err error) {
 	}
 	served := httptest.NewRequestWithContext(r.Context(), r.Method, r.URL.RequestURI(), bytes.NewReader(body))
 	served.Header = r.Header
-	response := httptest.NewRecorder()
-	handler.ServeHTTP(response, served)
-	return response.Result(), r.Context().Err()
+	return relaytest.ServeInMemory(handler, served), nil
 }
 
 // describeRequest returns a request's route with whatever sets its cost, and each item that it pushes.
@@ -117,6 +115,9 @@ func describeRequest(r *http.Request, body []byte) []string {
 	route := r.Method + " " + r.URL.Path
 	if wait := r.URL.Query().Get("wait"); wait != "" {
 		route += " for " + wait + " s"
+	}
+	if r.URL.Query().Has("stream") {
+		route += ", streamed"
 	}
 	if len(content.Keys)+len(content.Former)+len(content.Rotations) > 0 {
 		route += fmt.Sprintf(" with %d keys, %d former keys and %d rotations", len(content.Keys), len(content.Former), len(content.Rotations))

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"slices"
 	"sync"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/internal/retry"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -21,7 +21,10 @@ const (
 	// PollWait is the length of a long poll.
 	PollWait = 21 * time.Second
 
+	probeWait          = 10 * time.Second
+	maxStream          = 4 * time.Minute
 	lookupInterval     = time.Minute
+	watchedInterval    = time.Hour // between lookups while the polls report changes
 	sessionLife        = 10 * time.Minute
 	retryPause         = 2 * time.Second
 	minPollGap         = 100 * time.Millisecond
@@ -45,17 +48,30 @@ type host struct {
 	wake, opened chan struct{}       // signal pushLoop and pollLoop
 	receiving    *semaphore.Weighted // held by the loop that reads the queue
 
+	openBackoff, pullBackoff, pushBackoff retry.Backoff
+	stream                                stream // only the holder of receiving uses it
+
 	// Only pushLoop uses these.
 	epoch, publishedIn    string
+	startID               string
+	startSeen             time.Time
 	lookedUp              time.Time
-	connectedAt, servedAt int64 // values of Fleet.starts
+	listIAT               time.Time // of the sender list
+	connectedAt, servedAt int64     // values of Fleet.starts
 
 	mu       sync.Mutex // guards the fields below
 	session  *session   // nil after a failure
 	failedAt time.Time  // when the present outage began
 	reopenAt time.Time  // when the session is replaced
 	cursor   cursor
+	tags     peerTags
 	outbox
+}
+
+// peerTags are the relay's tags in the last lookup and the last poll.
+type peerTags struct {
+	lookup, poll string
+	confirmed    time.Time // when they were last equal, less some jitter
 }
 
 // session is the result of an info request.
@@ -118,23 +134,46 @@ func (h *host) dropSession(s *session) {
 	if h.session != s {
 		return
 	}
-	h.session = nil
+	h.session, h.tags.poll = nil, ""
 	if h.failedAt.IsZero() {
 		h.failedAt = time.Now()
 	}
 }
 
+// fail starts the delay after a failed request.
+func (h *host) fail(b *retry.Backoff, err error) {
+	if h.fleet.Older {
+		b.Reset()
+		err = nil
+	}
+	b.Fail(retry.CauseOf(err))
+}
+
+// keepsSession reports whether the long poll continues after err.
+func (h *host) keepsSession(err error) bool { return retry.CauseOf(err).Busy && !h.fleet.Older }
+
 func (h *host) pushLoop(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for ctx.Err() == nil {
+		h.openBackoff.Wait(ctx)
+		if h.currentSession() == nil {
+			h.pullBackoff.Wait(ctx)
+		}
 		s, err := h.runPass(ctx)
 		if err != nil {
-			h.dropSession(s)
-			_ = backoff.Sleep(ctx, retryPause)
+			if !h.keepsSession(err) {
+				h.dropSession(s)
+			}
+			h.fail(&h.openBackoff, err)
 			continue
 		}
-		timer.Reset(min(h.untilReopening(), time.Until(h.lookedUp.Add(lookupInterval)), h.untilReceiptsDue(), h.untilAckDue()))
+		h.openBackoff.Reset()
+		untilPush := h.untilReceiptsDue()
+		if h.pushBackoff.WasBusy() { // the refused items are still due
+			untilPush = h.pushBackoff.Remaining()
+		}
+		timer.Reset(min(h.untilReopening(), h.untilLookup(), untilPush, h.untilAckDue()))
 		select {
 		case <-ctx.Done():
 		case <-h.wake:
@@ -168,18 +207,31 @@ func (h *host) runPass(ctx context.Context) (s *session, err error) {
 			h.fleet.connected.Add(1)
 		}
 	}
-	h.lookUpPeers(ctx)
-	if err := h.pushLists(ctx); err != nil {
+	h.lookUpPeers(ctx, s)
+	pushed, err := h.pushAll(ctx, s)
+	if err != nil {
 		return s, err
 	}
-	if err := h.pushMail(ctx, s); err != nil {
-		return s, err
-	}
-	if h.servedAt != s.starts {
+	if pushed && h.servedAt != s.starts {
 		h.servedAt = s.starts
 		h.fleet.served.Add(1)
 	}
 	return s, h.ackIfDue(ctx)
+}
+
+// pushAll pushes what is due, unless the relay is too busy.
+func (h *host) pushAll(ctx context.Context, s *session) (pushed bool, err error) {
+	if h.pushBackoff.Remaining() > 0 {
+		return false, nil
+	}
+	if err = h.pushLists(ctx); err == nil {
+		err = h.pushMail(ctx, s)
+	}
+	if h.keepsSession(err) {
+		h.fail(&h.pushBackoff, err)
+		return false, nil
+	}
+	return err == nil, err
 }
 
 func (h *host) openSession(ctx context.Context, afterOutage bool) (*session, error) {
@@ -193,24 +245,32 @@ func (h *host) openSession(ctx context.Context, afterOutage bool) (*session, err
 		h.fleet.ledger.recordFault(err)
 		return nil, err
 	}
+	if h.fleet.Older {
+		info.StartID, info.MaxStream, info.You.SendersIAT = "", 0, time.Time{}
+	}
 	s, life := &session{Info: info, starts: starts}, sessionLife
-	if afterOutage { // the daemon's stored state changes, which makes it ask again
+	if afterOutage && h.fleet.Older { // the daemon's stored state changes, which makes it ask again
 		life = retryPause
 	}
+	if h.startID != info.StartID || info.StartID == "" {
+		h.startID, h.startSeen = info.StartID, time.Now()
+	}
 	if h.epoch == "" { // behave as if the daemon had started long ago
-		h.epoch, h.publishedIn = info.Epoch, info.Epoch
+		h.epoch, h.publishedIn, h.listIAT = info.Epoch, info.Epoch, info.You.SendersIAT
 		h.lookedUp = time.Now().Add(-rand.N(lookupInterval))
 		life = rand.N(sessionLife)
 	}
 	if h.epoch != info.Epoch {
 		h.epoch, h.lookedUp = info.Epoch, time.Time{}
-		h.startOver()
+		if hasMail := h.startOver(); hasMail && !h.fleet.Older { // a daemon needs a new pass for it
+			return h.openSession(ctx, afterOutage)
+		}
 	}
 	if h.publishedIn != h.epoch {
-		if err := h.publish(ctx); err != nil {
+		if err := h.publish(ctx, s); err != nil {
 			return nil, err
 		}
-		h.publishedIn = h.epoch
+		h.publishedIn, life = h.epoch, retryPause
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -229,31 +289,42 @@ func (h *host) openSession(ctx context.Context, afterOutage bool) (*session, err
 func (h *host) setSession(s *session) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.failedAt.IsZero() {
+	if !h.failedAt.IsZero() && h.startSeen.After(h.failedAt) {
 		h.resendSince(h.failedAt.Add(-unnoticedRestore))
 	}
 	h.session, h.failedAt = s, time.Time{}
 	signal(h.opened)
 }
 
-// publish sends the records that a restored relay may lack.
-func (h *host) publish(ctx context.Context) error {
-	if _, _, err := h.api.Rotations(ctx, h.caller, h.Former[:1]); err != nil {
+// publish sends the records that a restored relay may lack, after any mail.
+func (h *host) publish(ctx context.Context, s *session) error {
+	if h.hasMail() && !h.fleet.Older {
+		if err := h.pushMail(ctx, s); err != nil {
+			return err
+		}
+	}
+	chain, _, err := h.api.Rotations(ctx, h.caller, h.Former[:1])
+	if err != nil {
 		return err
 	}
 	ad, sig := h.encAd(h.caller.Key, time.Now())
 	if err := h.api.PublishEncAd(ctx, h.caller, ad, sig); err != nil {
 		return err
 	}
-	if err := h.api.PublishRotations(ctx, h.caller, h.Rotations); err != nil {
-		return err
+	if len(chain) < len(h.Rotations) || h.fleet.Older {
+		if err := h.api.PublishRotations(ctx, h.caller, h.Rotations); err != nil {
+			return err
+		}
+		_, _ = h.api.LookUpPeers(ctx, h.caller, h.Former, nil) // a daemon only logs a failure of this and the next
 	}
-	// A daemon only logs a failure of these two.
-	_, _ = h.api.LookUpPeers(ctx, h.caller, h.Former, nil)
 	_ = h.api.PublishEncKeyV1(ctx, h.caller, h.Enc, h.caller.Key.Sign(wire.EncKeyV1Payload(h.Name, h.Enc)))
-	h.lookUpPeers(ctx)
+	h.lookUpPeers(ctx, s)
+	if !h.listIAT.IsZero() && h.listIAT.Equal(s.You.SendersIAT) {
+		return nil
+	}
 	keys, _ := h.peerKeys()
-	list, sig := wire.MakeSenderList(h.caller.Key, keys, time.Now())
+	h.listIAT = time.Now().Truncate(time.Millisecond)
+	list, sig := wire.MakeSenderList(h.caller.Key, keys, h.listIAT)
 	return h.api.PublishSenders(ctx, h.caller, list, sig)
 }
 
@@ -264,17 +335,26 @@ func (h *host) peerKeys() (keys, former []wire.PublicKey) {
 	return keys, former
 }
 
+func (h *host) untilLookup() time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	unconfirmed := max(time.Until(h.lookedUp.Add(lookupInterval)), time.Until(h.tags.confirmed.Add(lookupInterval)))
+	return min(unconfirmed, time.Until(h.lookedUp.Add(watchedInterval)))
+}
+
 // lookUpPeers asks for rotations and revocations if that is due. A failure does not hold up mail.
-func (h *host) lookUpPeers(ctx context.Context) {
-	if time.Since(h.lookedUp) < lookupInterval {
+func (h *host) lookUpPeers(ctx context.Context, s *session) {
+	if h.untilLookup() > 0 {
 		return
 	}
 	h.lookedUp = time.Now()
-	keys, former := h.peerKeys()
-	for page := range slices.Chunk(former, relayclient.MaxFormerKeys) {
-		if _, err := h.api.LookUpPeers(ctx, h.caller, keys, page); err != nil {
-			return
-		}
-		keys = nil
+	lookUp := h.api.LookUpPeers
+	if s.StartID != "" {
+		lookUp = h.api.WatchPeers
 	}
+	keys, former := h.peerKeys()
+	got, _ := lookUp(ctx, h.caller, keys, former) // a failure leaves no tag, so the lookup is repeated
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.tags.lookup, h.tags.confirmed = got.PeersTag, time.Time{}
 }

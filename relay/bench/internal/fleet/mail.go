@@ -75,8 +75,14 @@ func (h *host) send(to *host, due time.Time, latency *load.Histogram) {
 	signal(h.wake)
 }
 
+func (h *host) hasMail() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.mail) > 0
+}
+
 // startOver queues what a daemon sends again in a new epoch.
-func (h *host) startOver() {
+func (h *host) startOver() (hasMail bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.resendSince(time.Time{})
@@ -88,6 +94,8 @@ func (h *host) startOver() {
 			h.listsDue = append(h.listsDue, dueList{to: peer, isRequest: true})
 		}
 	}
+	h.failedAt = time.Time{} // nothing more is to be resent
+	return len(h.mail) > 0
 }
 
 // readReceipt returns a receipt of the seeded history.
@@ -222,6 +230,9 @@ func (h *host) finishBatch(b batch, accepted bool) {
 // push makes one request. Every item is valid and within the quotas, so a rejection is a fault.
 func (h *host) push(ctx context.Context, items []relayclient.Item) error {
 	results, err := h.api.Push(ctx, h.caller, items)
+	if err == nil {
+		h.pushBackoff.Reset()
+	}
 	for i, r := range results {
 		switch {
 		case r.Status == "duplicate" && items[i].Kind == wire.KindReceipt:

@@ -1,8 +1,10 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"math/rand/v2"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/backoff"
@@ -18,7 +20,10 @@ type cursor struct {
 	ackAt    time.Time // when to ack them
 }
 
-var errNewEpoch = errors.New("the epoch has changed")
+var (
+	errNewEpoch    = errors.New("the epoch has changed")
+	errInfoChanged = errors.New("the relay's info has changed")
+)
 
 func (h *host) pollLoop(ctx context.Context) {
 	for ctx.Err() == nil {
@@ -30,33 +35,99 @@ func (h *host) pollLoop(ctx context.Context) {
 			}
 			continue
 		}
+		if h.pullBackoff.Remaining() > 0 {
+			h.pullBackoff.Wait(ctx)
+			continue
+		}
 		if h.receiving.Acquire(ctx, 1) != nil {
 			return
 		}
 		err := h.pull(ctx, s, PollWait)
 		h.receiving.Release(1)
 		if err != nil {
+			h.fail(&h.pullBackoff, err)
 			h.dropSession(s)
 			signal(h.wake)
-			_ = backoff.Sleep(ctx, retryPause)
 		}
+	}
+}
+
+// stream is the kind of a host's next streamed poll.
+type stream int
+
+const (
+	probe        stream = iota
+	randomLength        // after a probe or a failure
+	fullLength
+)
+
+// requestPage makes one pull.
+func (h *host) requestPage(ctx context.Context, s *session, q relayclient.PageQuery) (relayclient.Page, error) {
+	if q.Wait == 0 {
+		return h.api.PullPage(ctx, h.caller, q)
+	}
+	q.WatchInfo, q.InfoTag = true, s.Tag
+	if s.StartID != "" {
+		h.mu.Lock()
+		q.PeersTag = cmp.Or(h.tags.poll, h.tags.lookup, "unknown")
+		h.mu.Unlock()
+	}
+	switch limit := min(s.MaxStream, maxStream); {
+	case limit == 0:
+	case h.stream == probe:
+		q.Wait, q.Stream = probeWait, 2*probeWait
+	case h.stream == randomLength:
+		q.Stream = limit - rand.N(limit-q.Wait)
+	default:
+		q.Stream = limit
+	}
+	keptAlive := false
+	page, err := h.api.PollPage(ctx, h.caller, q, func(keepAlive bool) error {
+		if keepAlive {
+			keptAlive = true
+			h.recordTag(q.PeersTag)
+		}
+		return nil
+	})
+	switch {
+	case err != nil:
+		h.stream = min(h.stream, randomLength)
+	case keptAlive && (h.stream != probe || len(page.Items) == 0):
+		h.stream = min(h.stream+1, fullLength)
+	}
+	h.recordTag(page.PeersTag)
+	if err == nil && page.InfoTag != s.Tag {
+		return page, errInfoChanged
+	}
+	return page, err
+}
+
+func (h *host) recordTag(tag string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.tags.poll = tag
+	if tag != "" && tag == h.tags.lookup {
+		h.tags.confirmed = time.Now().Add(-rand.N(lookupInterval / 2))
 	}
 }
 
 // pull reads one page, and acks it unless that can wait. The caller must hold h.receiving.
 func (h *host) pull(ctx context.Context, s *session, wait time.Duration) error {
 	if h.isCutOff(s) {
+		h.stream = min(h.stream, randomLength)
 		return errRelayStopped
 	}
 	h.mu.Lock()
 	after, started := h.cursor.position, time.Now()
 	h.mu.Unlock()
-	page, err := h.api.PullPage(ctx, h.caller, relayclient.PageQuery{
+	page, err := h.requestPage(ctx, s, relayclient.PageQuery{
 		After: after, Limit: s.Limits.MaxPull, MaxBytes: s.Limits.MaxPullBytes, Epoch: s.Epoch, Wait: wait,
 	})
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+	h.pullBackoff.Reset()
+	switch {
 	case len(page.Items) == 0 && wait > 0 && time.Since(started) < minPollGap:
 		return backoff.Sleep(ctx, minPollGap)
 	case len(page.Items) == 0:

@@ -26,16 +26,20 @@ var fleetRows = []row{
 	{"load", func(b *bench, ctx context.Context) error { return b.fleetRun.measureLoad(ctx) }},
 	{"restart", func(b *bench, ctx context.Context) error { return b.fleetRun.measureRestart(ctx) }},
 	{"restore", func(b *bench, ctx context.Context) error { return b.fleetRun.measureRestore(ctx) }},
+	{"overload", func(b *bench, ctx context.Context) error { return b.fleetRun.measureOverload(ctx) }},
 }
 
 type fleetOptions struct {
-	enabled         bool
+	enabled, older  bool
 	hosts, days     int
-	rate            float64
+	rate, capacity  float64
 	load, timeout   time.Duration
 	cache, profiles string
 
 	ramp    time.Duration // during which the hosts come online
+	settle  time.Duration // from then until their requests are those of an idle day
+	step    time.Duration // of each rate in the search for the capacity
+	surge   time.Duration // of the overload
 	leadIn  time.Duration // of mail before the relay is stopped
 	profile time.Duration // the length of each CPU profile
 }
@@ -43,6 +47,9 @@ type fleetOptions struct {
 func (o *fleetOptions) bindFlags(f *flag.FlagSet) {
 	o.ramp, o.leadIn, o.profile = fleet.PollWait, 2*time.Second, 20*time.Second
 	f.BoolVar(&o.enabled, "fleet", false, "measure a relay with many hosts and an aged store; with -replicas, three replicas 2 ms from their database")
+	o.settle, o.step, o.surge = 75*time.Second, 15*time.Second, 2*time.Minute
+	f.BoolVar(&o.older, "fleet-older-hosts", false, "with -fleet, imitate the daemons of 0.10.0")
+	f.Float64Var(&o.capacity, "fleet-capacity", 0, "with -fleet, the messages per second that the relay sustains (default: found by raising the rate)")
 	f.IntVar(&o.hosts, "fleet-hosts", 10_000, "with -fleet, online hosts, in groups of 10")
 	f.IntVar(&o.days, "fleet-days", 21, "with -fleet, days of mail in the store")
 	f.Float64Var(&o.rate, "fleet-rate", 50, "with -fleet, messages offered per second")
@@ -56,6 +63,7 @@ func (o *fleetOptions) bindFlags(f *flag.FlagSet) {
 func (o *fleetOptions) shrink() {
 	o.hosts, o.days, o.rate, o.load, o.timeout = 2*fleet.GroupSize, 1, 20, 100*time.Millisecond, 2*time.Minute
 	o.ramp, o.leadIn, o.profile = 0, 100*time.Millisecond, time.Second
+	o.capacity, o.settle, o.step, o.surge = 20, 0, 200*time.Millisecond, 200*time.Millisecond
 }
 
 func (o *fleetOptions) validate() error {
@@ -64,6 +72,8 @@ func (o *fleetOptions) validate() error {
 		return fmt.Errorf("-fleet-hosts must be a positive multiple of %d", fleet.GroupSize)
 	case o.days < 0 || o.days > 21:
 		return errors.New("-fleet-days must be from 0 to 21, the dedup horizon")
+	case o.capacity < 0:
+		return errors.New("-fleet-capacity must not be negative")
 	case o.rate <= 0 || o.load <= 0 || o.timeout <= 0:
 		return errors.New("-fleet-rate, -fleet-load and -fleet-timeout must be positive")
 	}
@@ -89,6 +99,7 @@ func (b *bench) measureFleet(ctx context.Context) (err error) {
 	if r.online, err = fleet.Open(seeded); err != nil {
 		return err
 	}
+	r.online.Older = b.fleet.older
 	ctx, stopHosts := context.WithCancel(ctx)
 	defer func() {
 		stopHosts()
@@ -131,11 +142,17 @@ func (r *fleetRun) bringOnline(ctx context.Context, seeded string) error {
 	if _, err := r.runSweep(ctx); err != nil { // so that the sweep at the start cannot come late
 		return err
 	}
+	if err := r.restoreRetention(ctx); err != nil {
+		return err
+	}
 	if err := r.online.Start(ctx, r.server.url, r.fleet.ramp, r.newTransport); err != nil {
 		return err
 	}
 	defer r.recordFailures()
-	return r.waitFor(ctx, "all hosts to come online", r.allServed)
+	if err := r.waitFor(ctx, "all hosts to come online", r.allServed); err != nil {
+		return err
+	}
+	return backoff.Sleep(ctx, r.fleet.settle)
 }
 
 func (r *fleetRun) recordFailures() {
@@ -198,7 +215,11 @@ func (r *fleetRun) measureIdle(ctx context.Context) error {
 		}
 		days := time.Since(began).Hours() / 24
 		perHost := float64(r.online.Counts().Requests-before) / float64(r.fleet.hosts)
-		r.record(Figure{Name: "requests per host a day", Value: perHost / days, Limit: 6000})
+		requests := Figure{Name: "requests per host a day", Value: perHost / days, Limit: 1000}
+		if r.fleet.older {
+			requests.Limit = 0
+		}
+		r.record(requests)
 		return nil
 	})
 }
@@ -206,11 +227,15 @@ func (r *fleetRun) measureIdle(ctx context.Context) error {
 // withMail offers mail while do runs, and then waits until all of it has arrived and is confirmed.
 // It fails if a message is lost or doubled.
 func (r *fleetRun) withMail(ctx context.Context, latency *load.Histogram, do func() error) error {
+	return r.withMailAt(ctx, r.fleet.rate, latency, do)
+}
+
+func (r *fleetRun) withMailAt(ctx context.Context, rate float64, latency *load.Histogram, do func() error) error {
 	before := r.online.Counts()
 	offering, stop := context.WithCancel(ctx)
 	var offer errgroup.Group
 	offer.Go(func() error {
-		r.online.Offer(offering, r.fleet.rate, latency)
+		r.online.Offer(offering, rate, latency)
 		return nil
 	})
 	err := do()
@@ -218,14 +243,19 @@ func (r *fleetRun) withMail(ctx context.Context, latency *load.Histogram, do fun
 	if err := errors.Join(err, offer.Wait()); err != nil {
 		return err
 	}
-	err = r.waitFor(ctx, "all mail and its receipts", func(c fleet.Counts) bool { return c.Unreceived+c.Unconfirmed == 0 })
+	err = r.waitForMail(ctx)
 	c := r.online.Counts()
 	r.recordFailures()
 	r.record(Figure{Name: "messages sent", Value: float64(c.Sent - before.Sent)})
 	r.record(Figure{Name: "lost", Value: float64(c.Unreceived)})
 	r.record(Figure{Name: "doubled", Value: float64(c.Doubled)})
-	if err == nil && c.Doubled > 0 {
-		err = fmt.Errorf("%d items arrived twice", c.Doubled)
+	return err
+}
+
+func (r *fleetRun) waitForMail(ctx context.Context) error {
+	err := r.waitFor(ctx, "all mail and its receipts", func(c fleet.Counts) bool { return c.Unreceived+c.Unconfirmed == 0 })
+	if doubled := r.online.Counts().Doubled; err == nil && doubled > 0 {
+		return fmt.Errorf("%d items arrived twice", doubled)
 	}
 	return err
 }
@@ -238,7 +268,7 @@ func (r *fleetRun) measureLoad(ctx context.Context) error {
 			g, ctx := errgroup.WithContext(ctx)
 			g.Go(func() error { return backoff.Sleep(ctx, r.fleet.load) })
 			g.Go(func() (err error) {
-				sweep, err = r.sweepOutdated(ctx)
+				sweep, err = r.runSweep(ctx)
 				return err
 			})
 			g.Go(func() (err error) {

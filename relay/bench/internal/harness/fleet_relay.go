@@ -181,17 +181,18 @@ func (r *fleetRun) stopReplicas() error {
 	return err
 }
 
-// sweepOutdated returns to the default retention, and sweeps the rows that are outdated then.
-func (r *fleetRun) sweepOutdated(ctx context.Context) ([]Figure, error) {
+// restoreRetention returns to the default retention, so that the next sweep finds outdated rows. It must
+// precede the hosts, because each would ask for the changed info.
+func (r *fleetRun) restoreRetention(ctx context.Context) error {
 	if err := r.setRetention(relay.DefaultLimits().RetentionDays); err != nil {
-		return nil, err
+		return err
 	}
 	for _, dir := range r.dirs {
 		if _, err := r.runCommand(ctx, dir, "config", "reload"); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return r.runSweep(ctx)
+	return nil
 }
 
 func (r *fleetRun) runSweep(ctx context.Context) ([]Figure, error) {

@@ -16,6 +16,7 @@ type Figure struct {
 	Value float64 `json:"value"`
 	Unit  string  `json:"unit,omitempty"`
 	Limit float64 `json:"limit,omitempty"` // the most that meets the target on SQLite; 0 if there is none
+	Least float64 `json:"least,omitempty"` // like Limit, for a figure that should be high
 }
 
 func elapsed(name string, since time.Time) Figure {
@@ -32,6 +33,10 @@ func (f Figure) format(value float64) string {
 
 func (f Figure) verdict() string {
 	switch {
+	case f.Least > 0 && f.Value < f.Least:
+		return f.format(f.Least) + ": missed"
+	case f.Least > 0:
+		return f.format(f.Least) + ": met"
 	case f.Limit == 0:
 		return ""
 	case f.Value > f.Limit:
@@ -47,7 +52,7 @@ func (r *fleetRun) record(figures ...Figure) {
 		f.Phase = r.phase
 		r.report.Fleet = append(r.report.Fleet, f)
 		line := fmt.Sprintf("%s: %s: %s", f.Phase, f.Name, f.format(f.Value))
-		if f.Limit != 0 {
+		if f.verdict() != "" {
 			line += " (target " + f.verdict() + ")"
 		}
 		fmt.Fprintln(r.progress, line)

@@ -31,7 +31,7 @@ func TestQuickFleetRun(t *testing.T) {
 			testkit.Equal(t, "rows swept", figures["load: rows swept"], 3*50)
 			for name, least := range map[string]float64{
 				"idle: peak memory": 1, "load: messages sent": 1, "restart: messages sent": 1, "restore: messages sent": 1,
-				"restore: receipts pushed again": 200,
+				"restore: receipts pushed again": 200, "overload: messages sent": 1,
 			} {
 				if figures[name] < least {
 					t.Errorf("%s is %g; want at least %g", name, figures[name], least)
@@ -39,7 +39,7 @@ func TestQuickFleetRun(t *testing.T) {
 			}
 		})
 	}
-	for _, phase := range []string{"idle", "load", "restart", "restore"} {
+	for _, phase := range []string{"idle", "load", "restart", "restore", "overload"} {
 		files := testkit.Must(filepath.Glob(filepath.Join(profiles, "*-"+phase+".pprof")))
 		if len(files) != 1 || !strings.HasPrefix(string(testkit.Must(os.ReadFile(files[0]))), "\x1f\x8b") {
 			t.Errorf("got the profiles %v of the %s phase; want one gzip file", files, phase)
