@@ -110,22 +110,24 @@ func (rt *relayTransport) setSession(s *session) {
 
 // sessionInputs is the local state that openSession acts on. After a change, the open session is stale.
 type sessionInputs struct {
-	url, stored, state string
-	hostKey            wire.PublicKey
+	hostdb.SessionInputs
+	url     string
+	hostKey wire.PublicKey
 }
 
 // supersedes reports whether a session that was opened with the earlier inputs is stale. The
-// relay's return to a working state is the result of opening one.
+// relay's return to a working state is the result of opening one, and groups need no new info.
 func (in sessionInputs) supersedes(earlier sessionInputs) bool {
-	if hostdb.IsWorking(in.state) {
-		earlier.state = in.state
+	if hostdb.IsWorking(in.State) {
+		earlier.State = in.State
 	}
+	earlier.Groups = in.Groups
 	return in != earlier
 }
 
 func (rt *relayTransport) loadInputs(t *tx) (in sessionInputs, err error) {
 	in.url, in.hostKey = rt.relayURL(), rt.self.PublicKey()
-	in.stored, in.state, err = hostdb.SessionInputs(t, in.url)
+	in.SessionInputs, err = hostdb.LoadSessionInputs(t, in.url)
 	return in, err
 }
 
@@ -135,8 +137,26 @@ func (rt *relayTransport) setInputs(in sessionInputs) {
 	}
 	if in.supersedes(rt.inputs) {
 		rt.markSessionStale()
+	} else if in.Groups != rt.inputs.Groups {
+		rt.requestPeerSync()
 	}
 	rt.inputs = in
+}
+
+// requestPeerSync makes the next pass continue the session, or open one if its info is not current.
+func (rt *relayTransport) requestPeerSync() {
+	s := rt.currentSession()
+	if !rt.hasCurrentInfo(s) {
+		rt.markSessionStale()
+		return
+	}
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	if rt.session != nil {
+		due := *rt.session
+		due.continued = time.Time{}
+		rt.session = &due
+	}
 }
 
 func (rt *relayTransport) currentSession() *session {

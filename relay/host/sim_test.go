@@ -204,6 +204,10 @@ func (h *simHost) callRelay(in *http.Request, travel func()) (*http.Response, er
 	switch {
 	case isCut(), !s.resolves(in.URL.Host), lost():
 		return nil, errors.New("no route to host")
+	case s.steps < h.lossy && h.losses.IntN(8) == 0:
+		out.Header().Set("Retry-After", "3")
+		out.WriteHeader(http.StatusServiceUnavailable)
+		testkit.Must(out.WriteString(`{"error":"the relay is overloaded","code":"BUSY"}`))
 	case over(int(in.ContentLength)):
 		out.WriteHeader(http.StatusRequestEntityTooLarge)
 	default:
@@ -310,7 +314,7 @@ func (s *sim) event(h *simHost) {
 		{8, "acks and prunes", func() { s.ackAndPrune(h) }},
 		{4, fmt.Sprint("sleeps until step ", until), func() { h.asleep = max(h.asleep, until); h.lanUp.Store(false) }},
 		{3, fmt.Sprint("is offline until step ", until), func() { h.offline = until }},
-		{3, fmt.Sprint("loses requests and responses until step ", until), func() { h.lossy = until }},
+		{3, fmt.Sprint("loses requests and responses, or is refused as busy, until step ", until), func() { h.lossy = until }},
 		{3, fmt.Sprint("has a size cap until step ", until), func() { h.capped, h.maxBody = until, pick(s, 12_000, 40_000) }},
 		{3, fmt.Sprint("lowers the relay's quota until step ", until), func() { s.lowerQuota(until) }},
 		{s.lanWeight, "joins the LAN", func() { s.joinLAN(h) }},

@@ -109,7 +109,7 @@ func (r *loadRun) handleRejection(what string, s *relayclient.StatusError) bool 
 	case s.Status == http.StatusTooManyRequests:
 		r.rejections.countLimit("rate limit (" + code + ")")
 		return true
-	case s.Code == "BUSY":
+	case s.Code == "BUSY" && s.RetryAfter == 0: // with that header, the load has reached the relay's capacity, which is no limit
 		r.rejections.countLimit("body_bytes_in_flight")
 		return true
 	case s.Status >= 500, s.Status == http.StatusRequestTimeout:

@@ -33,6 +33,7 @@ type exchange struct {
 	r      *http.Request
 	path   string
 	status int
+	header http.Header    // of the response
 	doc    map[string]any // nil if the body is not a JSON object
 	raw    []byte         // replaces doc if not nil
 	length int            // overrides Content-Length if not 0
@@ -79,7 +80,7 @@ func (l *tamperProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	defer resp.Body.Close()
 	raw, _ := io.ReadAll(resp.Body)
-	x := &exchange{l: l, r: r, path: r.Method + " " + r.URL.Path, status: resp.StatusCode}
+	x := &exchange{l: l, r: r, path: r.Method + " " + r.URL.Path, status: resp.StatusCode, header: w.Header()}
 	d := json.NewDecoder(bytes.NewReader(raw))
 	d.UseNumber()
 	_ = d.Decode(&x.doc)

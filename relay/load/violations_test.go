@@ -112,6 +112,12 @@ func TestProtocolViolations(t *testing.T) {
 			check: func(t *testing.T, p load.Report) {
 				testkit.Equal(t, "limited", p.Limited[0].Variable, "MBX_RELAY_LIMIT_BODY_BYTES_IN_FLIGHT")
 			}},
+		{name: "overloaded", quick: true, verdict: load.VerdictOK, lie: once(func(x *exchange) bool {
+			if x.path == push {
+				x.header.Set("Retry-After", "1")
+			}
+			return replaceResponse(push, 503, `{"error":"overloaded","code":"BUSY"}`)(x)
+		})},
 		{name: "a proxy's rate", verdict: load.VerdictLimited, lie: once(replaceResponse(push, 429, `slow down`))},
 		{name: "host not known any more", verdict: load.VerdictStopped, line: "rejected the push", lie: replaceResponse(push, 401, `{"error":"bad relay hop"}`)},
 		{name: "new epoch", quick: true, verdict: load.VerdictStopped, line: "new epoch", lie: replaceResponse(pull, 409, `{"error":"x","epoch":"another"}`)},

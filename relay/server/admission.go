@@ -15,11 +15,11 @@ import (
 type priority time.Duration
 
 const (
-	deferrable = priority(250 * time.Millisecond)
-	newSession = priority(500 * time.Millisecond)
-	ordinary   = priority(time.Second)
-	receiving  = priority(3 * time.Second)
-	essential  = priority(0)
+	deferrable  = priority(250 * time.Millisecond)
+	newSession  = priority(500 * time.Millisecond)
+	ordinary    = priority(time.Second)
+	established = priority(3 * time.Second)
+	essential   = priority(0)
 )
 
 // priorities lists the routes that are not ordinary.
@@ -27,15 +27,21 @@ var priorities = map[string]priority{
 	"POST /v2/relay/rotations/lookup": deferrable,
 	"GET /v2/relay/info":              newSession,
 
-	"GET /v2/relay/items": receiving, "GET /v1/relay/messages": receiving,
+	"GET /v2/relay/items": established, "GET /v1/relay/messages": established,
+	// These complete a session that was admitted, which would otherwise start again.
+	"POST /v2/relay/enc-key": established, "POST /v1/relay/enc-key": established, "POST /v2/relay/senders": established, "POST /v2/relay/rotations": established,
 	// Installed hosts wait for minutes after a refused enrolment, even one that renews their session.
-	"POST /v1/relay/challenge": receiving, "POST /v1/relay/enrol": receiving,
+	"POST /v1/relay/challenge": established, "POST /v1/relay/enrol": established,
 
 	"POST /v2/relay/ack": essential, "POST /v1/relay/ack": essential,
 	"POST /v2/relay/rotate": essential, "POST /v2/relay/deny": essential, // these can shut out a thief
 	"GET /healthz": essential, "HEAD /healthz": essential, "GET /readyz": essential, "HEAD /readyz": essential,
 	"GET /metrics": essential, "HEAD /metrics": essential, "GET /v2/relay/move": essential,
 }
+
+// oneKeyLookup is the most bytes of a lookup of one key, by which a host checks its own rotations. If
+// that were refused, the host would publish them all.
+const oneKeyLookup = 100
 
 func (c *call) priority() priority {
 	p, listed := priorities[c.r.Method+" "+c.path]
@@ -44,6 +50,8 @@ func (c *call) priority() priority {
 		return ordinary
 	case p == newSession && len(c.r.Header["X-Mbx-Sig"]) == 0: // a check of the public URL
 		return essential
+	case p == deferrable && 0 <= c.r.ContentLength && c.r.ContentLength <= oneKeyLookup:
+		return established
 	}
 	return p
 }
@@ -66,7 +74,7 @@ const (
 const (
 	retryGap      = 3 * time.Millisecond
 	minRetryAfter = time.Second
-	maxRetryAfter = 30 * time.Second
+	maxRetryAfter = 15 * time.Second
 )
 
 // admission decides which requests to refuse. It uses the system clock. Safe for concurrent use.

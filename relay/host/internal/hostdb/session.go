@@ -48,17 +48,24 @@ func (s Session) Save(t *Tx, url string) error {
 		url, string(s.Source), s.Ends, s.RenewAt, display.Line(s.RenewError), display.Line(s.Reason))
 }
 
-// SessionInputs returns a string that changes with the stored state that opening a session acts
-// on: the relay's pin, enrolment and backoff, the token's renewal, the pairings, the groups and the peers' keys.
-// It also returns the relay's state.
-func SessionInputs(t *Tx, url string) (inputs, state string, err error) {
+// SessionInputs is the stored state that opening a session acts on.
+type SessionInputs struct {
+	Relay  string // changes with the relay's pin, enrolment and backoff, the token's renewal, the pairings and the peers' keys
+	State  string // the relay's
+	Groups string // changes with the groups
+}
+
+// LoadSessionInputs returns the inputs of a session with the relay at url.
+func LoadSessionInputs(t *Tx, url string) (in SessionInputs, err error) {
 	_, err = t.Get(`SELECT json_array(
 		(SELECT json_array(hex(key), expected, served, epoch, enrolled, ad_for, senders_for, hold_until) FROM relays WHERE url = ?1),
 		(SELECT renew_at FROM sessions WHERE url = ?1),
-		(SELECT group_concat(value) FROM facts WHERE name IN (?2, ?3, ?4)),
+		(SELECT group_concat(value) FROM facts WHERE name IN (?2, ?3)),
 		(SELECT group_concat(hex(key)) FROM peers)),
-		coalesce((SELECT state FROM relays WHERE url = ?1), '')`, []any{url, pairingsFact, pairingsWithTermsFact, groupChangesFact}, &inputs, &state)
-	return inputs, state, err
+		coalesce((SELECT state FROM relays WHERE url = ?1), ''),
+		coalesce((SELECT value FROM facts WHERE name = ?4), '')`,
+		[]any{url, pairingsFact, pairingsWithTermsFact, groupChangesFact}, &in.Relay, &in.State, &in.Groups)
+	return in, err
 }
 
 // RenewSessionNow makes the next pass fetch a new token.
