@@ -269,3 +269,27 @@ func TestMigrationToSchema9DoesNotRewriteDedupRows(t *testing.T) {
 	}
 	testkit.NoError(t, dbfile.Check(c, 0))
 }
+
+func TestCommonPrefixIsNotCountedAgain(t *testing.T) {
+	t.Parallel()
+	counts := 0
+	o := testOptions(t.TempDir())
+	o.fault = func(query string, done bool) error {
+		if done && strings.Contains(query, "FROM dedup WHERE item_id >=") {
+			counts++
+		}
+		return nil
+	}
+	s := mustOpen(t, o)
+	numbered := func(n int) []store.Item {
+		return []store.Item{storetest.Mail(key("to"), key("from"), fmt.Sprintf("01%024d", n), 10)}
+	}
+	for n := range tables.MaxSamePrefix + 2 {
+		deliver(t, s, numbered(n))
+	}
+	before := counts
+	deliver(t, s, numbered(1000))
+	testkit.Equal(t, "earlier statements that counted rows", before > 0, true)
+	testkit.Equal(t, "later ones", counts-before, 0)
+	testkit.Equal(t, "listed rows", queryInt(t, s, "SELECT count(*) FROM dedup WHERE prefix_length <> 0"), 0)
+}

@@ -67,7 +67,7 @@ func (c *Conn) listPrefixes(items []store.Item) ([]byte, error) {
 	lengths, args := make([]byte, len(items)), make([]any, 0, 4*len(items)+1)
 	entries, newRows, most := make(map[prefixEntry]bool, len(items)), make(map[string]int, len(items)), 0
 	for i := range items {
-		prefix := idPrefix(items[i].ID)
+		prefix := c.listablePrefix(items[i].ID)
 		e := prefixEntry{items[i].AcceptedAt.UnixMilli(), abbreviate(prefix)}
 		lengths[i], args = byte(len(prefix)), append(args, e.at, e.abbreviated, prefix, prefix+afterPrefix)
 		if prefix != "" {
@@ -88,12 +88,22 @@ func (c *Conn) listPrefixes(items []store.Item) ([]byte, error) {
 	return c.listEachPrefix(items, newRows)
 }
 
+// listablePrefix is idPrefix, but returns "" for a prefix that is known to be too common. A client that
+// numbers its IDs would otherwise make each commit count the same rows again.
+func (c *Conn) listablePrefix(id string) string {
+	prefix := idPrefix(id)
+	if _, common := c.hosts.commonPrefixes[prefix]; common {
+		return ""
+	}
+	return prefix
+}
+
 // listEachPrefix is listPrefixes with statements for each prefix. newRows counts the items of each.
 func (c *Conn) listEachPrefix(items []store.Item, newRows map[string]int) (lengths []byte, err error) {
 	lengths = make([]byte, len(items))
 	admitted := map[string]bool{"": false}
 	for i := range items {
-		prefix := idPrefix(items[i].ID)
+		prefix := c.listablePrefix(items[i].ID)
 		if _, known := admitted[prefix]; !known {
 			if admitted[prefix], err = c.admitPrefix(prefix, newRows[prefix]); err != nil {
 				return nil, err
@@ -124,6 +134,7 @@ func (c *Conn) admitPrefix(prefix string, newRows int) (bool, error) {
 	case stored <= MaxSamePrefix:
 		return false, c.Run("UPDATE dedup SET prefix_length = 0"+withPrefix+" AND prefix_length <> 0", prefix, end)
 	}
+	c.hosts.commonPrefixes.put(strings.Clone(prefix), memoEntry[struct{}]{})
 	return false, nil
 }
 

@@ -29,6 +29,10 @@ type hostCache struct {
 	listings   memo[shareKey, senderListing]
 	undenied   memo[[2]string, int64] // no denial matches from this Unix millisecond on
 
+	// commonPrefixes are prefixes of IDs whose dedup rows are all indexed; see admitPrefix. They are
+	// here because a rollback must clear them too.
+	commonPrefixes memo[string, struct{}]
+
 	version *HostVersion // of the store, if this is its writer
 }
 
