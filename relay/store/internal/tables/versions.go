@@ -27,23 +27,28 @@ type HostVersion struct {
 	ofHost  [keySlots]changeCount // of a key's enrolment or sender list
 	ofQueue [keySlots]changeCount // of a key's head
 
-	open []*changeCount
+	open *openChange // not a slice, because the exported stores must stay comparable
+}
+
+// openChange is a list of the counts that are odd.
+type openChange struct {
+	count *changeCount
+	next  *openChange
 }
 
 func (v *HostVersion) begin(counts ...*changeCount) {
 	for _, c := range counts {
 		if c.Or(1)&1 == 0 {
-			v.open = append(v.open, c)
+			v.open = &openChange{c, v.open}
 		}
 	}
 }
 
 // End marks the end of a transaction.
 func (v *HostVersion) End() {
-	for _, c := range v.open {
-		c.Add(1)
+	for ; v.open != nil; v.open = v.open.next {
+		v.open.count.Add(1)
 	}
-	v.open = v.open[:0]
 }
 
 // Get returns the version of all hosts, and false while a change is in progress.
