@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -23,8 +24,12 @@ type Poll struct {
 	deadline time.Time     // on the system clock; zero if the pull does not wait
 	woken    chan struct{} // has a value if the queue or access may have changed since the last read
 	notify   func()        // guarded by the pollTable's lock
-	listed   bool          // it is in the pollTable
+	listed   bool          // it was added to the pollTable
 	closed   bool
+
+	head      int64       // of the first page
+	extended  atomic.Bool // see Extend
+	displaced atomic.Bool // a newer poll has taken its place
 }
 
 // StartPoll starts a [Relay.Pull]. The caller must call Close. A poll above the limits does
@@ -50,17 +55,20 @@ func (p *Poll) Read(ctx context.Context, reserve func(bytes int64) bool) (page P
 	case <-p.woken: // before the read, so that no later commit is missed
 	default:
 	}
-	last := !time.Now().Before(p.deadline) || p.r.polls.isClosed()
+	last := !time.Now().Before(p.deadline) || p.displaced.Load() || p.r.polls.isClosed()
 	page, err = p.r.readIntactPage(ctx, p.caller, p.query, reserve)
 	if p.query.WatchPeers {
 		page.PeersTag = p.r.peersTag(p.caller.Key)
 	}
 	if p.epoch == "" {
-		p.epoch, p.infoTag, p.peersTag = page.Epoch, page.InfoTag, page.PeersTag
+		p.epoch, p.head, p.infoTag, p.peersTag = page.Epoch, page.HeadSeq, page.InfoTag, page.PeersTag
 	} else if err == nil { // the host was present while it waited
 		p.RecordPresence()
 	}
 	changed := page.Epoch != p.epoch || page.InfoTag != p.infoTag || page.PeersTag != p.peersTag
+	if p.extended.Load() && page.HeadSeq != p.head { // a copy of the host may have taken its mail
+		changed = true
+	}
 	return page, last || err != nil || len(page.Items) > 0 || page.More || changed, err
 }
 
@@ -78,10 +86,12 @@ func (p *Poll) Wait(ctx context.Context) error {
 // Deadline returns when the last Read is due.
 func (p *Poll) Deadline() time.Time { return p.deadline }
 
-// Extend lets a waiting poll last for the given time from now, but not beyond the caller's session.
+// Extend lets a waiting poll last for the given time from now, but not beyond the caller's session. It then
+// gives way to a newer poll at the limit for one key, because its client may have vanished behind a proxy.
 func (p *Poll) Extend(wait time.Duration) {
 	if !p.deadline.IsZero() {
 		p.deadline = time.Now().Add(p.r.untilSessionEnds(p.caller, wait))
+		p.extended.Store(true)
 	}
 }
 
@@ -166,6 +176,9 @@ func (t *pollTable) add(p *Poll) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	key := p.caller.Key
+	if len(t.waiting[key]) >= t.perKey {
+		t.displaceExtended(key)
+	}
 	if t.closed || len(t.waiting[key]) >= t.perKey {
 		return false
 	}
@@ -178,9 +191,26 @@ func (t *pollTable) add(p *Poll) bool {
 	return true
 }
 
+// displaceExtended ends a key's oldest extended poll, if it has one. It requires the lock.
+func (t *pollTable) displaceExtended(key wire.PublicKey) {
+	if i := slices.IndexFunc(t.waiting[key], func(p *Poll) bool { return p.extended.Load() }); i >= 0 {
+		p := t.waiting[key][i]
+		t.unlist(p)
+		p.displaced.Store(true)
+		p.wake()
+	}
+}
+
 func (t *pollTable) remove(p *Poll) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if !p.displaced.Load() {
+		t.unlist(p)
+	}
+}
+
+// unlist requires the lock.
+func (t *pollTable) unlist(p *Poll) {
 	key := p.caller.Key
 	t.total--
 	t.waiting[key] = slices.DeleteFunc(t.waiting[key], func(other *Poll) bool { return other == p })

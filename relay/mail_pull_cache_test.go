@@ -194,3 +194,36 @@ func TestExtendedPollEndsWithItsSession(t *testing.T) {
 		t.Errorf("the poll lasts %s; want the %s of its session", left, quarter.For)
 	}
 }
+
+// startExtended starts an extended poll, and returns a function that reports whether its next read is the last.
+func (r *rig) startExtended(h *wiretest.Host) (isDone func() bool) {
+	p := r.Relay.StartPoll(r.caller(h), relay.PullQuery{Wait: time.Minute})
+	r.t.Cleanup(p.Close)
+	isDone = func() bool {
+		_, done, err := p.Read(r.t.Context(), func(int64) bool { return true })
+		testkit.NoError(r.t, err)
+		return done
+	}
+	testkit.Equal(r.t, "done at first", isDone(), false)
+	p.Extend(time.Hour)
+	return isDone
+}
+
+func TestAbandonedExtendedPollsMakeWay(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, limits(func(l *relay.Limits) { l.PollsPerKey = 2 }))
+	h := r.Enrol("laptop")
+	oldest, older, newest := r.startExtended(h), r.startExtended(h), r.startExtended(h)
+	testkit.Equal(t, "done", fmt.Sprint(oldest(), older(), newest()), "true false false")
+	testkit.Equal(t, "long polls", r.Relay.LongPolls(), 2)
+}
+
+func TestExtendedPollShowsMailThatACopyHasTaken(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	sender, h := r.Enrol("sender"), r.Enrol("laptop")
+	isDone := r.startExtended(h)
+	r.pushed(sender, relaytest.Mail(sender, h), relay.StatusAccepted)
+	r.ack(h, r.pull(h, relay.PullQuery{}).LastSeq)
+	testkit.Equal(t, "done", isDone(), true)
+}
