@@ -118,6 +118,7 @@ func TestRefusedPushDelaysNoPullOrAck(t *testing.T) {
 
 func TestEstablishedHostSendsWhileNewSessionsAreRefused(t *testing.T) {
 	withIdlePair(t, func(t *testing.T, p idlePair) {
+		p.settle()
 		p.refuse(503, "BUSY", "5", infoRoute)
 		p.beta.relay.markSessionStale()
 		p.pass(time.Minute)
