@@ -26,7 +26,7 @@ type PeerLookup struct {
 	PeersTag string
 }
 
-// WatchPeers is like [Relay.LookUpPeers], and also tells the caller whether its long polls will report a change.
+// WatchPeers is like [Relay.LookUpPeers], and also returns whether the caller's long polls will report a change.
 func (r *Relay) WatchPeers(ctx context.Context, caller Caller, keys, former []wire.PublicKey) (PeerLookup, error) {
 	tag := r.peersTag(caller.Key) // before the read, so that no later commit is missed
 	if tag == "" {

@@ -1,7 +1,7 @@
 package relay
 
 // queueEnd is what a read that reached the end of a queue has found. While the queue's version stays
-// the same, it answers the long polls that start there.
+// the same, long polls that start there are served from it.
 type queueEnd struct {
 	epoch      string
 	head, last int64 // there is no item after last

@@ -31,7 +31,10 @@ func (d *dispatcher) startPass(ctx context.Context) error {
 		return err
 	}
 	// A pass changes the inputs too, so they alone must not start the next one.
-	changed := d.woken && (inputs.supersedes(d.relay.inputs) || inputs.Groups != d.relay.inputs.Groups)
+	changed := false
+	if d.woken {
+		changed = inputs.supersedes(d.relay.inputs) || inputs.Groups != d.relay.inputs.Groups
+	}
 	d.woken = false
 	if b.isEmpty() && !changed && d.mustWait(time.Until(d.nextPass)) {
 		return nil

@@ -24,7 +24,7 @@ var minKeepAlive = 5 * time.Second
 var noProxyBuffering = []string{"no"}
 
 // startStream makes pull a streamed poll if its host asked for that. A host that has yet to learn of a change
-// gets a plain poll, which tells it sooner. first is the poll's first page, which is empty.
+// gets a plain poll, which reports a change sooner. first is the poll's first page, which is empty.
 func (c *call) startStream(pull *parkedPull, r streamRequest, first relay.Page) {
 	if r.length <= r.interval || r.interval < minKeepAlive || r.infoTag != first.InfoTag {
 		return

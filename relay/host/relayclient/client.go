@@ -102,7 +102,7 @@ type request struct {
 	wait      time.Duration // how long the relay may hold a long poll
 	secret    []byte        // the part of body that errors must not quote
 
-	heard      func(keepAlive bool) error // nil except for a pull; see Client.PollPage
+	onData     func(keepAlive bool) error // nil except for a pull; see Client.PollPage
 	keepAlives int                        // how many may precede the body
 }
 
@@ -152,7 +152,7 @@ func (c *Client) roundTrip(caller context.Context, call request) (a response, er
 	a.date, _ = http.ParseTime(res.Header.Get("Date"))
 	a.retry = res.Header.Get("Retry-After")
 	switch {
-	case a.status == http.StatusOK && call.heard != nil:
+	case a.status == http.StatusOK && call.onData != nil:
 		if err := call.skipKeepAlives(ctx, res, watchdog); err != nil {
 			return a, err
 		}
@@ -188,11 +188,11 @@ func (r *request) skipKeepAlives(ctx context.Context, res *http.Response, watchd
 			watchdog.AwaitBody(0)
 			break
 		}
-		if err := r.heard(true); err != nil {
+		if err := r.onData(true); err != nil {
 			return err
 		}
 	}
-	return r.heard(false)
+	return r.onData(false)
 }
 
 func (c *Client) newHTTPRequest(ctx context.Context, call request) (*http.Request, error) {

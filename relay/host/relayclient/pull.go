@@ -67,9 +67,9 @@ func (c *Client) PullPage(ctx context.Context, caller Caller, q PageQuery) (Page
 	return c.PollPage(ctx, caller, q, func(bool) error { return nil })
 }
 
-// PollPage is like [Client.PullPage], and calls heard for each keep-alive and when the page begins
-// to arrive. If heard returns an error, the poll ends with it.
-func (c *Client) PollPage(ctx context.Context, caller Caller, q PageQuery, heard func(keepAlive bool) error) (Page, error) {
+// PollPage is like [Client.PullPage], and calls onData for each keep-alive and when the page begins
+// to arrive. If onData returns an error, the poll ends with it.
+func (c *Client) PollPage(ctx context.Context, caller Caller, q PageQuery, onData func(keepAlive bool) error) (Page, error) {
 	limit := max(1, min(q.Limit, maxPull))
 	seconds := int(max(0, min(q.Wait, maxWait)) / time.Second)
 	target := "/v2/relay/items?after=" + strconv.FormatInt(q.After, 10) + "&limit=" + strconv.Itoa(limit)
@@ -87,7 +87,7 @@ func (c *Client) PollPage(ctx context.Context, caller Caller, q PageQuery, heard
 	}
 	pull := request{
 		operation: "pull", method: "GET", target: target, caller: &caller, wait: time.Duration(seconds) * time.Second,
-		maxBytes: maxPageBytes(limit), heard: heard,
+		maxBytes: maxPageBytes(limit), onData: onData,
 	}
 	if q.PeersTag != "" {
 		pull.target += "&peers_tag=" + url.QueryEscape(q.PeersTag)

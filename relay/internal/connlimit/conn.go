@@ -46,7 +46,7 @@ type Conn struct {
 	bulky       atomic.Bool
 
 	expectsMore bool // see ExpectMore
-	kept        int  // responses while the server was crowded
+	kept        int  // responses while the server was near its connection limit
 
 	parked             Request // see Park
 	closesAfterParking bool
@@ -104,7 +104,7 @@ func (c *Conn) ExpectMore() {
 	}
 }
 
-// ShouldClose reports whether the present response should close the connection. It is like Crowded, but
+// ShouldClose reports whether the current response should close the connection. It is like Crowded, but
 // lets a client finish a series of requests, each of which would otherwise queue for a new connection.
 func (c *Conn) ShouldClose() bool {
 	if !c.Crowded() {

@@ -16,7 +16,7 @@ import (
 
 const maxHeaderBytes = 64 << 10
 
-// minEvicted is the idle time after which a crowded relay may have closed a connection.
+// minEvicted is the idle time after which a relay near its connection limit may close a connection.
 const minEvicted = 200 * time.Millisecond
 
 // These are variables so that tests can change them.
@@ -106,7 +106,7 @@ func (t *Transport) getConn(r *http.Request) (*conn, error) {
 		return nil, err
 	}
 	for c := t.popIdle(); c != nil; c = t.popIdle() {
-		if idle := time.Since(c.idleSince); idle < maxIdle && (idle < minEvicted || c.isOpen()) {
+		if c.isReusable() {
 			return c, nil
 		}
 		_ = c.Close()
@@ -178,4 +178,13 @@ func (b *body) Close() error {
 		b.release = nil
 	}
 	return nil
+}
+
+// isReusable reports whether the idle connection can carry another request.
+func (c *conn) isReusable() bool {
+	idle := time.Since(c.idleSince)
+	if idle >= maxIdle {
+		return false
+	}
+	return idle < minEvicted || c.isOpen()
 }

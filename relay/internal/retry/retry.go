@@ -52,7 +52,7 @@ func CauseOf(err error) Cause {
 }
 
 // Backoff is the delay after consecutive failures of one kind of request. It is a third of the
-// trouble's length so far, so that a short restart stays short, and at least the relay's Retry-After. It
+// time since the first one, so that a short restart stays short, and at least the relay's Retry-After. It
 // doubles while a busy relay gives none. It uses the system clock. Safe for concurrent use.
 type Backoff struct {
 	mu                   sync.Mutex

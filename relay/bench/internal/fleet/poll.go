@@ -89,10 +89,11 @@ func (h *host) requestPage(ctx context.Context, s *session, q relayclient.PageQu
 		}
 		return nil
 	})
+	probeEndedByMail := err == nil && h.stream == probe && len(page.Items) > 0
 	switch {
 	case err != nil:
 		h.stream = min(h.stream, randomLength)
-	case keptAlive && (h.stream != probe || len(page.Items) == 0):
+	case keptAlive && !probeEndedByMail:
 		h.stream = min(h.stream+1, fullLength)
 	}
 	h.recordTag(page.PeersTag)
