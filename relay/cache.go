@@ -3,6 +3,7 @@ package relay
 import (
 	"sync"
 
+	"github.com/agentmbx/agentmbx/relay/internal/bounded"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -55,11 +56,5 @@ func (c *versionedCache[K, V]) put(key K, version uint64, value V) {
 	if c.entries == nil {
 		c.entries = map[K]versionedValue[V]{}
 	}
-	if _, replaces := c.entries[key]; !replaces && len(c.entries) >= maxCacheEntries {
-		for other := range c.entries {
-			delete(c.entries, other)
-			break
-		}
-	}
-	c.entries[key] = versionedValue[V]{version, value}
+	bounded.Put(c.entries, maxCacheEntries, key, versionedValue[V]{version, value})
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/bounded"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -52,19 +53,12 @@ func (s *LastSeen) Record(key wire.PublicKey, now time.Time) {
 	if known && ms <= h.at {
 		return
 	}
-	if !known && len(s.hosts) >= s.limit {
-		// Evict any host. Rotations leave unused keys behind, and the store has the others.
-		for other := range s.hosts {
-			delete(s.hosts, other)
-			break
-		}
-	}
 	h.at = ms
 	if !h.due && ms-h.stored >= SeenEvery.Milliseconds() {
 		h.due = true
 		s.due = append(s.due, key)
 	}
-	s.hosts[key] = h
+	bounded.Put(s.hosts, s.limit, key, h) // rotations leave unused keys behind
 }
 
 // Remove drops a host from memory.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/bounded"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -74,13 +75,7 @@ func (m *memo[K, V]) put(key K, e memoEntry[V]) {
 	if *m == nil {
 		*m = memo[K, V]{}
 	}
-	if len(*m) >= memoSize {
-		for other := range *m {
-			delete(*m, other)
-			break
-		}
-	}
-	(*m)[key] = e
+	bounded.Put(*m, memoSize, key, e)
 }
 
 func (t *Tx) Info() (store.Info, error) {
