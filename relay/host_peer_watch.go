@@ -88,7 +88,7 @@ type listers struct {
 }
 
 func (r *Relay) wakeListers(l listers) {
-	if l.all {
+	if l.all || r.peerChanges.isFull() {
 		r.peerChanges.reset()
 		r.polls.WakeAll()
 	}
@@ -105,9 +105,16 @@ type peerChanges struct {
 	counts map[wire.PublicKey]uint64
 }
 
-// maxPeerChanges bounds peerChanges, which changes every tag when it is full.
+// maxPeerChanges bounds peerChanges, which must be reset when it is full.
 const maxPeerChanges = 100_000
 
+func (c *peerChanges) isFull() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.counts) >= maxPeerChanges
+}
+
+// reset changes every tag.
 func (c *peerChanges) reset() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -117,9 +124,6 @@ func (c *peerChanges) reset() {
 func (c *peerChanges) add(key wire.PublicKey) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.counts) >= maxPeerChanges {
-		c.resets, c.counts = c.resets+1, nil
-	}
 	if c.counts == nil {
 		c.counts = map[wire.PublicKey]uint64{}
 	}
