@@ -1,10 +1,14 @@
 package server
 
 import (
+	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/fault"
+	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 // reportOutcome reports a failure of the relay, or a success, for the request's endpoint. A
@@ -17,6 +21,29 @@ func (c *call) reportOutcome() {
 	case c.failure != nil || succeeded:
 		fault.Report(c.log, fault.Request, c.endpoint().label, c.failure)
 	}
+}
+
+// logFault records and logs err if it is a failure of the relay, and not a refusal or the client's doing.
+func (c *call) logFault(err error) {
+	_, isHTTP := errors.AsType[*httpError](err)
+	refusal, isRefusal := errors.AsType[*relay.Error](err)
+	switch {
+	case isHTTP:
+	case isRefusal && refusal.Code == relay.CodeStoreUnavailable:
+		c.logOutage(err)
+	case isRefusal:
+		c.failure = refusal.Fault()
+		if c.failure != nil && !errors.Is(c.failure, store.ErrFull) { // the store logs a full disk
+			c.logFailure(c.failure)
+		}
+	case !c.isCancellation(err):
+		c.logFailure(err)
+	}
+}
+
+// isCancellation reports whether err only shows that the client has closed its connection.
+func (c *call) isCancellation(err error) bool {
+	return errors.Is(err, context.Canceled) && c.ctx.Err() != nil
 }
 
 // logOutage logs a sample of the requests that fail while the database is unavailable.

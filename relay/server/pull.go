@@ -49,7 +49,8 @@ func (c *call) resumePull(pull *parkedPull) error {
 func (c *call) servePull(pull *parkedPull, stream streamRequest) error {
 	p, err := c.awaitPage(pull, stream)
 	if c.streaming && err != nil && c.ctx.Err() == nil && !errors.Is(err, relay.ErrPollClosed) {
-		p, err = pull.afterError, nil // the next request gets the status, and reports any fault
+		c.logFault(err)
+		p, err = pull.afterError, nil // the next request gets the status
 	}
 	if e, ok := errors.AsType[*relay.Error](err); ok && e.Kind == relay.Conflict && e.At != nil {
 		b := wire.AppendString([]byte(`{"error":`), e.Text)

@@ -36,6 +36,7 @@ func (c *call) startStream(pull *parkedPull, r streamRequest, first relay.Page) 
 	id := c.id // the stream must not keep the call in memory
 	pull.stream = &connlimit.Stream{
 		Interval: r.interval, Alive: pull.RecordPresence, SetHeader: func(h http.Header) { setStreamHeader(h, id) },
+		Problem: c.relay.StoreProblem, // a replica without its database cannot know that the queue is empty
 	}
 	pull.stream.Schedule()
 	// Without tags, this page makes the host ask for the info.
@@ -59,6 +60,10 @@ func (c *call) waitInHandler(pull *parkedPull) error {
 		cancel()
 		if err == nil || c.ctx.Err() != nil {
 			return c.ctx.Err()
+		}
+		if stream.Problem() != nil {
+			pull.Expire()
+			return nil
 		}
 		c.streaming = true
 		if c.status == 0 {

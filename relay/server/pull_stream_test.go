@@ -2,18 +2,24 @@ package server_test
 
 import (
 	"bufio"
+	"context"
 	"crypto/tls"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/certfile/certtest"
+	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
+	"github.com/agentmbx/agentmbx/relay/store/postgres"
+	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
 func (r *rig) streamTarget(seconds int) string {
@@ -131,4 +137,34 @@ func TestStreamedPollEndsInTime(t *testing.T) {
 			}
 		})
 	}
+}
+
+// startStreams starts a parked streamed poll and one that waits in its handler, and waits for their first keep-alives.
+func (r *rig) startStreams(from *wiretest.Host) (polls []*http.Response) {
+	parking := func(ctx context.Context, l net.Listener) error { return r.server.ServeLimited(ctx, l, 4) }
+	for _, serve := range []func(context.Context, net.Listener) error{parking, r.server.Serve} {
+		r.addr = relaytest.Serve(r.t, relaytest.AnyPort, serve).Addr
+		conn := r.dial()
+		testkit.Must(io.WriteString(conn, r.rawHead(from, "GET", r.streamTarget(240), nil)))
+		polls = append(polls, testkit.Must(http.ReadResponse(bufio.NewReader(conn), nil)))
+	}
+	return polls
+}
+
+//test:slow
+func TestStreamedPollEndsInADatabaseOutage(t *testing.T) {
+	t.Parallel()
+	database := postgrestest.Start(t)
+	_, url, err := database.OwnedDatabase(t.Context())
+	testkit.NoError(t, err)
+	r := newReplicaRig(t)
+	r.startOn(pgtest.Open(t, postgres.Options{URL: url, Key: r.Key.Public()}))
+	polls := r.startStreams(r.enrol("alpha"))
+	database.Stop(t)
+	for _, res := range polls {
+		p := &reply{t, "poll", res.StatusCode, res.Header, testkit.Must(io.ReadAll(res.Body))}
+		testkit.Equal(t, "items", len(p.page().Items), 0)
+		testkit.Equal(t, "has a tag", p.json()["info_tag"] != nil, false)
+	}
+	testkit.Equal(t, "log lines", len(r.logs.find(map[string]string{"msg": "requests are failing with 503"})), 1)
 }

@@ -1,14 +1,12 @@
 package server
 
 import (
-	"context"
 	"errors"
 	"net/http"
 	"strconv"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -48,29 +46,23 @@ var statusOfKind = map[relay.Kind]int{
 
 // sendFailure sends the error response for err.
 func (c *call) sendFailure(err error) {
+	c.logFault(err)
 	var httpErr *httpError
 	var refusal *relay.Error
 	switch {
 	case errors.As(err, &httpErr):
 		c.sendError(httpErr.status, &relay.Error{Code: httpErr.code, Text: httpErr.text})
 	case errors.As(err, &refusal):
-		c.failure = refusal.Fault()
-		if refusal.Code == relay.CodeStoreUnavailable {
-			c.logOutage(err)
-		} else if c.failure != nil && !errors.Is(c.failure, store.ErrFull) { // the store logs a full disk
-			c.logFailure(c.failure)
-		}
 		if refusal.RetryAfter > 0 {
 			seconds := (refusal.RetryAfter + time.Second - 1) / time.Second
 			c.w.Header().Set("Retry-After", strconv.FormatInt(int64(seconds), 10))
 		}
 		c.sendError(statusOfKind[refusal.Kind], refusal)
-	case errors.Is(err, context.Canceled) && c.ctx.Err() != nil:
+	case c.isCancellation(err):
 		// Only a client that half-closed its connection will receive this.
 		c.clientClosed = true
 		c.sendError(errClientClosed.status, &relay.Error{Code: errClientClosed.code, Text: errClientClosed.text})
 	default:
-		c.logFailure(err)
 		c.sendError(http.StatusInternalServerError, &relay.Error{Code: "INTERNAL", Text: "internal error, request " + c.id})
 	}
 }

@@ -92,6 +92,10 @@ func (c *Conn) wait(chunked bool) {
 		if !c.waitUntil(stream.Next) || time.Now().Before(stream.Next) {
 			return
 		}
+		if stream.Problem() != nil {
+			c.parked.Expire()
+			return
+		}
 		if !c.sendKeepAlive(stream, chunked) {
 			c.parked.Close()
 			c.closeSocket()

@@ -26,6 +26,9 @@ type Stream struct {
 	SetHeader func(http.Header)
 	Alive     func() // called after each keep-alive
 
+	// Problem is called before each keep-alive. If it returns an error, the request responds instead.
+	Problem func() error
+
 	begun bool
 }
 
