@@ -173,7 +173,7 @@ func (r *Relay) isCallerCached(key wire.PublicKey) bool {
 		return false
 	}
 	h, now := SignedHeaders{Key: key.String()}, r.now()
-	version, stable := r.callerVersion(h, r.store.HostVersion)
+	version, stable := r.keyVersion(key, r.store.HostVersion)
 	return stable && r.cachedStillValid(h, r.callers.list(h.callerName(), version, now), now)
 }
 

@@ -38,12 +38,19 @@ func (c *callerCache) list(name callerName, version uint64, now time.Time) []Can
 // callerVersion returns the version for the cache entry of h: that of its key if the store has one,
 // and otherwise that of all hosts.
 func (r *Relay) callerVersion(h SignedHeaders, ofAllHosts func() (uint64, bool)) (version uint64, stable bool) {
-	if h.Key == "" || !r.hasKeyVersions() {
+	if h.Key == "" {
 		return ofAllHosts()
 	}
 	key, err := wire.ParsePublicKey(h.Key)
 	if err != nil {
 		return 0, false
+	}
+	return r.keyVersion(key, ofAllHosts)
+}
+
+func (r *Relay) keyVersion(key wire.PublicKey, ofAllHosts func() (uint64, bool)) (version uint64, stable bool) {
+	if !r.hasKeyVersions() {
+		return ofAllHosts()
 	}
 	return r.versions.VersionOfHost(key)
 }

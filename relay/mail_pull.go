@@ -149,7 +149,7 @@ func (r *Relay) readPage(ctx context.Context, caller Caller, q PullQuery, reserv
 		}
 	}
 	now := r.now()
-	var move *Move
+	var tagged *Limits
 	ctx = r.withPrefetch(ctx, caller, now, func(p prefetcher) {
 		p.readForPull(q.After, limit+1)
 		if q.WatchInfo {
@@ -175,9 +175,11 @@ func (r *Relay) readPage(ctx context.Context, caller Caller, q PullQuery, reserv
 			return epochChangedError(&Position{in.Epoch, p.HeadSeq})
 		}
 		if q.WatchInfo {
-			if move, err = ReadMove(v); err != nil {
+			move, err := ReadMove(v)
+			if err != nil {
 				return err
 			}
+			tagged = r.limits.Load() // before the tag, so that a change in between is a miss
 			p.InfoTag = r.configuredInfo().tagWith(move)
 		}
 		bytes := int64(0)
@@ -194,7 +196,7 @@ func (r *Relay) readPage(ctx context.Context, caller Caller, q PullQuery, reserv
 		})
 	})
 	if stable && err == nil && !p.More {
-		r.queueEnds.put(caller.Key, version, queueEnd{epoch: p.Epoch, head: p.HeadSeq, last: p.LastSeq, move: move, hasMove: q.WatchInfo})
+		r.queueEnds.put(caller.Key, version, queueEnd{epoch: p.Epoch, head: p.HeadSeq, last: p.LastSeq, infoTag: p.InfoTag, limits: tagged})
 	}
 	return p, storeError(err)
 }

@@ -5,8 +5,8 @@ package relay
 type queueEnd struct {
 	epoch      string
 	head, last int64 // there is no item after last
-	move       *Move
-	hasMove    bool // move was read
+	infoTag    string
+	limits     *Limits // of infoTag; nil if that was not read
 }
 
 // cachedEmptyPage returns the page of a long poll if it is known to be empty, and its caller to have access.
@@ -15,14 +15,14 @@ func (r *Relay) cachedEmptyPage(caller Caller, q PullQuery, version uint64) (p P
 	switch {
 	case !found, q.Wait == 0, q.After < end.last:
 		return p, false
-	case q.Epoch != "" && q.Epoch != end.epoch, q.WatchInfo && !end.hasMove:
+	case q.Epoch != "" && q.Epoch != end.epoch, q.WatchInfo && end.limits != r.limits.Load():
 		return p, false
 	case r.Suspended(), !r.isCallerCached(caller.Key):
 		return p, false
 	}
 	p = Page{Epoch: end.epoch, HeadSeq: end.head, LastSeq: q.After}
 	if q.WatchInfo {
-		p.InfoTag = r.configuredInfo().tagWith(end.move)
+		p.InfoTag = end.infoTag
 	}
 	return p, true
 }

@@ -38,7 +38,13 @@ func stringField(m jsonField) (s string, ok bool) {
 	if m == nil {
 		return "", true
 	}
-	if m[0] != '"' || wire.Decode(m, &s) != nil {
+	if m[0] != '"' {
+		return "", false
+	}
+	if bytes.IndexByte(m, '\\') < 0 { // decodeBody has checked it, and a lookup has a hundred of these
+		return string(m[1 : len(m)-1]), true
+	}
+	if wire.Decode(m, &s) != nil {
 		return "", false
 	}
 	return s, true

@@ -26,5 +26,8 @@ func (s *Server) CanUpload(size int64) bool {
 	return claim.Grow(context.Background(), 1, size, 0)
 }
 
+// StringField decodes a string field of a request body.
+var StringField = stringField
+
 // Streamed polls in tests have a keep-alive every second.
 func init() { minKeepAlive = time.Second }

@@ -3,6 +3,7 @@ package server_test
 import (
 	"bufio"
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -11,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/server"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // FuzzHandler sends arbitrary signed and unsigned requests. None may cause a 5xx response.
@@ -44,6 +47,25 @@ func FuzzHandler(f *testing.F) {
 		handler.ServeHTTP(w, q)
 		if w.Code >= 500 || w.Code < 200 {
 			t.Errorf("%q %q %q: got %d %s", method, target, headers, w.Code, w.Body)
+		}
+	})
+}
+
+func FuzzStringField(f *testing.F) {
+	for _, seed := range []string{`""`, `"plain é"`, `"a\/b\u00e9"`, `"\ud800"`, "\"\xff\"", `null`, `1`, `["a"]`} {
+		f.Add([]byte(seed))
+	}
+	f.Fuzz(func(t *testing.T, value []byte) {
+		var body struct {
+			Field json.RawMessage `json:"field"`
+		}
+		if wire.Decode(fmt.Appendf(nil, `{"field":%s}`, value), &body) != nil {
+			return
+		}
+		var want string
+		isString := body.Field[0] == '"' && wire.Decode(body.Field, &want) == nil
+		if got, ok := server.StringField(body.Field); got != want || ok != isString {
+			t.Errorf("%s: got %q, %v; want %q, %v", body.Field, got, ok, want, isString)
 		}
 	})
 }
