@@ -35,6 +35,8 @@ type linkFaults struct {
 	buffers  bool          // a response arrives only when it is complete
 	cutAfter time.Duration // the longest that a request may take, or 0
 
+	rejectsPolls bool // a long poll gets 400 at once
+
 	// refuse, if set, may respond instead of the relay.
 	refuse func(out http.ResponseWriter, route string) (refused bool)
 }
@@ -59,6 +61,9 @@ func (l *meteredLink) RoundTrip(in *http.Request) (*http.Response, error) {
 	faults := l.faults()
 	if out := httptest.NewRecorder(); faults.refuse != nil && faults.refuse(out, route) {
 		return out.Result(), nil
+	}
+	if faults.rejectsPolls && in.URL.Query().Has("wait") {
+		return &http.Response{StatusCode: http.StatusBadRequest, Body: http.NoBody}, nil
 	}
 	l.relay.mu.Lock()
 	handler := l.relay.handler

@@ -259,3 +259,23 @@ func TestHangingRelayDelaysAStopOnlyBriefly(t *testing.T) {
 		testkit.Equal(t, "time to stop", time.Since(began), stopAckTimeout)
 	})
 }
+
+func TestPollsThatAreNotHeldSlowDown(t *testing.T) {
+	for name, change := range map[string]func(p idlePair){
+		"a proxy rejects them":    func(p idlePair) { p.link.change(func() { p.link.rejectsPolls = true }) },
+		"the relay holds no more": func(p idlePair) { p.relay.Relay.StopPolls() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withIdlePair(t, func(t *testing.T, p idlePair) {
+				change(p)
+				p.endPolls()
+				p.pass(time.Minute)
+				if requests, total, _ := p.link.takeCounts(); total > 2*150 {
+					t.Errorf("got %v from two hosts in a minute; want at most 150 from each", requests)
+				}
+				msg := p.alpha.send(p.beta, "hello")
+				p.within(3*time.Second, "mail arrives", func() bool { return p.beta.copiesOf(msg) == 1 })
+			})
+		})
+	}
+}

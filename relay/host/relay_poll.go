@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/internal/retry"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -16,8 +17,7 @@ func (s *session) usesLongPoll() bool { return s != nil && !s.v1 && s.limits.Max
 
 // Times of the long poll.
 const (
-	minPollGap = 100 * time.Millisecond // after a poll that brought nothing new
-	pollPause  = 2 * time.Second        // after a failure
+	pollPause = 2 * time.Second // after a failure
 
 	// A relay that stops responding is reported within the sum of these two.
 	maxPollWait = 21 * time.Second
@@ -29,6 +29,7 @@ const (
 
 // pollLoop long-polls the relay, so that mail is received as soon as it is queued.
 func (rt *relayTransport) pollLoop(ctx context.Context) error {
+	var pacer retry.PollPacer
 	for ctx.Err() == nil {
 		s := rt.currentSession()
 		if !s.usesLongPoll() {
@@ -43,9 +44,10 @@ func (rt *relayTransport) pollLoop(ctx context.Context) error {
 			continue
 		}
 		var report RelayReport
-		started := rt.now()
-		_, err := s.receiveMail(ctx, min(time.Duration(s.limits.MaxWaitS)*time.Second, maxPollWait), &report)
-		if report.Received+report.Duplicates+report.Receipts+report.Notices+report.Quarantined > 0 {
+		started, wait := time.Now(), min(time.Duration(s.limits.MaxWaitS)*time.Second, maxPollWait)
+		_, err := s.receiveMail(ctx, wait, &report)
+		if report.receivedAny() || report.Duplicates+report.Quarantined > 0 {
+			pacer.Reset()
 			rt.requestTick() // send the new receipts or lists, or look up a new key
 		}
 		if err != nil {
@@ -68,8 +70,8 @@ func (rt *relayTransport) pollLoop(ctx context.Context) error {
 		case err != nil:
 			rt.log.Error("receiving mail failed; will retry", "err", err)
 			_ = backoff.Sleep(ctx, pollPause)
-		case rt.now().Sub(started) < minPollGap && !report.receivedAny():
-			_ = backoff.Sleep(ctx, minPollGap) // avoid a busy loop if the relay does not hold the poll
+		case !report.receivedAny():
+			pacer.Pause(ctx, started, wait)
 		}
 	}
 	return nil
@@ -120,7 +122,7 @@ func (s *session) requestPage(ctx context.Context, q relayclient.PageQuery) (rel
 	rt.streams.infoTag = page.InfoTag
 	if err == nil {
 		rt.streams.recordPage(page)
-	} else if !errors.Is(err, errRestarted) {
+	} else if !rt.streams.last.interrupted {
 		rt.streams.recordFailure()
 	}
 	if err != nil || !s.info.isConfirmedBy(page, rt.streams.last) {

@@ -2,7 +2,6 @@ package host
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -32,10 +31,12 @@ func (s *session) awaitPage(ctx context.Context, q relayclient.PageQuery) (relay
 		record.keepAlives++
 		record.emptyAt = startedOnHost.Add(time.Duration(record.keepAlives) * q.Wait)
 		s.transport.peers.recordPoll(q.PeersTag, record.emptyAt) // the relay streams only with the right tag
-		if err := s.checkPollCurrent(ctx, q); err != nil {
-			return err
+		err := s.checkPollCurrent(ctx, q)
+		if err == nil {
+			err = s.transport.recordDrained(ctx, s.url, record.emptyAt)
 		}
-		return s.transport.recordDrained(ctx, s.url, record.emptyAt)
+		record.interrupted = err != nil
+		return err
 	})
 	stopWatching()
 	record.lasted = time.Since(started)
@@ -48,7 +49,7 @@ func (s *session) checkPollCurrent(ctx context.Context, q relayclient.PageQuery)
 	rt := s.transport
 	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
 	if err != nil {
-		return errors.Join(errRestarted, err) // the next poll reports it
+		return err
 	}
 	current := rt.currentSession()
 	sameSession := current.usesLongPoll() && current.url == s.url && current.hostKey.Public() == s.hostKey.Public()

@@ -177,7 +177,9 @@ func (s *session) pullPage(ctx context.Context, after int64, wait time.Duration,
 		switch {
 		case err == nil && q.MaxBytes < first && page.More:
 			return page, s.transport.updateLink(ctx, s.url, func(l *hostdb.Link) { l.Pull = hostdb.SizeLimit{Bytes: q.MaxBytes, At: s.now().UnixMilli()} })
-		case err == nil, errors.Is(err, errRestarted), q.Wait == 0 && q.Limit == 1, !s.smallerMayWork(ctx, err):
+		case err == nil, q.Wait > 0 && s.transport.streams.last.interrupted:
+			return page, err
+		case q.Wait == 0 && q.Limit == 1, !s.smallerMayWork(ctx, err):
 			return page, err
 		case q.Wait > 0:
 			s.transport.streams.recordCut()

@@ -34,11 +34,12 @@ type streamState struct {
 
 // pollRecord describes the course of one long poll.
 type pollRecord struct {
-	query      relayclient.PageQuery
-	keepAlives int
-	firstAfter time.Duration // when the first keep-alive arrived
-	lasted     time.Duration
-	emptyAt    time.Time // on the host's clock, a time at which the queue was still empty; or zero
+	query       relayclient.PageQuery
+	keepAlives  int
+	firstAfter  time.Duration // when the first keep-alive arrived
+	lasted      time.Duration
+	emptyAt     time.Time // on the host's clock, a time at which the queue was still empty; or zero
+	interrupted bool      // this host ended it, so its error says nothing about the relay or a proxy
 }
 
 // extend turns a plain poll into a probe or a streamed poll, if the relay and the proxy allow it.

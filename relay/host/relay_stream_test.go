@@ -110,3 +110,18 @@ func (r *testRelay) lastSeen(h *testHost) (at time.Time) {
 	})
 	return at
 }
+
+func TestLocalFailureAtAKeepAliveIsNotTakenForAProxy(t *testing.T) {
+	withIdlePair(t, func(t *testing.T, p idlePair) {
+		p.settle()
+		p.alpha.sql("ALTER TABLE links RENAME TO unreadable")
+		p.pass(maxPollWait + time.Second)
+		p.alpha.sql("ALTER TABLE unreadable RENAME TO links")
+		p.pass(maxStream)
+		p.link.takeCounts()
+		p.pass(2 * maxStream)
+		if requests, _, _ := p.link.takeCounts(); requests[pullRoute] > 6 {
+			t.Errorf("got %v from two hosts; want polls of full length", requests)
+		}
+	})
+}

@@ -72,7 +72,7 @@ const (
 
 // Each refused request gets a later time to return than the one before, so that hosts come back at an even pace.
 const (
-	retryGap      = 3 * time.Millisecond
+	retryGap      = 5 * time.Millisecond
 	minRetryAfter = time.Second
 	maxRetryAfter = 15 * time.Second
 )

@@ -52,8 +52,8 @@ func CauseOf(err error) Cause {
 }
 
 // Backoff is the delay after consecutive failures of one kind of request. It is a third of the
-// time since the first one, so that a short restart stays short, and at least the relay's Retry-After. It
-// doubles while a busy relay gives none. It uses the system clock. Safe for concurrent use.
+// time since the first one, so that a short restart stays short, and at least the relay's Retry-After. With a busy
+// relay, it grows to four times that header, or doubles if there is none. It uses the system clock. Safe for concurrent use.
 type Backoff struct {
 	mu                   sync.Mutex
 	busySince, downSince time.Time
@@ -72,6 +72,9 @@ func (b *Backoff) Fail(c Cause) {
 	}
 	if c.Busy && c.After == 0 {
 		divisor, limit = 1, maxBusyDelay
+	}
+	if c.Busy && c.After > 0 { // a short Retry-After shows that few hosts are still waiting
+		limit = min(limit, 4*c.After)
 	}
 	if since.IsZero() {
 		*since = now

@@ -16,6 +16,7 @@ func TestDelaysGrowAndDiffer(t *testing.T) {
 	}{
 		{"down", Cause{}, [2]time.Duration{1500 * time.Millisecond, 2500 * time.Millisecond}, [2]time.Duration{22 * time.Second, 38 * time.Second}},
 		{"busy", Cause{Busy: true}, [2]time.Duration{1500 * time.Millisecond, 2500 * time.Millisecond}, [2]time.Duration{45 * time.Second, 75 * time.Second}},
+		{"busy with a short Retry-After", Cause{Busy: true, After: time.Second}, [2]time.Duration{1500 * time.Millisecond, 2500 * time.Millisecond}, [2]time.Duration{3 * time.Second, 5 * time.Second}},
 		{"Retry-After", Cause{After: 2 * time.Minute}, [2]time.Duration{2 * time.Minute, 150 * time.Second}, [2]time.Duration{2 * time.Minute, 150 * time.Second}},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -27,7 +27,6 @@ const (
 	watchedInterval    = time.Hour // between lookups while the polls report changes
 	sessionLife        = 10 * time.Minute
 	retryPause         = 2 * time.Second
-	minPollGap         = 100 * time.Millisecond
 	receiptDelay       = 500 * time.Millisecond
 	receiptAckDelay    = 10 * time.Second
 	maxUnackedReceipts = 20
@@ -49,7 +48,10 @@ type host struct {
 	receiving    *semaphore.Weighted // held by the loop that reads the queue
 
 	openBackoff, pullBackoff, pushBackoff retry.Backoff
-	stream                                stream // only the holder of receiving uses it
+
+	// Only the holder of receiving uses these.
+	stream stream
+	pacer  retry.PollPacer
 
 	// Only pushLoop uses these.
 	epoch, publishedIn    string

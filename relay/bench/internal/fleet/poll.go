@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -128,12 +127,11 @@ func (h *host) pull(ctx context.Context, s *session, wait time.Duration) error {
 		return err
 	}
 	h.pullBackoff.Reset()
-	switch {
-	case len(page.Items) == 0 && wait > 0 && time.Since(started) < minPollGap:
-		return backoff.Sleep(ctx, minPollGap)
-	case len(page.Items) == 0:
+	if len(page.Items) == 0 {
+		h.pacer.Pause(ctx, started, wait)
 		return nil
 	}
+	h.pacer.Reset()
 	hasMail := false
 	for _, it := range page.Items {
 		if it.Kind == wire.KindReceipt {
