@@ -21,6 +21,7 @@ import (
 // TestSimulationOfDaemons is TestSimulation with a daemon on each host that is awake. Only the
 // daemons move mail. Their timers use the clock of testing/synctest, so no real deadline applies.
 // A seed repeats the events, but not the order of a daemon's goroutines between two requests.
+// Odd seeds use streamed polls, and even ones short plain polls.
 //
 //test:slow gate
 func TestSimulationOfDaemons(t *testing.T) {
@@ -33,14 +34,18 @@ func TestSimulationOfDaemons(t *testing.T) {
 		t.Parallel()
 		synctest.Test(t, func(t *testing.T) {
 			w := &world{t: t, clock: testkit.NewClock(t0), noSockets: true}
-			limits := openLimits()
-			limits.MaxWaitS = int64(simLongPoll / time.Second)
+			limits, wait := openLimits(), maxPollWait
+			streamed := seed%2 == 1
+			if !streamed {
+				limits.MaxWaitS, wait = int64(simLongPoll/time.Second), simLongPoll
+			}
 			w.relay = newTestRelay(w, limits)
 			s := newSimIn(w, seed)
-			s.network, s.restartWeight = newSimNetwork(t, seed), 3
+			s.network, s.restartWeight = newSimNetwork(t, seed, wait+3*simLongPoll), 3
 			defer s.explainFailure()
 			defer s.stopDaemons()
 			run(s)
+			testkit.Equal(t, "the daemons made streamed polls", s.streams > 0, streamed)
 		})
 	})
 }
@@ -48,9 +53,6 @@ func TestSimulationOfDaemons(t *testing.T) {
 const (
 	simInstant  = 100 * time.Millisecond // the step in which time passes
 	simLongPoll = 5 * time.Second
-
-	// simRound lets a daemon finish a long poll that began after a skip, and then act on its deadlines.
-	simRound = 4 * simLongPoll
 )
 
 // simDaemon is a running daemon. Like a process of its own, it has opened the home separately.

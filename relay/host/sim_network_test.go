@@ -3,6 +3,7 @@ package host
 import (
 	"cmp"
 	"errors"
+	"io"
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
@@ -23,6 +24,7 @@ import (
 type simNetwork struct {
 	t      testing.TB
 	speed  simSpeed
+	round  time.Duration // lets a daemon finish a long poll that began after a skip, and then act on its deadlines
 	delays *rand.Rand
 
 	mu      sync.Mutex
@@ -44,8 +46,8 @@ type simPacket struct {
 	arrived chan struct{}
 }
 
-func newSimNetwork(t testing.TB, seed uint64) *simNetwork {
-	return &simNetwork{t: t, delays: rand.New(rand.NewPCG(0, seed))}
+func newSimNetwork(t testing.TB, seed uint64, round time.Duration) *simNetwork {
+	return &simNetwork{t: t, round: round, delays: rand.New(rand.NewPCG(0, seed))}
 }
 
 // hold blocks until the test releases the packet. One with a zero time goes before all others.
@@ -124,6 +126,21 @@ func (l simLink) RoundTrip(in *http.Request) (*http.Response, error) {
 		return nil, cmp.Or(in.Context().Err(), err)
 	}
 	return response, nil
+}
+
+// simBody is the body of a streamed poll. Each part of it travels, and may be lost.
+type simBody struct {
+	io.ReadCloser
+	size    int
+	arrives func(size int) bool // of the body so far
+}
+
+func (b *simBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if b.size += n; !b.arrives(b.size) {
+		return 0, errors.New("connection reset")
+	}
+	return n, err
 }
 
 // callPeer is callRelay for the LAN.

@@ -19,6 +19,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -104,6 +105,7 @@ type sim struct {
 
 	network *simNetwork // nil unless the hosts run daemons
 
+	streams       int // the streamed polls that have reached the relay
 	ordered       int // the arrivals whose order was checked
 	quotaEnds     int // the step at which a lowered quota is raised again
 	lanWeight     int // how often hosts join the LAN
@@ -210,6 +212,14 @@ func (h *simHost) callRelay(in *http.Request, travel func()) (*http.Response, er
 		testkit.Must(out.WriteString(`{"error":"the relay is overloaded","code":"BUSY"}`))
 	case over(int(in.ContentLength)):
 		out.WriteHeader(http.StatusRequestEntityTooLarge)
+	case in.URL.Query().Has("stream"):
+		res := relaytest.ServeInMemory(s.relay.handler, s.proxyRequest(in.URL.Host, asServed(in)))
+		res.Body = &simBody{ReadCloser: res.Body, arrives: func(size int) bool {
+			travel()
+			return !isCut() && !lost() && !over(size)
+		}}
+		s.streams++
+		return res, nil
 	default:
 		s.relay.handler.ServeHTTP(out, s.proxyRequest(in.URL.Host, asServed(in)))
 		travel()
@@ -264,7 +274,7 @@ func (s *sim) round() {
 	}
 	testkit.NoError(s.t, err)
 	if s.network != nil {
-		s.runDaemons(simRound, fastNetwork)
+		s.runDaemons(s.network.round, fastNetwork)
 		return
 	}
 	for _, i := range s.rand.Perm(len(s.hosts)) {
