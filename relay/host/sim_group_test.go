@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/internal/retry"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -100,12 +101,12 @@ func (g *groupSim) addMachine(name string, link wire.Link) *simMachine {
 	return m
 }
 
-// succeeded reports whether a command worked. Only the network or a refusal may make it fail.
+// succeeded reports whether a command worked. Only the network, a busy relay or a refusal may make it fail.
 func (g *groupSim) succeeded(what string, err error) bool {
 	g.logf("  %s: %v", what, err)
 	_, atRelay := errors.AsType[*relayError](err)
 	expected := []error{nil, ErrRelayUnusable, ErrLinkRefused, ErrCannotNotify, relayclient.ErrUnreachable}
-	if !atRelay && !slices.ContainsFunc(expected, func(e error) bool { return errors.Is(err, e) }) {
+	if !atRelay && !retry.CauseOf(err).Busy && !slices.ContainsFunc(expected, func(e error) bool { return errors.Is(err, e) }) {
 		g.t.Errorf("step %d: %s: %v", g.steps, what, err)
 	}
 	return err == nil
@@ -209,7 +210,7 @@ func (g *groupSim) event(m *simMachine) {
 		}},
 		{3, fmt.Sprint("sleeps until step ", until), func() { m.asleep = until }},
 		{2, fmt.Sprint("is offline until step ", until), func() { m.offline = until }},
-		{3, fmt.Sprint("loses requests and responses until step ", until), func() { m.lossy = until }},
+		{3, fmt.Sprint("loses requests and responses, or is refused as busy, until step ", until), func() { m.lossy = until }},
 		{12, "copies or restores host.db", func() {
 			if m.undo == nil || g.rand.IntN(3) == 0 {
 				g.save(m)
