@@ -58,7 +58,7 @@ func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 		if err != nil { // not fatal, because mail for other peers can still be sent
 			s.log.Warn("cannot look up key rotations: mail with a peer that changed its key may be delayed", "relay", s.url, "err", err)
 			if cause := retry.CauseOf(err); cause.AsksForPause() {
-				schedule.postpone(cause.After)
+				schedule.postpone(s.now(), cause.After)
 			} else {
 				s.transport.doubts.Add(1)
 			}

@@ -16,9 +16,10 @@ const (
 // peerSchedule decides when to look up the peers' keys. Safe for concurrent use.
 type peerSchedule struct {
 	mu        sync.Mutex
-	lookedUp  time.Time // on the host's clock
-	confirmed time.Time // on the host's clock, when a poll last had the lookup's tag
-	notBefore time.Time // on the system clock, after a Retry-After
+	lookedUp  time.Time     // on the host's clock
+	confirmed time.Time     // on the host's clock, when a poll last had the lookup's tag
+	refused   time.Time     // on the host's clock, when a lookup got a Retry-After
+	pause     time.Duration // that header
 	watched   watchedPeers
 	polledTag string // of the last long poll; "" if that failed
 }
@@ -34,7 +35,7 @@ func (p *peerSchedule) startLookup(now time.Time, peers string, force bool) bool
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	age := now.Sub(p.lookedUp).Abs()
-	due := age >= rotationLookupInterval && !time.Now().Before(p.notBefore)
+	due := age >= rotationLookupInterval && now.Sub(p.refused).Abs() >= p.pause
 	if age < watchedLookupInterval && p.watched.peers == peers && now.Sub(p.confirmed).Abs() < rotationLookupInterval {
 		due = false
 	}
@@ -53,10 +54,10 @@ func (p *peerSchedule) finishLookup(w watchedPeers) {
 }
 
 // postpone delays the next lookup that is not forced.
-func (p *peerSchedule) postpone(wait time.Duration) {
+func (p *peerSchedule) postpone(now time.Time, wait time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.notBefore = time.Now().Add(wait)
+	p.refused, p.pause = now, wait
 }
 
 // requestLookup makes a lookup due.

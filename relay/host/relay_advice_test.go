@@ -90,6 +90,19 @@ func TestDenialBetweenPassesIsNoRestore(t *testing.T) {
 	testkit.Equal(t, "signs of lost data", alpha.auditCount("relay.rewind")+alpha.auditCount("relay.enrolment_lost"), 0)
 }
 
+func TestOutageDuringTheCheckForADenialIsNoRestore(t *testing.T) {
+	for _, status := range []int{http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable} {
+		t.Run(http.StatusText(status), func(t *testing.T) {
+			alpha := newHosted(t).member("alpha")
+			alpha.tick()
+			alpha.denyAtIssuer()
+			alpha.w.relay.on("GET", "/v2/relay/items", func(out http.ResponseWriter, _ *http.Request, _ http.Handler) { out.WriteHeader(status) })
+			testkit.Equal(t, "state", alpha.relayPassOnly().State, hostdb.RelayUnavailable)
+			testkit.Equal(t, "signs of lost data", alpha.auditCount("relay.rewind")+alpha.auditCount("relay.enrolment_lost"), 0)
+		})
+	}
+}
+
 func TestReplacedHostNeedsNoOperator(t *testing.T) {
 	w := newHosted(t)
 	old, next := w.member("laptop"), w.member("laptop")

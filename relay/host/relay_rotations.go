@@ -70,11 +70,11 @@ func (s *session) sendUnsentRotations(ctx context.Context, sent *sentRotations) 
 // isKeyKnown reports whether the relay has an enrolment of the current key. The relay's info
 // omits one that is denied or whose session has expired.
 func (s *session) isKeyKnown(ctx context.Context) (bool, error) {
-	err := s.client.PullNothing(ctx, s.relayCaller(), s.epoch)
-	if status, responded := errors.AsType[*relayclient.StatusError](err); responded {
-		return status.Code == codeSessionExpired || status.Code == codeDenied, nil
+	refusal, err := s.probeAccess(ctx)
+	if refusal != nil {
+		return refusal.Code == codeSessionExpired || refusal.Code == codeDenied, nil
 	}
-	return err == nil, s.translateError(err)
+	return err == nil, err
 }
 
 // sendRotation sends one rotation, stores the outcome, and reports whether that shows that the relay

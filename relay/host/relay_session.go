@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/pace"
 	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/internal/retry"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -316,18 +317,22 @@ func (s *session) ensureRotated(ctx context.Context, before *hostdb.Relay, you *
 // makes the host enrol again. A session that ended early is no such explanation: the relay may have
 // gone back to a snapshot.
 func (s *session) detectDenial(ctx context.Context) (bool, error) {
-	err := s.client.PullNothing(ctx, s.relayCaller(), s.epoch)
-	if err == nil { // another process may have enrolled after a restore
-		return false, nil
-	}
-	status, responded := errors.AsType[*relayclient.StatusError](err)
-	if !responded {
-		return false, s.translateError(err)
-	}
-	if status.Code != codeDenied {
-		return false, nil
+	refusal, err := s.probeAccess(ctx)
+	if refusal == nil || refusal.Code != codeDenied { // without a refusal, another process may have enrolled after a restore
+		return false, err
 	}
 	return true, s.db.Write(ctx, func(t *tx) error { return hostdb.ForgetEnrolment(t, s.url) })
+}
+
+// probeAccess returns the relay's refusal of a pull, or nil if it serves this host. The response of a
+// busy or failing relay is an error, because it says nothing about the host.
+func (s *session) probeAccess(ctx context.Context) (*relayclient.StatusError, error) {
+	err := s.client.PullNothing(ctx, s.relayCaller(), s.epoch)
+	status, responded := errors.AsType[*relayclient.StatusError](err)
+	if responded && status.Status < http.StatusInternalServerError && !retry.CauseOf(err).Busy {
+		return status, nil
+	}
+	return nil, s.translateError(err)
 }
 
 // isExplainedByToken reports whether the lack of a valid token explains why a hosted relay does not
