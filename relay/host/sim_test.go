@@ -213,12 +213,12 @@ func (h *simHost) callRelay(in *http.Request, travel func()) (*http.Response, er
 	case over(int(in.ContentLength)):
 		out.WriteHeader(http.StatusRequestEntityTooLarge)
 	case in.URL.Query().Has("stream"):
+		s.streams++ // first, because the response may begin at any time
 		res := relaytest.ServeInMemory(s.relay.handler, s.proxyRequest(in.URL.Host, asServed(in)))
 		res.Body = &simBody{ReadCloser: res.Body, arrives: func(size int) bool {
 			travel()
 			return !isCut() && !lost() && !over(size)
 		}}
-		s.streams++
 		return res, nil
 	default:
 		s.relay.handler.ServeHTTP(out, s.proxyRequest(in.URL.Host, asServed(in)))
