@@ -325,7 +325,7 @@ func (s *session) detectDenial(ctx context.Context) (bool, error) {
 }
 
 // probeAccess returns the relay's refusal of a pull, or nil if it serves this host. The response of a
-// busy or failing relay is an error, because it says nothing about the host.
+// busy or failing relay is an error, because it does not show whether the host has access.
 func (s *session) probeAccess(ctx context.Context) (*relayclient.StatusError, error) {
 	err := s.client.PullNothing(ctx, s.relayCaller(), s.epoch)
 	status, responded := errors.AsType[*relayclient.StatusError](err)

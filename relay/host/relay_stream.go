@@ -39,7 +39,7 @@ type pollRecord struct {
 	firstAfter  time.Duration // when the first keep-alive arrived
 	lasted      time.Duration
 	emptyAt     time.Time // on the host's clock, a time at which the queue was still empty; or zero
-	interrupted bool      // this host ended it, so its error says nothing about the relay or a proxy
+	interrupted bool      // this host ended it, so its error is not a failure of the relay or a proxy
 }
 
 // extend turns a plain poll into a probe or a streamed poll, if the relay and the proxy allow it.

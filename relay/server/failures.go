@@ -23,7 +23,7 @@ func (c *call) reportOutcome() {
 	}
 }
 
-// logFault records and logs err if it is a failure of the relay, and not a refusal or the client's doing.
+// logFault records and logs err if it is a failure of the relay, and not a refusal or a disconnect.
 func (c *call) logFault(err error) {
 	_, isHTTP := errors.AsType[*httpError](err)
 	refusal, isRefusal := errors.AsType[*relay.Error](err)

@@ -104,8 +104,8 @@ func (c *Conn) ExpectMore() {
 	}
 }
 
-// ShouldClose reports whether the current response should close the connection. It is like Crowded, but
-// lets a client finish a series of requests, each of which would otherwise queue for a new connection.
+// ShouldClose reports whether the current response should close the connection. That is the case near
+// the connection limit, unless the client is in a series of requests, each of which would queue for a new connection.
 func (c *Conn) ShouldClose() bool {
 	if !c.Crowded() {
 		return false

@@ -53,7 +53,8 @@ func CauseOf(err error) Cause {
 
 // Backoff is the delay after consecutive failures of one kind of request. It is a third of the
 // time since the first one, so that a short restart stays short, and at least the relay's Retry-After. With a busy
-// relay, it grows to four times that header, or doubles if there is none. It uses the system clock. Safe for concurrent use.
+// relay, it grows to at most four times that header, or doubles if there is none. It uses the system clock.
+// Safe for concurrent use.
 type Backoff struct {
 	mu                   sync.Mutex
 	busySince, downSince time.Time
