@@ -1,20 +1,60 @@
 package relay
 
 import (
+	"context"
 	"sync"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/internal/bounded"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// keyVersioner is a store that counts the changes for each key, as the one on SQLite does. Both
-// methods follow the rules of store.HostVersioner.
+// keyVersioner is a store that counts the changes for each key. The versions follow the rules of
+// store.HostVersioner, except as replicaVersioner describes.
 type keyVersioner interface {
 	// VersionOfHost changes with a key's access and sender list, with any host's revocation or
 	// rotation, and with the epoch and the policies.
 	VersionOfHost(wire.PublicKey) (version uint64, stable bool)
 	// VersionOfQueue also changes when the key's queue gets an item.
 	VersionOfQueue(wire.PublicKey) (version uint64, stable bool)
+	// PeersDigest changes when a key in a host's sender list is rotated or revoked.
+	PeersDigest(ctx context.Context, host wire.PublicKey) (string, error)
+}
+
+// replicaVersioner is the keyVersioner of a shared store. Its versions are certain to include another
+// process's commit only after CatchUp or HostVersion.
+type replicaVersioner interface {
+	keyVersioner
+	// CatchUp makes the versions include the commits before a time, or returns false.
+	CatchUp(before time.Time) bool
+	// OlderChanges changes when an earlier release changes hosts.
+	OlderChanges() uint64
+}
+
+func keyVersionsOf(st store.Store, shared bool) keyVersioner {
+	versions, ok := st.(keyVersioner)
+	if shared {
+		versions, ok = st.(replicaVersioner)
+	}
+	if !ok {
+		return noKeyVersions{}
+	}
+	return versions
+}
+
+// catchUp makes r.versions include the commits of other replicas before a time. It may make a round
+// trip, so do not call it in a transaction. If it returns false, nothing cached may be used.
+func (r *Relay) catchUp(before time.Time) bool {
+	versions, ok := r.versions.(replicaVersioner)
+	return !ok || versions.CatchUp(before)
+}
+
+func (r *Relay) olderChanges() uint64 {
+	if versions, ok := r.versions.(replicaVersioner); ok {
+		return versions.OlderChanges()
+	}
+	return 0
 }
 
 // noKeyVersions is the keyVersioner of any other store. Nothing is cached with it.
@@ -22,6 +62,8 @@ type noKeyVersions struct{}
 
 func (noKeyVersions) VersionOfHost(wire.PublicKey) (uint64, bool)  { return 0, false }
 func (noKeyVersions) VersionOfQueue(wire.PublicKey) (uint64, bool) { return 0, false }
+
+func (noKeyVersions) PeersDigest(context.Context, wire.PublicKey) (string, error) { return "", nil }
 
 func (r *Relay) hasKeyVersions() bool { return r.versions != noKeyVersions{} }
 

@@ -41,7 +41,7 @@ func (r *Relay) MailCandidates(ctx context.Context, h SignedHeaders) ([]Candidat
 	if h.Key == "" { // a lookup by name could miss a newly enrolled host
 		return r.Candidates(ctx, h)
 	}
-	return r.findCandidates(ctx, h, r.store.RecentHostVersion)
+	return r.findCandidates(ctx, h, r.recentHostVersion)
 }
 
 func (r *Relay) findCandidates(ctx context.Context, h SignedHeaders, hostVersion func() (uint64, bool)) (list []Candidate, err error) {
@@ -166,14 +166,14 @@ func (r *Relay) Verify(candidates []Candidate, h SignedHeaders, method, path str
 	return Caller{}, errUnauthenticated
 }
 
-// isCallerCached reports whether the caller cache shows that recheckCaller would pass. It
-// is false on a shared store, where reading the version would need a second connection.
+// isCallerCached reports whether the caller cache shows that recheckCaller would pass. On a
+// shared store, it knows only what catchUp has read.
 func (r *Relay) isCallerCached(key wire.PublicKey) bool {
-	if r.Shared() {
-		return false
-	}
 	h, now := SignedHeaders{Key: key.String()}, r.now()
-	version, stable := r.keyVersion(key, r.store.HostVersion)
+	version, stable := r.versions.VersionOfHost(key)
+	if !r.hasKeyVersions() && !r.Shared() {
+		version, stable = r.store.HostVersion()
+	}
 	return stable && r.cachedStillValid(h, r.callers.list(h.callerName(), version, now), now)
 }
 

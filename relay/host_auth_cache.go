@@ -38,19 +38,25 @@ func (c *callerCache) list(name callerName, version uint64, now time.Time) []Can
 // callerVersion returns the version for the cache entry of h: that of its key if the store has one,
 // and otherwise that of all hosts.
 func (r *Relay) callerVersion(h SignedHeaders, ofAllHosts func() (uint64, bool)) (version uint64, stable bool) {
-	if h.Key == "" {
+	if h.Key == "" || !r.hasKeyVersions() {
 		return ofAllHosts()
 	}
 	key, err := wire.ParsePublicKey(h.Key)
 	if err != nil {
 		return 0, false
 	}
-	return r.keyVersion(key, ofAllHosts)
-}
-
-func (r *Relay) keyVersion(key wire.PublicKey, ofAllHosts func() (uint64, bool)) (version uint64, stable bool) {
-	if !r.hasKeyVersions() {
-		return ofAllHosts()
+	if r.Shared() {
+		if _, caughtUp := ofAllHosts(); !caughtUp {
+			return 0, false
+		}
 	}
 	return r.versions.VersionOfHost(key)
+}
+
+// recentHostVersion is the store's RecentHostVersion, or else its HostVersion, which costs less than a lookup.
+func (r *Relay) recentHostVersion() (version uint64, stable bool) {
+	if version, stable = r.store.RecentHostVersion(); stable {
+		return version, true
+	}
+	return r.store.HostVersion()
 }

@@ -104,7 +104,6 @@ func (r *Relay) commitEnrolment(ctx context.Context, q EnrolRequest, key wire.Pu
 	check := func(v store.Reader) error { _, _, err := r.planEnrolment(v, q, key, g); return err }
 	ctx = r.withEnrolmentPrefetch(ctx, q.Host, key, g)
 	return r.updateIf(ctx, check, func(tx *txn) error {
-		tx.prefetchAgain(ctx)
 		if r.Shared() {
 			if err := tx.consumeSharedChallenge(key, challenge); err != nil {
 				return err

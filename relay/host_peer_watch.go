@@ -3,9 +3,7 @@ package relay
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
-	"sync"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
@@ -13,8 +11,8 @@ import (
 )
 
 // A host need not repeat a lookup of its peers while the tag in its long polls stays the same. The tag
-// changes when a key in the host's sender list is rotated or revoked. It is kept in memory, so only a
-// relay that is one process has it.
+// changes when a key in the host's sender list is rotated or revoked. It is a digest of stored rows,
+// so all replicas have the same one.
 
 // PeerLookup is the result of [Relay.WatchPeers]. Its first three fields are the results of [Relay.LookUpPeers].
 type PeerLookup struct {
@@ -28,7 +26,10 @@ type PeerLookup struct {
 
 // WatchPeers is like [Relay.LookUpPeers], and also returns whether the caller's long polls will report a change.
 func (r *Relay) WatchPeers(ctx context.Context, caller Caller, keys, former []wire.PublicKey) (PeerLookup, error) {
-	tag := r.peersTag(caller.Key) // before the read, so that no later commit is missed
+	tag, err := r.peersTag(ctx, caller.Key) // before the read, so that no later commit is missed
+	if err != nil {
+		return PeerLookup{}, err
+	}
 	if tag == "" {
 		caller = Caller{}
 	}
@@ -42,7 +43,13 @@ func (r *Relay) WatchPeers(ctx context.Context, caller Caller, keys, former []wi
 // isWatched reports whether the watcher's sender list names every host that could change the result
 // of a lookup that has found no record. A former key that the relay has never known cannot.
 func isWatched(v store.Reader, watcher wire.PublicKey, keys, former, revoked []wire.PublicKey) (bool, error) {
-	for i, key := range slices.Concat(keys, former) {
+	all := slices.Concat(keys, former)
+	prefetchEach(v, all, func(key wire.PublicKey) {
+		_, _ = capability.ReaderOf(v).CurrentKey(key)
+		_, _, _ = v.Accepts(watcher, key) // reads the whole list
+	})
+	prefetchEach(v, former, func(key wire.PublicKey) { prefetchLastEnrolment(v, key) })
+	for i, key := range all {
 		if slices.Contains(revoked, key) {
 			continue
 		}
@@ -67,18 +74,21 @@ func isWatched(v store.Reader, watcher wire.PublicKey, keys, former, revoked []w
 	return true, nil
 }
 
-// notifyListers arranges to change the tags of the hosts that list a key, after the commit.
+// notifyListers arranges to wake the polls of the hosts that list a key, whose tags the transaction changes.
 func (tx *txn) notifyListers(key wire.PublicKey) error {
-	if !tx.r.hasKeyVersions() {
+	if !tx.r.hasKeyVersions() && !tx.r.Shared() { // another replica may have tags
 		return nil
 	}
-	listers, err := tx.ListedBy(key)
+	keys, err := tx.ListedBy(key)
+	found := listers{keys: keys}
 	if errors.Is(err, capability.ErrHidden) || errors.Is(err, capability.ErrUnsupported) { // that must not prevent a revocation
-		tx.listers.all = true
-		return nil
+		found.all = true
+	} else if err != nil {
+		return err
 	}
-	tx.listers.keys = append(tx.listers.keys, listers...)
-	return err
+	found.wakePolls(tx)
+	tx.listers = listers{append(tx.listers.keys, keys...), tx.listers.all || found.all}
+	return nil
 }
 
 // listers are the hosts whose tags a transaction changes.
@@ -87,56 +97,25 @@ type listers struct {
 	all  bool
 }
 
-func (r *Relay) wakeListers(l listers) {
-	if l.all || r.peerChanges.isFull() {
-		r.peerChanges.reset()
-		r.polls.WakeAll()
+func (l listers) wakePolls(polls waker) {
+	if l.all {
+		polls.WakeAll()
 	}
 	for _, key := range l.keys {
-		r.peerChanges.add(key)
-		r.polls.Wake(key)
+		polls.Wake(key)
 	}
 }
 
-// peerChanges counts, for each host, the changes to the hosts that it lists. Safe for concurrent use.
-type peerChanges struct {
-	mu     sync.Mutex
-	resets uint64
-	counts map[wire.PublicKey]uint64
-}
-
-// maxPeerChanges bounds peerChanges, which must be reset when it is full.
-const maxPeerChanges = 100_000
-
-func (c *peerChanges) isFull() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return len(c.counts) >= maxPeerChanges
-}
-
-// reset changes every tag.
-func (c *peerChanges) reset() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.resets, c.counts = c.resets+1, nil
-}
-
-func (c *peerChanges) add(key wire.PublicKey) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.counts == nil {
-		c.counts = map[wire.PublicKey]uint64{}
+// peersTag returns the value for Page.PeersTag. It may be older than the store's, but a
+// wake-up of the key's polls then follows.
+func (r *Relay) peersTag(ctx context.Context, key wire.PublicKey) (string, error) {
+	version, stable := r.versions.VersionOfHost(key)
+	if tag, found := r.peersTags.get(key, version); found && stable {
+		return tag, nil
 	}
-	c.counts[key]++
-}
-
-// peersTag returns the value for Page.PeersTag.
-func (r *Relay) peersTag(key wire.PublicKey) string {
-	if !r.hasKeyVersions() {
-		return ""
+	tag, err := r.versions.PeersDigest(ctx, key)
+	if stable && err == nil {
+		r.peersTags.put(key, version, tag)
 	}
-	c := &r.peerChanges
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return fmt.Sprintf("%.8s-%d-%d", r.startID, c.resets, c.counts[key])
+	return tag, storeError(err)
 }

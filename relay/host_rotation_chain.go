@@ -88,8 +88,10 @@ func (r *Relay) lookUpPeers(ctx context.Context, watcher wire.PublicKey, keys, f
 	}
 	id, now := newLookupID(watcher, keys, former), r.now()
 	version, stable := r.versions.VersionOfHost(watcher)
-	if c, found := r.lookups.get(id, version); found && stable && now.Sub(c.at).Abs() < cachedLookupLife {
-		return PeerLookup{Revoked: slices.Clone(c.revoked)}, c.watched, nil
+	if c, found := r.lookups.get(id, version); found && stable && now.Sub(c.at).Abs() < cachedLookupLife && r.catchUp(time.Now()) {
+		if current, _ := r.versions.VersionOfHost(watcher); current == version {
+			return PeerLookup{Revoked: slices.Clone(c.revoked)}, c.watched, nil
+		}
 	}
 	err = r.store.View(ctx, func(v store.Reader) error {
 		live, err := capability.ReaderOf(v).LiveKeys(keys)
@@ -263,6 +265,7 @@ func (r *Relay) PublishRotations(ctx context.Context, from Caller, records [][]b
 		if len(links) == 0 {
 			return nil
 		}
+		prefetchEach(tx, links, func(link store.Rotation) { _, _ = tx.ListedBy(link.Old) })
 		for _, link := range links {
 			if err := tx.notifyListers(link.Old); err != nil {
 				return err

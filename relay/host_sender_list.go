@@ -39,7 +39,6 @@ func (r *Relay) PutSenders(ctx context.Context, caller Caller, list json.RawMess
 	}
 	ctx = r.withPrefetch(ctx, caller, r.now(), prefetcher.readForSenderList)
 	return r.updateAs(ctx, caller, func(tx *txn) error {
-		tx.prefetchAgain(ctx)
 		was, err := tx.SenderListTime(caller.Key)
 		if ignoreNotFound(err) != nil {
 			return err

@@ -213,6 +213,7 @@ func (s *sweep) expireItems(ctx context.Context) error {
 				return err
 			}
 			found = len(list)
+			prefetchEach(tx, list, tx.prefetchExpiry)
 			for _, it := range list {
 				if err := tx.expireItem(it, s.now, &counts); err != nil {
 					return err
@@ -280,10 +281,10 @@ func (s *sweep) pruneDedup(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for rest := keys; len(rest) > 0; rest = rest[min(len(rest), s.limit):] {
+	for rest := keys; len(rest) > 0; rest = rest[min(len(rest), s.pruneLimit()):] {
 		var pruned int64
 		if err := s.runBatch(ctx, func(tx *txn) (err error) {
-			pruned, err = tx.Forget(rest[:min(len(rest), s.limit)], before)
+			pruned, err = tx.Forget(rest[:min(len(rest), s.pruneLimit())], before)
 			return err
 		}); err != nil {
 			return err
@@ -294,4 +295,13 @@ func (s *sweep) pruneDedup(ctx context.Context) error {
 	s.dedupStuck = full && s.total.Pruned == earlier // another round would find the same rows
 	s.dedupLeft = full && !s.dedupStuck
 	return nil
+}
+
+// pruneLimit returns how many dedup rows one transaction removes. On a shared store they take
+// a single round trip, and the limit keeps mail from waiting more than a few milliseconds.
+func (s *sweep) pruneLimit() int {
+	if s.r.Shared() {
+		return 4 * sharedBatch
+	}
+	return s.limit
 }

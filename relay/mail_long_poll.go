@@ -27,6 +27,9 @@ type Poll struct {
 	listed   bool          // it was added to the pollTable
 	closed   bool
 
+	started      time.Time // on the system clock
+	olderChanges uint64    // Relay.olderChanges at the last read
+
 	head      int64       // of the first page
 	extended  atomic.Bool // see Extend
 	displaced atomic.Bool // a newer poll has taken its place
@@ -36,7 +39,7 @@ type Poll struct {
 // not wait.
 func (r *Relay) StartPoll(caller Caller, q PullQuery) *Poll {
 	q.Epoch = strings.Clone(q.Epoch) // it may be a part of a long URL
-	p := &Poll{r: r, caller: caller, query: q, woken: make(chan struct{}, 1)}
+	p := &Poll{r: r, caller: caller, query: q, started: time.Now(), woken: make(chan struct{}, 1)}
 	p.listed = q.Wait > 0 && r.polls.add(p)
 	if p.listed {
 		p.deadline = time.Now().Add(r.untilSessionEnds(caller, q.Wait))
@@ -56,14 +59,24 @@ func (p *Poll) Read(ctx context.Context, reserve func(bytes int64) bool) (page P
 	default:
 	}
 	last := !time.Now().Before(p.deadline) || p.displaced.Load() || p.r.polls.isClosed()
-	page, err = p.r.readIntactPage(ctx, p.caller, p.query, reserve)
-	if p.query.WatchPeers {
-		page.PeersTag = p.r.peersTag(p.caller.Key)
+	since := time.Now().Add(-maxPageAge)
+	if last && p.started.After(since) { // a response must include every commit before its request
+		since = p.started
+	}
+	p.olderChanges = p.r.olderChanges()
+	page, cached := p.r.cachedEmptyPage(p.caller, p.query, since)
+	if !cached {
+		page, err = p.r.readIntactPage(ctx, p.caller, p.query, reserve)
+	}
+	if p.query.WatchPeers && err == nil {
+		if page.PeersTag, err = p.r.peersTag(ctx, p.caller.Key); err != nil {
+			return Page{}, true, err
+		}
 	}
 	if p.epoch == "" {
 		p.epoch, p.head, p.infoTag, p.peersTag = page.Epoch, page.HeadSeq, page.InfoTag, page.PeersTag
 	} else if err == nil { // the host was present while it waited
-		p.RecordPresence()
+		p.recordPresence()
 	}
 	changed := page.Epoch != p.epoch || page.InfoTag != p.infoTag || page.PeersTag != p.peersTag
 	if p.extended.Load() && page.HeadSeq != p.head { // a copy of the host may have taken its mail
@@ -95,8 +108,16 @@ func (p *Poll) Extend(wait time.Duration) {
 	}
 }
 
-// RecordPresence updates the last-seen time of a caller that is still waiting.
-func (p *Poll) RecordPresence() { p.r.lastSeen.Record(p.caller.Key, p.r.now()) }
+// RecordKeepAlive updates the last-seen time of a caller that is still waiting. It also makes a Read due if
+// a replica of an earlier release may have changed the caller's peers, because that wakes no poll.
+func (p *Poll) RecordKeepAlive() {
+	p.recordPresence()
+	if p.query.WatchPeers && p.olderChanges != p.r.olderChanges() {
+		p.r.polls.Wake(p.caller.Key)
+	}
+}
+
+func (p *Poll) recordPresence() { p.r.lastSeen.Record(p.caller.Key, p.r.now()) }
 
 // Expire makes the next Read the last.
 func (p *Poll) Expire() { p.deadline = time.Time{} }

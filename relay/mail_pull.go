@@ -40,7 +40,7 @@ type Page struct {
 	// a host that is long-polling from asking for the info again.
 	InfoTag string
 	// PeersTag changes when a host in the caller's sender list is rotated or revoked; see
-	// [Relay.WatchPeers]. It is "" without PullQuery.WatchPeers, and on a shared store.
+	// [Relay.WatchPeers]. It is "" without PullQuery.WatchPeers.
 	PeersTag string
 }
 
@@ -143,11 +143,6 @@ func (r *Relay) readPage(ctx context.Context, caller Caller, q PullQuery, reserv
 		maxBytes = min(maxBytes, q.MaxBytes)
 	}
 	version, stable := r.versions.VersionOfQueue(caller.Key)
-	if stable {
-		if p, found := r.cachedEmptyPage(caller, q, version); found {
-			return p, nil
-		}
-	}
 	now := r.now()
 	var tagged *Limits
 	ctx = r.withPrefetch(ctx, caller, now, func(p prefetcher) {
@@ -161,8 +156,8 @@ func (r *Relay) readPage(ctx context.Context, caller Caller, q PullQuery, reserv
 		if err != nil {
 			return err
 		}
-		// The first read has fixed the snapshot, so a current cache entry also holds for it.
-		if !r.isCallerCached(caller.Key) {
+		// The first read has fixed the snapshot, so a current cache entry also holds for it. A replica's may not be current.
+		if r.Shared() || !r.isCallerCached(caller.Key) {
 			if err := r.recheckCaller(v, caller.Key, now); err != nil {
 				return err
 			}

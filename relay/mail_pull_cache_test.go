@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
+	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -57,9 +58,24 @@ type watcher struct {
 // result must be the same for as long as its tag is.
 func TestGeneratedPollsAndLookupsAreNeverStale(t *testing.T) {
 	t.Parallel()
+	checkGeneratedPolls(t, 6, func() []*rig { return []*rig{newRig(t, withoutRateLimits)} })
+}
+
+func TestGeneratedPollsAndLookupsAreNeverStaleOnReplicas(t *testing.T) {
+	c := newCluster(t)
+	checkGeneratedPolls(t, 2, func() []*rig {
+		c.url = pgtest.URL(t)
+		return []*rig{c.start(withoutRateLimits), c.start(withoutRateLimits)}
+	})
+}
+
+func withoutRateLimits(s *setup) { s.Limits.PushesPerMinute, s.Limits.EnrolPerMinute = 1e6, 1e6 }
+
+func checkGeneratedPolls(t *testing.T, rounds int, start func() (replicas []*rig)) {
 	random := rand.New(rand.NewPCG(storetest.Seed(t), 0))
-	for range 6 {
-		r := newRig(t, func(s *setup) { s.Limits.PushesPerMinute, s.Limits.EnrolPerMinute = 1e6, 1e6 })
+	for range rounds {
+		replicas := start()
+		r := replicas[0]
 		var hosts []*wiretest.Host
 		for i := range 6 {
 			hosts = append(hosts, r.Enrol(fmt.Sprint("host-", i)))
@@ -79,9 +95,13 @@ func TestGeneratedPollsAndLookupsAreNeverStale(t *testing.T) {
 			watchers = append(watchers, w)
 		}
 		for step := range 25 {
-			what := r.changeAtRandom(random, hosts)
-			for _, w := range watchers {
-				r.checkWatcher(fmt.Sprintf("step %d, after %s", step, what), w, random)
+			changer := replicas[random.IntN(len(replicas))]
+			what := changer.changeAtRandom(random, hosts)
+			for _, r := range replicas {
+				r.Clock.Set(changer.Clock.Now())
+				for _, w := range watchers {
+					r.checkWatcher(fmt.Sprintf("step %d, after %s", step, what), w, random)
+				}
 			}
 		}
 	}
@@ -125,11 +145,11 @@ func (r *rig) changeAtRandom(random *rand.Rand, hosts []*wiretest.Host) string {
 func (r *rig) checkWatcher(when string, w *watcher, random *rand.Rand) {
 	t := r.t.(*testing.T)
 	_, _ = r.authenticate(w.Host) // fills the cache of callers
-	uncached := relay.Detached(relay.Options{Store: r.Store, Key: r.Key, Version: r.Options.Version, Limits: r.Relay.Limits(), Now: r.Clock.Now})
+	uncached := relay.Detached(relay.Options{Store: r.Options.Store, Key: r.Key, Version: r.Options.Version, Limits: r.Relay.Limits(), Now: r.Clock.Now})
 	q := relay.PullQuery{After: w.after, Wait: time.Second, WatchInfo: true, WatchPeers: true}
 	got, errGot := firstRead(t, r.Relay, w.caller, q)
 	want, errWant := firstRead(t, uncached, w.caller, q)
-	if want.PeersTag = got.PeersTag; fmt.Sprint(got, errGot) != fmt.Sprint(want, errWant) {
+	if fmt.Sprint(got, errGot) != fmt.Sprint(want, errWant) {
 		t.Fatalf("%s: got the page %v, %v; want %v, %v", when, got, errGot, want, errWant)
 	}
 	w.after = []int64{got.LastSeq, got.LastSeq, 0}[random.IntN(3)]

@@ -79,7 +79,7 @@ type Relay struct {
 	callers     callerCache
 	queueEnds   versionedCache[wire.PublicKey, queueEnd]
 	lookups     versionedCache[lookupID, cachedLookup]
-	peerChanges peerChanges
+	peersTags   versionedCache[wire.PublicKey, string]
 	clockWatch  clockWatch
 	fullQueues  fullQueues
 	shortage    shortage // of memory
@@ -207,12 +207,9 @@ func newRelay(o Options, detached bool) *Relay {
 		started:         o.Now(),
 	}
 	r.pending = &pendingList{r: r, saves: ratelimit.New(pendingSaves, 1)}
-	r.versions = noKeyVersions{}
+	r.versions = keyVersionsOf(o.Store, r.Shared())
 	if !r.Shared() {
 		r.startID = rand.Text()
-		if versions, ok := o.Store.(keyVersioner); ok {
-			r.versions = versions
-		}
 	}
 	r.clockWatch.r, r.fullQueues.r = r, r
 	r.authorityState.Store(o.Remember)

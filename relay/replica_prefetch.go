@@ -55,14 +55,6 @@ func prefetchEach[T any](v store.Reader, list []T, read func(T)) {
 	})
 }
 
-// prefetchAgain repeats the prefetch of ctx. It is for a kind of request whose writes discard what
-// was prefetched for others of that kind in the same commit.
-func (tx *txn) prefetchAgain(ctx context.Context) {
-	if reads := store.Prefetch(ctx); reads != nil {
-		tx.Prefetch(func() { reads(tx) })
-	}
-}
-
 // prefetchCandidates lists the reads of findCandidates.
 func (r *Relay) prefetchCandidates(v store.Reader, h SignedHeaders, now time.Time) {
 	if r.requireMerge {
@@ -189,12 +181,30 @@ func (p prefetcher) readTarget(target wire.PublicKey) {
 
 func (p prefetcher) readForSenderList() {
 	_, _ = capability.ReaderOf(p.Reader).SenderListTime(p.caller.Key)
-	_, _, _ = p.Accepts(p.caller.Key, p.caller.Key) // reads the keys of the stored list
 	_, _ = readLegacyState(p.Reader, p.caller.Key)
 }
 
 func (p prefetcher) readForAck(through float64) {
 	capability.ReaderOf(p.Reader).PrefetchAck(p.caller.Key, int64(through))
+}
+
+// prefetchExpiry lists the reads of expireItem.
+func (tx *txn) prefetchExpiry(it store.Item) {
+	_, _ = tx.Dedup(it.Sender, it.ID, it.Target)
+	readUsage := func(target, sender wire.PublicKey) {
+		e, _ := tx.Enrolment(target)
+		_, _ = tx.r.limitsOf(tx, store.Enrolment{Key: target, Account: e.Account})
+		_, _ = tx.QueueUsage(target)
+		_, _ = tx.ShareUsage(target, sender)
+		if e.Account != "" {
+			_, _ = tx.AccountUsage(e.Account)
+		}
+	}
+	readUsage(it.Target, it.Sender)
+	if sender, err := tx.CurrentKey(it.Sender); err == nil && it.Kind == store.KindEnvelope {
+		_, _ = tx.Dedup(tx.r.pub, wire.ExpiryNotice{ItemID: it.ID, Target: it.Target}.ID(), sender)
+		readUsage(sender, tx.r.pub)
+	}
 }
 
 func (p prefetcher) readForPull(after int64, limit int) {

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -51,8 +52,10 @@ func (c cluster) open(change ...func(*setup)) *rig {
 }
 
 func (r *rig) openDatabase(url string) {
-	r.shared = &lossyStore{Store: pgtest.Open(r.t, postgres.Options{URL: url, Key: r.Key.Public(), Now: r.StoreNow, SeqNow: r.SeqNow})}
-	r.Options.Store = r.shared
+	s := new(lossyStore)
+	committed := func(c sqlite.Commit) { s.lockedTrips.Store(max(s.lockedTrips.Load(), int64(c.LockedTrips))) }
+	s.CountingStore = pgtest.OpenCounting(r.t, postgres.Options{URL: url, Key: r.Key.Public(), Now: r.StoreNow, SeqNow: r.SeqNow, Committed: committed})
+	r.shared, r.Options.Store = s, s
 }
 
 func (c cluster) start(change ...func(*setup)) *rig {
@@ -61,14 +64,23 @@ func (c cluster) start(change ...func(*setup)) *rig {
 	return r
 }
 
-// lossyStore can report a successful commit as unknown.
+// lossyStore can report a successful commit as unknown, and hold the write lock.
 type lossyStore struct {
-	*postgres.Store
+	*pgtest.CountingStore
 	loseIn atomic.Int64 // if set to n, the nth commit from now is reported as unknown
+
+	beforeCommit atomic.Pointer[func()] // called once, after the next Update has written
+	lockedTrips  atomic.Int64           // the most that a commit has taken
 }
 
 func (s *lossyStore) Update(ctx context.Context, fn func(store.Tx) error) error {
-	err := s.Store.Update(ctx, fn)
+	err := s.Store.Update(ctx, func(tx store.Tx) error {
+		err := fn(tx)
+		if pause := s.beforeCommit.Swap(nil); pause != nil {
+			(*pause)()
+		}
+		return err
+	})
 	if err == nil && s.loseIn.Add(-1) == 0 {
 		return store.ErrUnknownOutcome
 	}

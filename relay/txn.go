@@ -50,7 +50,7 @@ func (r *Relay) update(ctx context.Context, fn func(tx *txn) error) error {
 	}
 	if err == nil || errors.Is(err, store.ErrUnknownOutcome) { // the commit may have succeeded
 		r.wakePolls(effects)
-		r.wakeListers(toWake)
+		toWake.wakePolls(r.polls)
 	}
 	return storeError(err)
 }

@@ -26,7 +26,7 @@ func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 		return err
 	}
 	lookUp := s.client.LookUpPeers
-	if s.hasStartID && s.isDaemon.Load() {
+	if !s.olderRelay && s.isDaemon.Load() {
 		lookUp = s.client.WatchPeers
 	}
 	var tags []string

@@ -112,7 +112,7 @@ func (s *session) requestPage(ctx context.Context, q relayclient.PageQuery) (rel
 	}
 	rt := s.transport
 	q.WatchInfo = true
-	if s.hasStartID {
+	if !s.olderRelay {
 		q.PeersTag = cmp.Or(rt.peers.knownTag(), "unknown")
 	}
 	if rt.streams.extend(&q, s.maxStream); q.Stream > 0 {

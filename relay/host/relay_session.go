@@ -42,7 +42,6 @@ type session struct {
 	knownKeys  map[wire.PublicKey]knownEncKey // by peer; only passes use it
 	maxUnacked int64                          // how many receipts may wait for a later ack
 	maxStream  time.Duration                  // see relayclient.Info
-	hasStartID bool                           // the relay is one process, and reports changes of peers
 	newEpoch   bool                           // the epoch differs from that of the previous session
 	hasChain   bool                           // a lookup has shown that the relay has all of this host's rotations
 	enrolled   bool                           // the host enrolled during this pass
@@ -121,7 +120,7 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 	s.quotaBytes = cmp.Or(min(info.Served["max_sender_bytes"], info.Served["max_queue_bytes"]), math.MaxInt64)
 	s.shareItems = info.Served["max_sender_items"]
 	s.maxUnacked = min(maxUnackedReceipts, s.shareItems/10, info.Served["max_queue_items"]/10)
-	s.maxStream, s.hasStartID, s.newEpoch = info.MaxStream, info.StartID != "", r.Epoch != info.Epoch
+	s.maxStream, s.newEpoch = info.MaxStream, r.Epoch != info.Epoch
 	s.info = s.stampInfo(info, doubts)
 	rt.budget.SetLimit(cmp.Or(info.PushesPerMinute, pace.DefaultRelayLimit))
 	if err := s.detectRestore(ctx, r, info); err != nil {

@@ -35,7 +35,7 @@ func (c *call) startStream(pull *parkedPull, r streamRequest, first relay.Page) 
 	pull.Extend(r.length)
 	id := c.id // the stream must not keep the call in memory
 	pull.stream = &connlimit.Stream{
-		Interval: r.interval, Alive: pull.RecordPresence, SetHeader: func(h http.Header) { setStreamHeader(h, id) },
+		Interval: r.interval, Alive: pull.RecordKeepAlive, SetHeader: func(h http.Header) { setStreamHeader(h, id) },
 		Problem: c.relay.StoreProblem, // a replica without its database cannot know that the queue is empty
 	}
 	pull.stream.Schedule()

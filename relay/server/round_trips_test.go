@@ -258,10 +258,10 @@ var tripCases = []tripCase{
 		return nil, m{"host": g.self.Name, "pubkey": g.self.Pub()}
 	}},
 	{"POST /v1/relay/enrol", "again", 16, "", func(g *agedGroup) (*wiretest.Host, any) { return nil, g.enrolment(g.self.Host) }},
-	{"POST /v1/relay/enrol", "of a new host", 25, "", func(g *agedGroup) (*wiretest.Host, any) {
+	{"POST /v1/relay/enrol", "of a new host", 26, "", func(g *agedGroup) (*wiretest.Host, any) {
 		return nil, g.enrolment(wiretest.NewHost("new"))
 	}},
-	{"POST /v2/relay/senders", "", 5, "", bySelf(func(g *agedGroup) any { return g.senderList(g.self) })},
+	{"POST /v2/relay/senders", "", 6, "", bySelf(func(g *agedGroup) any { return g.senderList(g.self) })},
 	{"POST /v2/relay/enc-key", "", 5, "", bySelf(func(g *agedGroup) any {
 		ad, sig := wire.MakeEncAd(g.self.Key, g.self.Name, g.self.Enc.Public(), g.Clock.Now(), g.Clock.Now().Add(time.Hour))
 		return m{"ad": json.RawMessage(ad), "sig": sig}
@@ -338,7 +338,7 @@ var tripCases = []tripCase{
 	{"GET /v2/relay/items", "of an empty queue", 3, `"items":[]`, withQuery("after=0")},
 
 	{"POST /v2/relay/rotations", "that are recorded", 4, "", bySelf(func(g *agedGroup) any { return m{"rotations": g.self.chain} })},
-	{"POST /v2/relay/rotations", "that are new", 12, "", func(g *agedGroup) (*wiretest.Host, any) {
+	{"POST /v2/relay/rotations", "that are new", 14, "", func(g *agedGroup) (*wiretest.Host, any) {
 		for _, h := range g.newcomers[1:] {
 			g.call(h.Host, "POST", "/v2/relay/rotations", m{"rotations": h.chain}).wantStatus(200)
 		}
@@ -349,6 +349,11 @@ var tripCases = []tripCase{
 	}},
 	{"POST /v2/relay/rotations/lookup", "of current keys", 3, `[],"more":false}`, bySelf(func(g *agedGroup) any {
 		return lookUp(keysOf(g.others, (*agedHost).Pub), g.others)
+	})},
+	{"POST /v2/relay/rotations/lookup", "that watches", 6, "peers_tag", bySelf(func(g *agedGroup) any {
+		body := lookUp(keysOf(g.others, (*agedHost).Pub), g.others)
+		body["watch"] = true
+		return body
 	})},
 	{"POST /v2/relay/rotations/lookup", "of former keys only", 3, `[],"more":false}`, bySelf(func(g *agedGroup) any {
 		return lookUp([]wire.PublicKey{}, slices.Concat(g.newcomers[:1], g.others))

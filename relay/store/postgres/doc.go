@@ -9,10 +9,11 @@
 // therefore equals commit order, so an ack cannot remove an item that its host never saw.
 // Replicas add no write throughput.
 //
-// A commit of pushes and acks takes a few round trips, whatever its size: one to lock,
-// up to five to prefetch, and up to two to write and commit. The writer row has stamps
-// that show whether the caches of the last commit are still valid. If a call fails after
-// writing, the others run again without it. If a statement fails, each call runs alone.
+// A commit of pushes and acks takes two round trips, whatever its size: one to lock and
+// read, and one to write and commit. Hosts that are not cached are looked up before that.
+// A stamp in the writer row shows whether they have changed since; if so, they are read
+// again under the lock. If a call fails after writing, the others run again without it.
+// If a statement fails, each call runs alone.
 //
 // The server ends a transaction that holds the lock and is idle for 3 seconds. That does
 // not cover a process that freezes in the middle of a round trip, so a writer that times
@@ -23,7 +24,9 @@
 //
 // A commit stores the hosts that it woke in a ring, and lists them in a notification.
 // Each replica also reads the ring regularly, for the notifications that it
-// missed. A replica that fell behind the ring wakes all hosts.
+// missed. A replica that fell behind the ring wakes all hosts. A commit wakes every host
+// whose queue gets an item, or whose enrolment or sender list is replaced, so the ring and
+// the stamp together show which of a replica's caches are outdated.
 //
 // # Lost commits
 //

@@ -16,6 +16,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/internal/trips"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -76,6 +77,9 @@ type Store struct {
 
 	member       atomic.Pointer[store.Member]
 	recurring    sync.Map // the last tables.QueryLog of each store.Recurring name
+	versions     *tables.HostVersion
+	olderChanges atomic.Uint64
+	lockMeter    lockMeter
 	changes      atomic.Uint64
 	seenStamp    atomic.Int64 // the last writer.stamp that was read or written
 	stableValues atomic.Value // of stableColumns, at the last read
@@ -133,6 +137,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 		key: o.Key, log: o.Log, committed: o.Committed, scans: semaphore.NewWeighted(maxScans),
 		readers: sqlitefile.NewPool[*viewer](readers), readerCount: readers, calls: make(chan *call), retry: make(chan struct{}, 1),
 		writerSettings: writerSettings, pollTimeout: pollTimeout, trips: trips.From(ctx),
+		versions: new(tables.HostVersion), lockMeter: lockMeter{now: o.Now},
 	}
 	if limit, ok := timeouts.From(ctx); ok {
 		s.writerSettings, s.pollTimeout = writerSettingsWith(limit), limit

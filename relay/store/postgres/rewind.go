@@ -29,7 +29,7 @@ func (w *writer) commitRewind(m *store.Member) error {
 		w.abortTx()
 		return fmt.Errorf("%w: %v", errRewound, err)
 	}
-	return w.begin()
+	return w.begin(nil)
 }
 
 // rewindReason returns why commits may have been lost, or "".

@@ -31,6 +31,7 @@ type session struct {
 
 	queue   []request
 	started bool // the current transaction has made a round trip
+	sent    int  // how many round trips there were
 }
 
 var _ tables.Remote = (*session)(nil)
@@ -165,6 +166,7 @@ func (s *session) flushQueue() error {
 func (s *session) runQueue() (err error) {
 	queue, first := s.queue, !s.started
 	s.queue, s.started = nil, true
+	s.sent++
 	if s.borrowed == nil && !first {
 		return unavailableError("the connection was lost")
 	}

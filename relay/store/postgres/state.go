@@ -29,7 +29,8 @@ var stableColumns = [...]int{4, 5, 8}
 // writerRow is what every transaction reads first.
 type writerRow struct {
 	version, commits   int64
-	stamp, hostsStamp  int64
+	stamp              int64
+	hostsStamp         hostsStamp
 	lastServer, server string
 	lease              store.Lease
 	key                wire.PublicKey
@@ -55,7 +56,7 @@ func (s *Store) readState(c *session, st *writerRow, also func() error) {
 		}
 		s.stableValues.Store([...]any{r[4], r[5], r[8]})
 		*st = writerRow{
-			version: r.Int(0), commits: r.Int(1), stamp: r.Int(2), hostsStamp: r.Int(3), lastServer: r.Text(4),
+			version: r.Int(0), commits: r.Int(1), stamp: r.Int(2), hostsStamp: hostsStamp(r.Int(3)), lastServer: r.Text(4),
 			lease: store.Lease{Holder: r.Text(5), Term: r.Int(6), Expires: r.Time(7)},
 			key:   r.Key(8), now: r.Time(9), server: r.Text(4), readOnly: r.Int(11) == 1, seen: seen,
 		}

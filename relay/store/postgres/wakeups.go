@@ -18,7 +18,13 @@ const (
 )
 
 // sendWakeups queues the statements that report a commit's wake-ups to other processes.
-func (s *Store) sendWakeups(c *session, commit int64, t *tx) {
+//
+// A commit that changes hosts lists no keys in its notification. The others then read the ring together with
+// the stamp, so they outdate their caches before they wake a poll. The leader also uploads a revocation at once.
+func (s *Store) sendWakeups(c *session, commit int64, t *tx, changesHosts bool) {
+	if changesHosts {
+		c.enqueue("NOTIFY "+notifyChannel, nil, nil)
+	}
 	if !t.wokeAll && len(t.woken) == 0 {
 		return
 	}
@@ -30,6 +36,9 @@ func (s *Store) sendWakeups(c *session, commit int64, t *tx) {
 	}
 	c.enqueue(`INSERT INTO wakeups VALUES (?, ?, ?, ?) ON CONFLICT (slot) DO UPDATE SET n = excluded.n, stamp = excluded.stamp, hosts = excluded.hosts`,
 		[]driver.Value{commit % ringSize, commit, s.id.Load(), hosts}, nil)
+	if changesHosts {
+		return
+	}
 	if c.borrowed != nil && !c.borrowed.hasNotify { // the others then read the ring
 		c.enqueue("NOTIFY "+notifyChannel, nil, nil)
 		return
@@ -61,8 +70,36 @@ func (w *watcher) onNotification(payload string) {
 	}
 	w.mu.Unlock()
 	if isNew {
-		w.store.member.Load().Wake(tables.UnpackKeys(hosts))
+		w.wake(tables.UnpackKeys(hosts))
 	}
+}
+
+// wake outdates what is cached about the queues of hosts, and then wakes their polls. nil means all hosts.
+func (w *watcher) wake(hosts []wire.PublicKey) {
+	if hosts == nil {
+		w.store.versions.OutdateAll()
+	}
+	for _, key := range hosts {
+		w.store.versions.OutdateQueue(key)
+	}
+	w.store.member.Load().Wake(hosts)
+}
+
+// outdateHosts counts the changes that a new stamp shows. woken must have the keys of all the commits
+// since the last one, except for those whose notifications listed them.
+func (w *watcher) outdateHosts(stamp hostsStamp, woken []wire.PublicKey) {
+	switch stamp.scopeSince(w.hostsStamp) {
+	case tables.AllHosts:
+		w.store.versions.OutdateAll()
+	case tables.SomeHosts:
+		for _, key := range woken {
+			w.store.versions.OutdateHost(key)
+		}
+	}
+	if stamp.wasReplacedSince(w.hostsStamp) {
+		w.store.olderChanges.Add(1)
+	}
+	w.hostsStamp = stamp
 }
 
 // readWakeups reports the wake-ups that no notification has. A later commit overwrites a slot only
@@ -90,11 +127,11 @@ func (w *watcher) readWakeups() (st writerRow, err error) {
 	w.through = st.commits
 	maps.DeleteFunc(w.notified, func(n int64, _ bool) bool { return n <= st.commits })
 	w.mu.Unlock()
-	wake := w.store.member.Load().Wake
+	w.outdateHosts(st.hostsStamp, hosts)
 	if all {
-		wake(nil)
+		w.wake(nil)
 	} else if len(hosts) > 0 {
-		wake(hosts)
+		w.wake(hosts)
 	}
 	return st, nil
 }

@@ -4,8 +4,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 const (
@@ -27,6 +25,8 @@ type watcher struct {
 
 	committedAt atomic.Pointer[time.Time] // when this process last committed
 
+	hostsStamp hostsStamp // up to which Store.versions has counted the changes; only run uses it
+
 	mu       sync.Mutex
 	next     *poll
 	through  int64          // the last commit that was read from the ring; only run changes it
@@ -36,10 +36,11 @@ type watcher struct {
 // poll is one read of the state.
 type poll struct {
 	done       chan struct{}
-	hostsStamp int64
+	commits    int64
+	hostsStamp hostsStamp
 	ok         bool
 	changes    uint64 // Store.Changes before it
-	at         time.Time
+	began, at  time.Time
 }
 
 func newWatcher(s *Store) *watcher {
@@ -66,38 +67,6 @@ func (w *watcher) requestPoll() *poll {
 	return w.next
 }
 
-var _ store.HostVersioner = (*Store)(nil)
-
-// HostVersion implements [store.HostVersioner]. It reads the database, so that a change on
-// any replica applies to the next request. Concurrent calls share a round trip.
-func (s *Store) HostVersion() (version uint64, stable bool) {
-	if s.member.Load() == nil || s.watcher.problem.Load() != nil {
-		return 0, false
-	}
-	p := s.watcher.requestPoll()
-	select {
-	case <-p.done:
-		return uint64(p.hostsStamp), p.ok
-	case <-s.closing.Done():
-		return 0, false
-	}
-}
-
-var _ store.RecentHostVersioner = (*Store)(nil)
-
-// RecentHostVersion implements [store.RecentHostVersioner].
-func (s *Store) RecentHostVersion() (version uint64, stable bool) {
-	p := s.watcher.recent.Load()
-	if p == nil {
-		return 0, false
-	}
-	age := time.Since(p.at)
-	if age > pollWhileBusy {
-		s.watcher.requestPoll()
-	}
-	return uint64(p.hostsStamp), p.ok && age < 3*pollWhileBusy
-}
-
 func (w *watcher) run() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -120,17 +89,17 @@ func (w *watcher) run() {
 		default:
 		}
 		w.mu.Unlock()
-		p.changes = w.store.Changes()
+		p.changes, p.began = w.store.Changes(), time.Now()
 		st, err := w.readWakeups()
-		p.hostsStamp, p.ok, p.at = st.hostsStamp, err == nil, time.Now()
+		p.commits, p.hostsStamp, p.ok, p.at = st.commits, st.hostsStamp, err == nil, time.Now()
 		if err == nil && st.readOnly {
 			err = errReadOnly
 			// An open connection may stay read-only after the database accepts writes again.
 			w.store.pool.reset()
 		}
 		w.recordResult(err)
-		close(p.done)
 		w.recent.Store(p)
+		close(p.done)
 		switch {
 		case err != nil, w.store.writeProblem.Load() != nil:
 			timer.Reset(pollWhileBusy)

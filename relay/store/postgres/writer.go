@@ -63,10 +63,10 @@ type writer struct {
 	conn    *tables.Conn
 	tx      *tx
 	state   writerRow
-	hosts   tables.HostVersion // shows whether the transaction has changed hosts
 
-	stamp, hostsStamp int64 // of the state that the caches hold
-	commitTime        time.Duration
+	hostsStamp hostsStamp    // of the state that the cache of hosts holds
+	held       lockHold      // the open transaction's
+	report     sqlite.Commit // of the current group
 
 	blocked   error // see blockedFor
 	blockedAt time.Time
@@ -77,7 +77,7 @@ func newWriter(s *Store, seqNow func() int64) *writer {
 	w.conn = tables.NewRemoteConn(w.session)
 	unlimited := func() int64 { return math.MaxInt64 / 2 }
 	w.tx = &tx{Tx: tables.NewTx(w.conn, unlimited, seqNow), sharedReader: sharedReader{w.conn, &w.state}, woken: map[wire.PublicKey]bool{}}
-	w.conn.MakeWriter(&w.hosts)
+	w.conn.MakeWriter(s.versions)
 	return w
 }
 
@@ -94,12 +94,15 @@ func (w *writer) run() {
 	}
 }
 
-// serveGroup commits group and the calls that arrive while it waits for the lock.
+// serveGroup commits group and the other calls that are waiting. Calls that arrive while it waits for
+// the lock form the next group, because their reads would prolong the hold.
 func (w *writer) serveGroup(group []*call) {
 	began := time.Now()
-	w.commitTime = 0
-	err := w.begin()
 	group = w.gatherCalls(group)
+	// A call that has not described its reads may write anything, which would discard the others' prefetch.
+	slices.SortStableFunc(group, func(a, b *call) int { return cmp.Compare(a.rank(), b.rank()) })
+	w.report = sqlite.Commit{Calls: len(group)}
+	err := w.begin(group)
 	if err == nil {
 		err = w.runAndCommit(group)
 		w.recordBlocked(err)
@@ -108,11 +111,19 @@ func (w *writer) serveGroup(group []*call) {
 	}
 	w.recordResult(err)
 	if w.store.committed != nil && len(group) > 0 {
-		w.store.committed(sqlite.Commit{Calls: len(group), Took: time.Since(began), Sync: w.commitTime, Err: err != nil})
+		w.report.Took, w.report.Err = time.Since(began), err != nil
+		w.store.committed(w.report)
 	}
 	for _, c := range group {
 		close(c.done)
 	}
+}
+
+func (c *call) rank() int {
+	if c.reads == nil {
+		return 1
+	}
+	return 0
 }
 
 func (w *writer) gatherCalls(group []*call) []*call {
@@ -135,7 +146,7 @@ func failCalls(calls []*call, err error) {
 
 // runInNewTx is runAndCommit in a new transaction.
 func (w *writer) runInNewTx(calls []*call) error {
-	if err := w.begin(); err != nil {
+	if err := w.begin(calls); err != nil {
 		failCalls(calls, err)
 		return err
 	}
@@ -179,10 +190,15 @@ func (w *writer) runAndCommit(calls []*call) error {
 // runGroup runs calls until the group is full, a statement fails, or a call fails after a
 // write and forces a restart. A failed prefetch counts as having run them all.
 func (w *writer) runGroup(calls []*call) (ran int, mustRestart bool, err error) {
-	if err := w.prefetchReads(calls); err != nil {
+	if err := w.prefetch(calls); err != nil {
 		return len(calls), false, err
 	}
 	for ; ran < len(calls) && !mustRestart && w.conn.Failed == nil && w.tx.Inserted < groupBytes; ran++ {
+		if ran > 0 {
+			if err := w.prefetchAgain(calls[ran:]); err != nil {
+				return len(calls), false, err
+			}
+		}
 		c, writes := calls[ran], w.conn.Writes
 		if c.term != 0 && c.term != w.state.lease.Term {
 			c.err = store.ErrNotLeader
@@ -198,109 +214,72 @@ func (w *writer) runGroup(calls []*call) (ran int, mustRestart bool, err error) 
 	return ran, mustRestart, w.conn.Failed
 }
 
-func (w *writer) prefetchReads(calls []*call) error {
-	return w.tx.Call(func() error {
-		return w.conn.Prefetch(func() {
-			for _, c := range calls {
-				if c.reads != nil {
-					w.tx.PrefetchTotals()
-					c.reads(w.tx)
-				}
-			}
-		})
-	})
-}
-
-// begin takes the write lock, drops the caches that another process has outdated, and
-// handles lost commits.
-func (w *writer) begin() error {
-	err := w.takeWriteLock()
-	if errors.Is(err, errLocked) { // the session has ended the holder, if it was frozen
-		err = w.takeWriteLock()
-	}
-	m := w.store.member.Load()
-	if err == nil && m != nil && w.state.rewindReason() != "" { // the connection may be to a former primary
-		w.abortTx()
-		w.store.pool.reset()
-		err = w.takeWriteLock()
-	}
-	if err != nil {
-		return err
-	}
-	if w.state.hostsStamp != w.hostsStamp {
-		w.conn.MakeWriter(&w.hosts)
-	}
-	w.tx.Committed = w.tx.Committed && w.state.stamp == w.stamp
-	w.tx.Begin()
-	w.conn.Failed, w.conn.Writes, w.tx.routineWrites, w.tx.wokeAll = nil, 0, 0, false
-	clear(w.tx.woken)
-	if m != nil && w.state.rewindReason() != "" {
-		return w.commitRewind(m)
-	}
-	return nil
-}
-
-func (w *writer) takeWriteLock() error {
-	w.session.begin(beginWrite)
-	w.session.enqueue(w.store.writerSettings, nil, nil)
-	w.session.enqueue(lockWriter, nil, nil)
-	w.store.readState(w.session, &w.state, nil) // after the wait, so that it sees the last holder's commit
-	err := w.session.flushQueue()
-	if err != nil {
-		w.abortTx()
-	}
-	return err
-}
-
 // commit writes the counters, the wake-ups and the writer row, and commits.
 func (w *writer) commit() error {
 	if err := errors.Join(w.conn.FlushInserts(), w.tx.FlushCounters()); err != nil {
 		return cmp.Or(w.conn.Failed, err)
 	}
-	st := w.state
-	if w.conn.Writes == 0 && !w.tx.wokeAll && len(w.tx.woken) == 0 {
-		w.session.rollback()
-	} else {
-		st.commits, st.stamp = st.commits+1, rand.Int64()
-		routine := w.conn.Writes == w.tx.routineWrites && !w.tx.wokeAll && len(w.tx.woken) == 0
-		if routine {
-			st.stamp = w.state.stamp&changeBits | st.stamp&^changeBits
-		}
-		if _, unchanged := w.hosts.Get(); !unchanged {
-			st.hostsStamp = rand.Int64()
-			if !routine { // makes peers poll, so that the leader uploads a revocation without delay
-				w.session.enqueue("NOTIFY "+notifyChannel, nil, nil)
-			}
-		}
-		w.session.enqueue("UPDATE writer SET commits = ?, stamp = ?, hosts_stamp = ?, server = ? WHERE one",
-			[]driver.Value{st.commits, st.stamp, st.hostsStamp, st.lastServer}, nil)
-		w.store.sendWakeups(w.session, st.commits, w.tx)
-		began := time.Now()
-		err := w.session.commit()
-		if errors.Is(err, store.ErrUnknownOutcome) {
-			// It may commit after the callers have woken their polls, so the watcher must
-			// treat it as another process's.
-			w.store.id.Store(rand.Int64())
-		}
-		w.commitTime = time.Since(began)
-		if err != nil {
-			return err
-		}
-		w.store.recordCommits(st.commits)
-		w.store.recordStamp(st.stamp)
-		w.store.watcher.committedAt.Store(&began)
+	scope, changed := w.conn.Changes()
+	for _, key := range changed { // other replicas learn only from this that their caches are outdated
+		w.tx.Wake(key)
 	}
-	w.hosts.End()
-	w.tx.Committed, w.stamp, w.hostsStamp = true, st.stamp, st.hostsStamp
+	wakes := w.tx.wokeAll || len(w.tx.woken) > 0
+	if w.conn.Writes == 0 && !wakes {
+		w.session.rollback()
+	} else if err := w.sendCommit(scope, w.conn.Writes == w.tx.routineWrites && !wakes); err != nil {
+		return err
+	}
+	for key := range w.tx.woken {
+		w.store.versions.OutdateQueue(key)
+	}
+	w.endTx()
+	return nil
+}
+
+func (w *writer) sendCommit(scope tables.Scope, routine bool) error {
+	st := w.state
+	st.commits, st.stamp, st.hostsStamp = st.commits+1, rand.Int64(), st.hostsStamp.after(scope)
+	if routine {
+		st.stamp = w.state.stamp&changeBits | st.stamp&^changeBits
+	}
+	w.session.enqueue("UPDATE writer SET commits = ?, stamp = ?, hosts_stamp = ?, server = ? WHERE one",
+		[]driver.Value{st.commits, st.stamp, int64(st.hostsStamp), st.lastServer}, nil)
+	w.store.sendWakeups(w.session, st.commits, w.tx, scope >= tables.SomeHosts && !routine)
+	began := time.Now()
+	err := w.session.commit()
+	if errors.Is(err, store.ErrUnknownOutcome) {
+		// It may commit after the callers have woken their polls, so the watcher must
+		// treat it as another process's.
+		w.store.id.Store(rand.Int64())
+	}
+	w.report.Sync = time.Since(began)
+	if err != nil {
+		return err
+	}
+	w.store.recordCommits(st.commits)
+	w.store.recordStamp(st.stamp)
+	w.store.watcher.committedAt.Store(&began)
+	w.state.commits, w.hostsStamp = st.commits, st.hostsStamp
 	return nil
 }
 
 // abortTx rolls back, and empties the caches.
 func (w *writer) abortTx() {
 	w.session.rollback()
-	w.hosts.End()
-	w.conn.MakeWriter(&w.hosts)
-	w.tx.Committed = false
+	w.endTx()
+	w.conn.MakeWriter(w.store.versions)
+}
+
+// endTx records that the transaction has ended, and released the lock.
+func (w *writer) endTx() {
+	w.store.versions.End()
+	if !w.held.since.IsZero() {
+		held := time.Since(w.held.since)
+		w.store.lockMeter.add(held)
+		w.report.Locked += held
+		w.report.LockedTrips += w.session.sent - w.held.sent
+	}
+	w.held = lockHold{}
 }
 
 // blockedFor is how long a locked or forbidden table counts as a problem, unless new mail

@@ -61,6 +61,10 @@ type Commit struct {
 	Took  time.Duration // from the first statement to the end of the commit
 	Sync  time.Duration // the part spent in COMMIT; 0 if there was none
 	Err   bool          // it failed, or its outcome is unknown
+
+	// On PostgreSQL, these say for how long, and for how many round trips, it held the write lock.
+	Locked      time.Duration
+	LockedTrips int
 }
 
 // Update passes fn to the writer and returns after its changes are committed.

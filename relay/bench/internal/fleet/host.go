@@ -351,7 +351,7 @@ func (h *host) lookUpPeers(ctx context.Context, s *session) {
 	}
 	h.lookedUp = time.Now()
 	lookUp := h.api.LookUpPeers
-	if s.StartID != "" {
+	if !h.fleet.Older {
 		lookUp = h.api.WatchPeers
 	}
 	keys, former := h.peerKeys()

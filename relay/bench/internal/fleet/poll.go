@@ -66,7 +66,7 @@ func (h *host) requestPage(ctx context.Context, s *session, q relayclient.PageQu
 		return h.api.PullPage(ctx, h.caller, q)
 	}
 	q.WatchInfo, q.InfoTag = true, s.Tag
-	if s.StartID != "" {
+	if !h.fleet.Older {
 		h.mu.Lock()
 		q.PeersTag = cmp.Or(h.tags.poll, h.tags.lookup, "unknown")
 		h.mu.Unlock()

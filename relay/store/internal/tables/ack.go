@@ -1,7 +1,9 @@
 package tables
 
 import (
+	"cmp"
 	"maps"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -11,13 +13,20 @@ var _ store.AckPrefetcher = (*Tx)(nil)
 
 const fromAckedItems = " FROM items WHERE target_pubkey = ? AND seq <= ?"
 
-// ackPlan is the usage, by sender, of the items that an ack through a seq would remove.
+// selectAckPlan returns, for each sender, what an ack would remove and what the sender has queued.
+const selectAckPlan = `SELECT a.*, (SELECT items` + ofAckedShare + `), (SELECT bytes` + ofAckedShare + `)
+	FROM (SELECT sender_pubkey, count(*), CAST(sum(bytes) AS bigint) FROM items WHERE target_pubkey = ?1 AND seq <= ?2 GROUP BY 1) a`
+
+const ofAckedShare = " FROM shares WHERE target_pubkey = ?1 AND shares.sender_pubkey = a.sender_pubkey"
+
+// ackPlan describes the items that an ack through a seq would remove.
 type ackPlan struct {
 	through int64
-	removed map[wire.PublicKey]store.Usage
+	removed map[wire.PublicKey]store.Usage // by sender
+	next    time.Time                      // when the first remaining item was accepted; zero if none is known
 }
 
-// PrefetchAck implements [store.AckPrefetcher].
+// PrefetchAck implements [store.AckPrefetcher]. None of its lookups in the mail tables depends on another.
 func (t *Tx) PrefetchAck(target wire.PublicKey, seq int64) {
 	p := t.Conn.prefetched
 	if p == nil {
@@ -27,20 +36,23 @@ func (t *Tx) PrefetchAck(target wire.PublicKey, seq int64) {
 	if account, _ := t.AccountOf(target); account != "" {
 		_, _ = t.AccountUsage(account)
 	}
-	// New items get a seq above the head, so they cannot invalidate the plan.
-	if head, err := t.Head(target); err != nil || seq > head {
+	if plan, ok := p.ackPlans[target]; ok && plan.through == seq {
 		return
 	}
-	plan := ackPlan{seq, map[wire.PublicKey]store.Usage{}}
-	if err := t.Conn.Query(func(r Row) error {
+	head, errHead := t.Head(target)
+	plan := ackPlan{through: seq, removed: map[wire.PublicKey]store.Usage{}}
+	errRemoved := t.Conn.Query(func(r Row) error {
 		plan.removed[r.Key(0)] = store.Usage{Items: r.Int(1), Bytes: r.Int(2)}
-		return nil
-	}, "SELECT sender_pubkey, count(*), CAST(sum(bytes) AS bigint)"+fromAckedItems+" GROUP BY 1", target, seq); err != nil {
-		return
-	}
-	p.ackPlans[target] = plan
-	for sender := range plan.removed {
-		_, _ = t.ShareUsage(target, sender)
+		_, err := loadCounter(t.counters.shares, shareKey{target, r.Key(0)}, func() (store.Usage, error) {
+			return store.Usage{Items: r.Int(3), Bytes: r.Int(4)}, nil
+		})
+		return err
+	}, selectAckPlan, target, seq)
+	_, errNext := t.Conn.One(func(r Row) { plan.next = r.Time(0) },
+		"SELECT accepted_at FROM items WHERE target_pubkey = ? AND seq > ? ORDER BY seq LIMIT 1", target, seq)
+	// New items get a seq above the head, so they cannot invalidate the plan.
+	if cmp.Or(errHead, errRemoved, errNext) == nil && seq <= head {
+		p.ackPlans[target] = plan
 	}
 }
 
@@ -49,40 +61,49 @@ func (t *Tx) AckThrough(target wire.PublicKey, seq int64) (deleted int64, err er
 	if err != nil {
 		return 0, err
 	}
-	removed, err := t.deleteThrough(target, seq)
+	plan, err := t.deleteThrough(target, seq)
 	if err != nil {
 		return 0, err
 	}
-	for sender, u := range removed {
+	for sender, u := range plan.removed {
 		if err := t.counters.subtractItems(target, sender, account, u, false); err != nil {
 			return 0, err
 		}
 		deleted += u.Items
+	}
+	if !plan.next.IsZero() {
+		if err := t.counters.setOldest(target, plan.next); err != nil {
+			return 0, err
+		}
 	}
 	if p := t.Conn.prefetched; p != nil {
 		if was, ok := p.acked[target]; ok {
 			p.acked[target] = max(was, seq)
 		}
 		maps.DeleteFunc(p.wasAcked, func(k store.DedupKey, _ bool) bool { return k.Target == target })
+		maps.DeleteFunc(p.items, func(k itemKey, _ store.Item) bool { return k.target == target })
 	}
 	return deleted, t.Conn.sendMaintained(`INSERT INTO acked VALUES (?, ?) ON CONFLICT (target_pubkey) DO UPDATE SET
 		acked_through = excluded.acked_through WHERE excluded.acked_through > acked.acked_through`, target, seq)
 }
 
-// deleteThrough deletes the queued items up to seq and returns their usage by sender.
-func (t *Tx) deleteThrough(target wire.PublicKey, seq int64) (map[wire.PublicKey]store.Usage, error) {
+// deleteThrough deletes the queued items up to seq, and describes them.
+func (t *Tx) deleteThrough(target wire.PublicKey, seq int64) (ackPlan, error) {
 	if p := t.Conn.prefetched; p != nil {
-		if plan, ok := p.ackPlans[target]; ok && plan.through == seq {
-			delete(p.ackPlans, target)
-			return plan.removed, t.Conn.sendMaintained("DELETE"+fromAckedItems, target, seq)
+		plan, ok := p.ackPlans[target]
+		delete(p.ackPlans, target)
+		if ok && plan.through == seq {
+			return plan, t.Conn.sendMaintained("DELETE"+fromAckedItems, target, seq)
 		}
 	}
-	removed := map[wire.PublicKey]store.Usage{}
-	err := t.Conn.Query(func(r Row) error {
-		removed[r.Key(0)] = AddUsage(removed[r.Key(0)], store.Usage{Items: 1, Bytes: r.Int(1)})
-		return nil
-	}, "DELETE"+fromAckedItems+" RETURNING sender_pubkey, bytes", target, seq)
-	return removed, err
+	plan := ackPlan{through: seq, removed: map[wire.PublicKey]store.Usage{}}
+	err := t.Conn.maintained(func() error {
+		return t.Conn.Query(func(r Row) error {
+			plan.removed[r.Key(0)] = AddUsage(plan.removed[r.Key(0)], store.Usage{Items: 1, Bytes: r.Int(1)})
+			return nil
+		}, "DELETE"+fromAckedItems+" RETURNING sender_pubkey, bytes", target, seq)
+	})
+	return plan, err
 }
 
 func (t *Tx) Acked(target wire.PublicKey) (int64, error) {

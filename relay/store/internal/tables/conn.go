@@ -23,6 +23,8 @@ type Conn struct {
 	hosts  hostCache
 	scoped bool // see writeScoped
 
+	changed keyChanges // see Changes
+
 	inserts          *insertBuffer // nil except on a store's writer
 	prefetched       *prefetched   // nil except on a remote writer
 	batch            *batch        // nil except during Prefetch

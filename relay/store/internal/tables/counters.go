@@ -149,6 +149,18 @@ func (c *counters) refreshOldest(target wire.PublicKey, q *counter[queueRow]) er
 	return nil
 }
 
+// setOldest saves the query of refreshOldest for a caller that knows its result.
+func (c *counters) setOldest(target wire.PublicKey, accepted time.Time) error {
+	q, err := c.loadQueue(target)
+	if err != nil {
+		return err
+	}
+	now := q.value
+	now.oldest, now.stale = accepted.UnixMilli(), false
+	setCounter(c, q, now)
+	return nil
+}
+
 func (c *counters) loadShare(target, sender wire.PublicKey) (*counter[store.Usage], error) {
 	return loadCounter(c.shares, shareKey{target, sender}, func() (store.Usage, error) { return c.r.ShareUsage(target, sender) })
 }

@@ -27,19 +27,7 @@ func (c *counters) flush() error {
 	}); err != nil {
 		return err
 	}
-	if err := flushAll(c, c.queues, upsertQueues(), func(rows *rowBatch, k wire.PublicKey, v *counter[queueRow]) error {
-		if err := c.refreshOldest(k, v); err != nil {
-			return err
-		}
-		return writeIfChanged(c, v, func(q queueRow) error {
-			forget := func(_ *hostCache, version *HostVersion) {
-				if q.nextSeq != v.stored.nextSeq || q.queuedCount() > v.stored.queuedCount() {
-					version.begin(&version.ofQueue[slotOf(k)])
-				}
-			}
-			return db.writeScoped(forget, func() error { return putQueue(rows, k, q, v.stored) })
-		})
-	}); err != nil {
+	if err := db.writeScoped(c.flushQueues); err != nil {
 		return err
 	}
 	if err := flushAll(c, c.shares, upsertShares(), func(rows *rowBatch, k shareKey, v *counter[store.Usage]) error {
@@ -68,6 +56,20 @@ func (c *counters) flush() error {
 				return db.Send("UPDATE totals SET value = ? WHERE name = ?", n, k)
 			}
 			return rows.addRow(k, n)
+		})
+	})
+}
+
+func (c *counters) flushQueues() error {
+	return flushAll(c, c.queues, upsertQueues(), func(rows *rowBatch, k wire.PublicKey, v *counter[queueRow]) error {
+		if err := c.refreshOldest(k, v); err != nil {
+			return err
+		}
+		return writeIfChanged(c, v, func(q queueRow) error {
+			if q.nextSeq != v.stored.nextSeq || q.queuedCount() > v.stored.queuedCount() {
+				c.r.Conn.changeQueue(k)
+			}
+			return putQueue(rows, k, q, v.stored)
 		})
 	})
 }

@@ -126,6 +126,11 @@ func (t *Tx) updateDedup(it store.Item, seq int64, outcome string, droppedAt tim
 	argsFor := func(sender wire.PublicKey) []any {
 		return []any{seq, outcome != "", Optional(outcome), droppedAt, sender, it.ID, it.Target, it.Seq}
 	}
+	key := store.DedupKey{Sender: it.Sender, ItemID: it.ID, Target: it.Target}
+	if p := t.Conn.prefetched; p != nil && seq == it.Seq && p.dedup[key].Seq == seq { // the row exists, and its cached columns stay
+		clear(p.wasAcked)
+		return true, t.Conn.sendMaintained(update, argsFor(it.Sender)...)
+	}
 	if n, err := t.Conn.Exec(update, argsFor(it.Sender)...); n > 0 || err != nil {
 		return n > 0, err
 	}

@@ -101,11 +101,9 @@ func (t *Tx) PutEnrolment(e store.Enrolment) error {
 			return err
 		}
 	}
-	forget := func(h *hostCache, v *HostVersion) {
-		delete(h.enrolments, e.Key)
-		v.begin(&v.ofHost[slotOf(e.Key)])
-	}
-	return t.Conn.writeScoped(forget, func() error {
+	delete(t.Conn.hosts.enrolments, e.Key)
+	t.Conn.changeHost(e.Key)
+	return t.Conn.writeScoped(func() error {
 		return t.WriteEnrolment(e, ` ON CONFLICT (host_pubkey) DO UPDATE SET host_name = excluded.host_name, owner_fp = excluded.owner_fp,
 			account = excluded.account, org = excluded.org, authorized_by = excluded.authorized_by, enrolled_at = excluded.enrolled_at,
 			client_id = excluded.client_id, session_ends = excluded.session_ends`)

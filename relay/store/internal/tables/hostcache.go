@@ -20,6 +20,24 @@ func ChangesHosts(query string) bool {
 	return mayWrite(query) && mentionsAny(query, hostTables)
 }
 
+// mailTables are the tables that queries of hostTables join, and that mail changes.
+var mailTables = []string{"items", "dedup", "shares", "seqs"}
+
+// ReadsHosts reports whether the result of a query is likely to be kept in the cache of hosts.
+func ReadsHosts(query string) bool {
+	return mentionsAny(query, hostTables) && !mentionsAny(query, mailTables)
+}
+
+// ForgetHosts removes from the cache of hosts what another process may have changed.
+func (c *Conn) ForgetHosts(scope Scope) {
+	switch scope {
+	case HeartbeatRow:
+		clear(c.hosts.info)
+	case SomeHosts, AllHosts:
+		c.hosts.clear()
+	}
+}
+
 // hostCache keeps a writing connection's lookups in hostTables between transactions.
 type hostCache struct {
 	info       memo[struct{}, store.Info]

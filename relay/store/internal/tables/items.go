@@ -59,7 +59,13 @@ func (r Reader) QueueItems(target wire.PublicKey, after int64, limit int) ([]sto
 const whereExpired = " WHERE expires_at <= ?1 AND accepted_at >= ?2"
 
 func (r Reader) Expired(from, now time.Time, limit int) ([]store.Item, error) {
-	return Collect(r.Conn, queuedOrHeldItemOf, r.Conn.queuedAndHeld(whereExpired, "expires_at"), now, from, limit)
+	list, err := Collect(r.Conn, queuedOrHeldItemOf, r.Conn.queuedAndHeld(whereExpired, "expires_at"), now, from, limit)
+	if p := r.Conn.prefetched; p != nil {
+		for _, it := range list {
+			p.items[keyOfItem(it)] = it
+		}
+	}
+	return list, err
 }
 
 func (r Reader) CountExpired(from, now time.Time) (int64, error) {
@@ -99,8 +105,12 @@ func (t *Tx) Drop(it store.Item) error {
 
 // deleteItem deletes a queued or held item and returns it as it was stored, without Wire.
 func (t *Tx) deleteItem(it store.Item) (stored store.Item, err error) {
-	err = t.Conn.Query(func(r Row) error { stored = ItemOf(r); return nil },
-		"DELETE FROM "+ItemTable(it.Held)+byItemKey+" RETURNING "+ItemColumns, it.Target, it.Seq)
+	statement := "DELETE FROM " + ItemTable(it.Held) + byItemKey
+	if cached, ok := t.Conn.prefetched.takeItem(keyOfItem(it)); ok {
+		stored, err = cached, t.Conn.sendMaintained(statement, it.Target, it.Seq)
+	} else {
+		err = t.Conn.Query(func(r Row) error { stored = ItemOf(r); return nil }, statement+" RETURNING "+ItemColumns, it.Target, it.Seq)
+	}
 	if err := requireFound(stored.Seq != 0, err); err != nil {
 		return stored, err
 	}

@@ -1,12 +1,14 @@
 package tables
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"strings"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Every host asks about all its peers' keys once a minute. The queries in this file take all
+// A host asks about all its peers' keys, up to once a minute. The queries in this file take all
 // those keys at once.
 
 // queryKeySet runs a query in which the table asked has a row for each of keys, in its column k.
@@ -54,4 +56,21 @@ func (r Reader) MaybeRevoked(keys []wire.PublicKey) (revoked []wire.PublicKey, e
 	}, `SELECT k FROM asked WHERE (SELECT revoked_at IS NOT NULL FROM enrolments WHERE host_pubkey = coalesce(
 		(SELECT host_pubkey FROM lineages WHERE id = (SELECT lineage FROM former_keys WHERE host_pubkey = k)), k))`, keys)
 	return revoked, err
+}
+
+// PeersDigest returns a digest of a host's sender list, and of the revocations and published rotations
+// of the keys in it. A recorded rotation changes the list, and revokes the old key.
+func (r Reader) PeersDigest(host wire.PublicKey) (string, error) {
+	packed, err := r.listedSenders(host)
+	if err != nil {
+		return "", err
+	}
+	sum := sha256.New()
+	sum.Write(packed)
+	err = r.Conn.queryKeySet(func(row Row) error {
+		_, err := fmt.Fprintln(sum, row.Int(1), row.Bytes(2))
+		return err
+	}, `SELECT k, (SELECT revoked_at FROM enrolments WHERE host_pubkey = k),
+		(SELECT new_pubkey FROM published_rotations WHERE old_pubkey = k) FROM asked ORDER BY k`, UnpackKeys(packed))
+	return fmt.Sprintf("%.8x", sum.Sum(nil)), err
 }

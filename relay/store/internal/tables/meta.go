@@ -44,7 +44,8 @@ func (r Reader) Info() (in store.Info, err error) {
 func (t *Tx) SetEpoch(epoch string) error { return t.SetMeta("epoch", epoch) }
 
 func (t *Tx) SetHeartbeat(at time.Time) error {
-	return t.Conn.writeScoped(func(h *hostCache, _ *HostVersion) { clear(h.info) }, func() error { return t.SetMeta("heartbeat", at) })
+	clear(t.Conn.hosts.info)
+	return t.Conn.writeScoped(func() error { return t.SetMeta("heartbeat", at) })
 }
 
 // SetMeta stores a value in the meta table.

@@ -103,25 +103,38 @@ func (c *Conn) Prefetch(reads func()) error {
 	if c.remote == nil {
 		return nil
 	}
+	for round := 0; ; round++ {
+		missing := c.Missing(reads)
+		if len(missing) == 0 || round == prefetchRounds || c.Failed != nil {
+			return c.Failed
+		}
+		if err := c.Fetch(missing); err != nil {
+			return err
+		}
+	}
+}
+
+// Missing is the first half of a round of Prefetch. It calls reads once, and returns the lookups that failed.
+func (c *Conn) Missing(reads func()) []Statement {
+	defer func(outer *batch) { c.batch = outer }(c.batch)
+	c.batch = &batch{queued: map[string]bool{}}
+	reads()
+	return c.batch.pending
+}
+
+// Fetch is the second half. It makes a round trip even for an empty list.
+func (c *Conn) Fetch(list []Statement) error {
+	rows, err := c.remote.Query(list...)
+	if err != nil {
+		return c.recordFailure(err)
+	}
 	if c.results == nil {
 		c.results = results{}
 	}
-	defer func(outer *batch) { c.batch = outer }(c.batch)
-	for round := 0; ; round++ {
-		c.batch = &batch{queued: map[string]bool{}}
-		reads()
-		pending := c.batch.pending
-		if len(pending) == 0 || round == prefetchRounds || c.Failed != nil {
-			return c.Failed
-		}
-		rows, err := c.remote.Query(pending...)
-		if err != nil {
-			return c.recordFailure(err)
-		}
-		for i, s := range pending {
-			c.results.put(s, rows[i])
-		}
+	for i, s := range list {
+		c.results.put(s, rows[i])
 	}
+	return nil
 }
 
 // DropResults discards the results of Prefetch. It must be called between two transactions.
@@ -153,6 +166,7 @@ type prefetched struct {
 	wasAcked map[store.DedupKey]bool
 	acked    map[wire.PublicKey]int64
 	ackPlans map[wire.PublicKey]ackPlan
+	items    map[itemKey]store.Item // those that Expired has listed
 	evidence map[int64]locatedEvidence
 
 	unsent     int  // bytes of inserted items since sendIfLarge last sent them
@@ -163,6 +177,7 @@ func newPrefetched() *prefetched {
 	return &prefetched{
 		dedup: map[store.DedupKey]store.Dedup{}, sameID: map[string][]sameIDRow{}, wasAcked: map[store.DedupKey]bool{},
 		acked: map[wire.PublicKey]int64{}, ackPlans: map[wire.PublicKey]ackPlan{}, evidence: map[int64]locatedEvidence{},
+		items: map[itemKey]store.Item{},
 	}
 }
 
@@ -187,8 +202,10 @@ func (p *prefetched) invalidate(tables []string) {
 			clear(p.wasAcked)
 		case "items":
 			clear(p.ackPlans)
+			clear(p.items)
 			clear(p.wasAcked)
 		case "quarantine":
+			clear(p.items)
 			clear(p.wasAcked)
 		case "evidence_new", "evidence_outbox":
 			clear(p.evidence)
@@ -198,11 +215,16 @@ func (p *prefetched) invalidate(tables []string) {
 
 // sendMaintained is Send for a caller that keeps c.prefetched up to date.
 func (c *Conn) sendMaintained(query string, args ...any) error {
+	return c.maintained(func() error { return c.Send(query, args...) })
+}
+
+// maintained calls write, whose statements do not invalidate c.prefetched.
+func (c *Conn) maintained(write func() error) error {
 	if p := c.prefetched; p != nil {
 		defer func(was bool) { p.maintained = was }(p.maintained)
 		p.maintained = true
 	}
-	return c.Send(query, args...)
+	return write()
 }
 
 // addDedup records the row of a new item. Its keys are current, so they have no lineage as former keys.
@@ -233,4 +255,25 @@ func (p *prefetched) forgetDedup(keys ...store.DedupKey) {
 			delete(p.wasAcked, k)
 		}
 	}
+}
+
+type itemKey struct {
+	target wire.PublicKey
+	seq    int64
+	held   bool
+}
+
+func keyOfItem(it store.Item) itemKey { return itemKey{it.Target, it.Seq, it.Held} }
+
+// takeItem returns an item if it is cached, and then records that it is deleted.
+func (p *prefetched) takeItem(k itemKey) (it store.Item, ok bool) {
+	if p == nil {
+		return it, false
+	}
+	if it, ok = p.items[k]; ok {
+		delete(p.items, k)
+		delete(p.ackPlans, k.target)
+		clear(p.wasAcked)
+	}
+	return it, ok
 }

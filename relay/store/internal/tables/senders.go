@@ -44,17 +44,23 @@ func (r Reader) SenderCount(target wire.PublicKey) (n int, listed bool, err erro
 	return n, listed, err
 }
 
+// SenderListTime is Reader.SenderListTime. In a Prefetch, it also reads what PutSenderList needs.
+func (t *Tx) SenderListTime(target wire.PublicKey) (time.Time, error) {
+	if t.Conn.batch != nil {
+		_, _ = t.listedSenders(target) // a failed statement is in Conn.Failed
+	}
+	return t.Reader.SenderListTime(target)
+}
+
 func (t *Tx) PutSenderList(l store.SenderList) error {
 	was, err := t.listedSenders(l.Target)
 	if err != nil {
 		return err
 	}
 	packed := packKeys(l.Senders)
-	forget := func(h *hostCache, v *HostVersion) {
-		h.listings = nil
-		v.begin(&v.ofHost[slotOf(l.Target)])
-	}
-	err = t.Conn.writeScoped(forget, func() error {
+	t.Conn.hosts.listings = nil
+	t.Conn.changeHost(l.Target)
+	err = t.Conn.writeScoped(func() error {
 		return t.Conn.Send(upsert("sender_lists", "target_pubkey", "target_pubkey, senders, iat, record, sig"), l.Target, packed, l.IAT, l.Record, l.Sig)
 	})
 	if err != nil {

@@ -15,7 +15,7 @@ type Tx struct {
 
 	Left      int64 // free bytes for new mail
 	Inserted  int64 // bytes of mail in this transaction
-	Committed bool  // the last transaction was committed, and nothing else has written since
+	Committed bool  // the last transaction was committed, and nothing else can have written since
 
 	freeSpace func() int64
 	seqNow    func() int64
@@ -46,7 +46,7 @@ func (t *Tx) Begin() {
 	}
 	t.Committed, t.Inserted = false, 0
 	if t.Conn.remote != nil {
-		t.Conn.prefetched = newPrefetched()
+		t.Conn.prefetched, t.Conn.changed = newPrefetched(), keyChanges{}
 		t.Conn.DropResults()
 	}
 }
