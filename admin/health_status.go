@@ -26,6 +26,8 @@ type Status struct {
 	// that runs the jobs, or nil. Both are omitted on SQLite.
 	Replicas int      `json:"replicas,omitempty"`
 	Leader   *Replica `json:"leader,omitempty"`
+	// LockShare is the sum of the live replicas' [Replica.LockShare]. Near 1, another replica would not speed up writes.
+	LockShare float64 `json:"lock_share,omitempty"`
 	// Replica names the replica that responded. The version, uptime, long polls and issuer are its own.
 	Replica string `json:"replica,omitempty"`
 	// Setup is nil if no relay is running, or if its release does not report it.

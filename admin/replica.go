@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -39,6 +40,9 @@ type Replica struct {
 	Self bool `json:"self"`
 	// LongPolls is the number of open long polls at LastSeen.
 	LongPolls int `json:"long_polls"`
+	// LockShare is the share of the two minutes before LastSeen, from 0 to 1, for which it held the
+	// database's write lock. Releases before 0.11.0 do not report it.
+	LockShare float64 `json:"lock_share,omitempty"`
 	// Database is a digest of its database URL without the password, or "" if unknown.
 	Database string `json:"database,omitempty"`
 }
@@ -80,7 +84,15 @@ func newReplicaSet(o Options, st *capability.Store, started time.Time, serving *
 
 func (rs *replicaSet) describeSelf(now time.Time) Replica {
 	return Replica{ID: rs.id, Name: rs.o.ReplicaName, Version: rs.o.Version, StartedAt: storeio.Time(rs.started),
-		LastSeen: now.UTC(), LongPolls: rs.o.Relay.LongPolls(), Database: rs.o.DatabaseDigest}
+		LastSeen: now.UTC(), LongPolls: rs.o.Relay.LongPolls(), LockShare: rs.lockShare(), Database: rs.o.DatabaseDigest}
+}
+
+// lockShare returns this replica's LockShare. It is rounded, so that an idle replica's entry stays the same.
+func (rs *replicaSet) lockShare() float64 {
+	if meter, ok := rs.o.Store.(interface{ LockShare() float64 }); ok {
+		return math.Round(100*meter.LockShare()) / 100
+	}
+	return 0
 }
 
 func (rs *replicaSet) putReplica(tx capability.Tx) error {

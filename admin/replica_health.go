@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -103,6 +104,7 @@ func (s *survey) checkReplicas(r store.Reader) error {
 		}
 	}
 	s.Replicas, s.live = len(live), live
+	s.checkLock()
 	if s.Backup, err = s.l.backups.NewestBackup(r, s.folder.Backups, backups); err != nil {
 		return err
 	}
@@ -132,6 +134,19 @@ func (s *survey) completeFromPeers(r store.Reader) error {
 		return err
 	}
 	return nil
+}
+
+// saturatedLock is the Status.LockShare from which the lock limits the relay.
+const saturatedLock = 0.9
+
+// checkLock adds up the replicas' shares of the write lock.
+func (s *survey) checkLock() {
+	sum := 0.0
+	for _, p := range s.live {
+		sum += p.LockShare
+	}
+	s.LockShare = min(1, math.Round(100*sum)/100)
+	s.add(health.LockSaturated.If(s.LockShare >= saturatedLock))
 }
 
 // checkLeader finds that there has been no leader for too long.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -52,7 +53,11 @@ func (c *cluster) mayBeSlowness(a store.Alert) bool {
 type suspendable struct {
 	*postgres.Store
 	gate sync.RWMutex
+
+	lockPercent atomic.Int64 // replaces the measured share, which would take two minutes to rise
 }
+
+func (s *suspendable) LockShare() float64 { return float64(s.lockPercent.Load()) / 100 }
 
 func (s *suspendable) Update(ctx context.Context, fn func(store.Tx) error) error {
 	s.gate.RLock()

@@ -2,6 +2,7 @@ package admin_test
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 	"os"
 	"slices"
@@ -29,6 +30,29 @@ func TestReplicasOnSQLite(t *testing.T) {
 	lister := admin.AsAPI(admin.ReadOnly(r.Local))
 	if list, err := lister.Replicas(t.Context()); err != nil || len(list) != 1 || list[0].Name != "only" || !list[0].Leader || !list[0].Self {
 		t.Errorf("serving: got %+v, %v; want itself", list, err)
+	}
+}
+
+func TestReplicasReportASaturatedLock(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, pgtest.URL(t))
+	a, b := c.start("a"), c.start("b")
+	for _, tt := range []struct {
+		a, b      int64
+		want      float64
+		saturated bool
+	}{{40, 45, 0.85, false}, {40, 52, 0.92, true}, {55, 52, 1, true}, {0, 0, 0, false}} {
+		a.shared.lockPercent.Store(tt.a)
+		b.shared.lockPercent.Store(tt.b)
+		a.register()
+		b.register()
+		for _, r := range []*replica{a, b, c.open("command")} {
+			s := testkit.Must(r.Status(t.Context()))
+			saturated := slices.ContainsFunc(s.Conditions, func(c admin.Condition) bool { return c.ID == "write-lock-saturated" })
+			if s.LockShare != tt.want || saturated != tt.saturated || strings.Contains(fmt.Sprint(s.Problems), "lock") {
+				t.Errorf("%+v: got the share %v, the conditions %+v and the problems %q", tt, s.LockShare, s.Conditions, s.Problems)
+			}
+		}
 	}
 }
 

@@ -182,6 +182,7 @@ func (e emitter) emitReplicas(st admin.Status) {
 	}
 	e.emitBool(descLeader, st.Leader != nil && st.Leader.Self)
 	e.emitGauge(descReplicas, float64(st.Replicas))
+	e.emitGauge(descLock, st.LockShare)
 }
 
 func (e emitter) emitJob(j jobs.State) {

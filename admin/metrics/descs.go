@@ -25,6 +25,7 @@ var (
 	descRetention  = newDesc("retention_seconds", "How long mail is kept.")
 
 	descLeader   = newDesc("leader", "1 while this process runs the scheduled jobs. Always 1 on SQLite.")
+	descLock     = newDesc("write_lock_held_ratio", "Share of the last two minutes for which any replica held the database's write lock. Always 0 on SQLite.")
 	descReplicas = newDesc("replicas", "Live replicas that serve the store. Always 1 on SQLite.")
 
 	descItems      = newDesc("items", "Items in the store: queued for their hosts, or held in quarantine.", "status")

@@ -64,8 +64,8 @@ type Metrics struct {
 	codes     codeLabels
 	runs      *prometheus.CounterVec
 
-	groupCalls, groupTime, syncTime prometheus.Histogram
-	groupErrors                     prometheus.Counter
+	groupCalls, groupTime, syncTime  prometheus.Histogram
+	groupErrors, lockTime, lockTrips prometheus.Counter
 }
 
 // attachedRelay holds the arguments of Attach.
@@ -103,11 +103,15 @@ func New(o Options) *Metrics {
 			Help: "Duration of a batch's COMMIT, which is almost entirely one fsync of the write-ahead log.", Buckets: commitTimes}),
 		groupErrors: prometheus.NewCounter(prometheus.CounterOpts{Name: "agentmbx_commit_errors_total",
 			Help: "Batches of writes whose commit failed or has an unknown outcome, usually because the disk is full."}),
+		lockTime: prometheus.NewCounter(prometheus.CounterOpts{Name: "agentmbx_write_lock_held_seconds_total",
+			Help: "Time for which this replica held the database's write lock. Always 0 on SQLite."}),
+		lockTrips: prometheus.NewCounter(prometheus.CounterOpts{Name: "agentmbx_write_lock_round_trips_total",
+			Help: "Round trips to the database while this replica held the write lock. Always 0 on SQLite."}),
 	}
 	m.SetRetention(o.Retention)
 	m.registry.MustRegister(
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), buildInfo(o.Version),
-		m.requests, m.durations, m.waits, m.refusals, m.runs, m.groupCalls, m.groupTime, m.syncTime, m.groupErrors, &collector{m},
+		m.requests, m.durations, m.waits, m.refusals, m.runs, m.groupCalls, m.groupTime, m.syncTime, m.groupErrors, m.lockTime, m.lockTrips, &collector{m},
 	)
 	for _, code := range alertedCodes {
 		m.refusals.WithLabelValues(m.codes.labelFor(code))
@@ -177,6 +181,12 @@ func (m *Metrics) ObserveCommit(calls int, took, sync time.Duration, failed bool
 	if failed {
 		m.groupErrors.Inc()
 	}
+}
+
+// ObserveLock records for how long, and for how many round trips, a group commit held the write lock.
+func (m *Metrics) ObserveLock(held time.Duration, roundTrips int) {
+	m.lockTime.Add(held.Seconds())
+	m.lockTrips.Add(float64(roundTrips))
 }
 
 // ObserveRun counts a finished run of a job. Use it as admin.Options.Ended.

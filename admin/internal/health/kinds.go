@@ -30,6 +30,9 @@ var (
 	Overloaded = declare(Kind{ID: "overloaded", Severity: Notice, HostCaused: true,
 		Summary: "requests have queued for two minutes, so some are refused and mail is delayed",
 		Next:    "give the relay more cores or a faster disk, or block the host that causes the load", Docs: "docs/reference/limits.md#past-capacity"})
+	LockSaturated = declare(Kind{ID: "write-lock-saturated", Severity: Notice, Shared: true, HostCaused: true,
+		Summary: "the database's write lock has been held nine tenths of the time for two minutes, so another replica would not speed up mail",
+		Next:    "if mail is delayed, move the database closer to the replicas, or give it a faster processor or disk", Docs: "docs/operate/replicas.md#would-another-replica-help"})
 	Maintenance = declare(Kind{ID: "maintenance", Severity: Warning, Shared: true, Alert: "maintenance", AlertAfter: promptly,
 		Summary: "maintenance mode is on: new mail is refused", Next: "run agentmbx relay admin maintenance off", Docs: "docs/operate/queues.md#pause-new-mail"})
 	QueueFull = declare(Kind{ID: "queue-full", Severity: Warning, Shared: true, Private: true, HostCaused: true, Alert: "queue-full", AlertAfter: promptly,

@@ -60,7 +60,10 @@ func (h metricsHooks) commitHook() func(sqlite.Commit) {
 	if h.metrics == nil {
 		return nil
 	}
-	return func(c sqlite.Commit) { h.metrics.ObserveCommit(c.Calls, c.Took, c.Sync, c.Err) }
+	return func(c sqlite.Commit) {
+		h.metrics.ObserveCommit(c.Calls, c.Took, c.Sync, c.Err)
+		h.metrics.ObserveLock(c.Locked, c.LockedTrips)
+	}
 }
 
 // responseHook returns the hook for server.Options.Answered.
