@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -47,6 +48,9 @@ type clusterNode struct {
 	*process
 	port string
 	dir  string // new at each start, as in a container without a volume
+
+	env    []string // overrides the cluster's
+	binary string   // replaces the program under test, unless it is ""
 }
 
 func newTestCluster(t testing.TB, replicas int, env ...string) *testCluster {
@@ -99,7 +103,7 @@ func (c *testCluster) launch(n *clusterNode, env ...string) {
 	c.t.Helper()
 	n.dir = filepath.Join(c.t.TempDir(), "store")
 	cmd := program(c.t, "relay", "serve", "--store-dir", n.dir, "--port", n.port)
-	cmd.Env = append(append(cmd.Env, c.env...), env...)
+	cmd.Path, cmd.Env = cmp.Or(n.binary, cmd.Path), slices.Concat(cmd.Env, c.env, n.env, env)
 	n.process = launch(c.t, cmd)
 	n.url = "http://127.0.0.1:" + n.port
 	c.started = append(c.started, n.process)
