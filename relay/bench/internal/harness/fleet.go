@@ -189,7 +189,7 @@ func (r *fleetRun) measureCost(ctx context.Context, coreLimit float64, do func()
 	profile.Go(func() error { return r.saveProfile(ctx) })
 	before, errBefore := r.server.cpuUsage()
 	began, own := time.Now(), ownCPU()
-	err := do()
+	err := r.measureLock(ctx, do)
 	seconds, own := time.Since(began).Seconds(), ownCPU()-own
 	after, errAfter := r.server.cpuUsage()
 	peak, errPeak := r.server.peakMemory()

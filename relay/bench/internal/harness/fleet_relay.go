@@ -109,7 +109,7 @@ func (r *fleetRun) installStore(ctx context.Context, seeded string) error {
 		return err
 	}
 	r.commandEnv = append(r.commandEnv, "MBX_RELAY_DATABASE_URL="+dsn, "MBX_RELAY_KEY="+key.Seed())
-	r.serverEnv = []string{"MBX_RELAY_DATABASE_URL=" + delayed}
+	r.serverEnv = []string{"MBX_RELAY_DATABASE_URL=" + delayed, "MBX_METRICS=open"}
 	for i := 1; i < fleetReplicas; i++ {
 		r.dirs = append(r.dirs, filepath.Join(r.work, fmt.Sprint("replica-", i)))
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"time"
@@ -126,6 +127,8 @@ func serveDelay(ctx context.Context, _ string, ready func(string)) error {
 	if err != nil {
 		return err
 	}
+	// Each delayed request keeps one of Go's processors. With two, requests would queue here from about 1,000 a second.
+	runtime.GOMAXPROCS(64)
 	f, err := postgrestest.NewForwarder(os.Getenv(socketEnv))
 	if err != nil {
 		return err
