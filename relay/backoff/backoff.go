@@ -19,6 +19,9 @@ func Step(n int, delays ...time.Duration) time.Duration { return delays[min(max(
 
 // Sleep waits for d. It returns ctx.Err() if ctx ends first.
 func Sleep(ctx context.Context, d time.Duration) error {
+	if d <= 0 { // in testing/synctest, the race detector can crash if two goroutines receive from expired timers
+		return ctx.Err()
+	}
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
