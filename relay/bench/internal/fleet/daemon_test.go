@@ -245,8 +245,8 @@ func observe(t *testing.T, start func(context.Context, *testing.T, *network) gro
 			g.setDown(false)
 		}
 		time.Sleep(time.Second)
-		restart(func() {}) // so that no periodic info request is due in the next minutes
-		time.Sleep(30 * time.Second)
+		restart(func() {})           // so that no periodic info request is due in the next minutes
+		time.Sleep(45 * time.Second) // until every host has learned its tags and probed for streamed polls
 		watch("a message", time.Minute, g.sendAndAck)
 		watch("a restart", time.Minute, func() { restart(func() {}) })
 		watch("a new epoch", time.Minute, func() {
