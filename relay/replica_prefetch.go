@@ -191,19 +191,11 @@ func (p prefetcher) readForAck(through float64) {
 // prefetchExpiry lists the reads of expireItem.
 func (tx *txn) prefetchExpiry(it store.Item) {
 	_, _ = tx.Dedup(it.Sender, it.ID, it.Target)
-	readUsage := func(target, sender wire.PublicKey) {
-		e, _ := tx.Enrolment(target)
-		_, _ = tx.r.limitsOf(tx, store.Enrolment{Key: target, Account: e.Account})
-		_, _ = tx.QueueUsage(target)
-		_, _ = tx.ShareUsage(target, sender)
-		if e.Account != "" {
-			_, _ = tx.AccountUsage(e.Account)
-		}
-	}
-	readUsage(it.Target, it.Sender)
+	from := func(key wire.PublicKey) prefetcher { return prefetcher{tx, tx.r, Caller{store.Enrolment{Key: key}}} }
+	from(it.Sender).readTarget(it.Target)
 	if sender, err := tx.CurrentKey(it.Sender); err == nil && it.Kind == store.KindEnvelope {
 		_, _ = tx.Dedup(tx.r.pub, wire.ExpiryNotice{ItemID: it.ID, Target: it.Target}.ID(), sender)
-		readUsage(sender, tx.r.pub)
+		from(tx.r.pub).readTarget(sender)
 	}
 }
 
