@@ -109,10 +109,15 @@ func TestLockShareCoversTwoMinutes(t *testing.T) {
 	clock, o := testkit.NewClock(time.Unix(1_800_000_000, 0)), testOptions(sharedURL(t))
 	o.Now = clock.Now
 	s := openWith(t, o)
-	const hold = 60 * time.Millisecond
-	update(t, s, func(tx store.Tx) error { time.Sleep(hold); return push("a")(tx) })
+	var hold time.Duration
+	update(t, s, func(tx store.Tx) error {
+		began := time.Now()
+		_, err := tx.Totals() // makes round trips under the lock
+		hold = time.Since(began)
+		return err
+	})
 	clock.Advance(lockPeriod)
-	if got := s.LockShare(); got < hold.Seconds()/120 {
+	if got := s.LockShare(); got == 0 || got < hold.Seconds()/120 {
 		t.Errorf("after a hold of %s: got the share %f", hold, got)
 	}
 	for range 300 {

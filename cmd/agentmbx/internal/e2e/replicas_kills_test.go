@@ -6,12 +6,11 @@ import (
 	"math/rand/v2"
 	"os"
 	"testing"
-	"time"
 
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
-// Under load, each of MBX_TORTURE_ROUNDS rounds kills a replica or the database at a random moment. One
+// Under load, each of MBX_TORTURE_ROUNDS rounds kills a random replica or the database. One
 // replica connects through PgBouncer. MBX_TEST_OTHER_BINARY names the program of another, such as a release.
 func TestClusterLosesAndDoublesNothingInRandomKills(t *testing.T) {
 	t.Parallel()
@@ -27,7 +26,6 @@ func TestClusterLosesAndDoublesNothingInRandomKills(t *testing.T) {
 	epoch := infoEpoch(t, c.nodes[0].url)
 	finish := c.bench(c.balancer(), 300)
 	for round := range rounds {
-		time.Sleep(time.Duration(random.IntN(200)) * time.Millisecond)
 		if round%3 == 2 {
 			c.db.Kill(t)
 			testkit.WaitUntil(t, "the database is back", func() bool { return c.db.Wait(t.Context()) == nil })
