@@ -22,7 +22,7 @@ type AckResult struct {
 // not an integer from 0 to the queue's head. A seq beyond the head suggests that the store
 // was rolled back.
 func (r *Relay) Ack(ctx context.Context, caller Caller, epoch string, through float64) (a AckResult, err error) {
-	ctx = r.withPrefetch(ctx, caller, r.now(), func(p prefetcher) { p.readForAck(through) })
+	ctx = r.withPrefetch(ctx, caller, r.now(), func(p prefetcher) { p.readForAck(epoch, through) })
 	return r.ackQueue(ctx, caller, func(tx *txn) (int64, int64, error) {
 		in, err := tx.Info()
 		if err != nil {

@@ -207,7 +207,7 @@ func (r *Relay) AckV1(ctx context.Context, caller Caller, cursor float64) error 
 	if !(cursor >= 0) {
 		return newError(BadRequest, "BAD_ACK", "bad cursor")
 	}
-	ctx = r.withPrefetch(ctx, caller, r.now(), func(p prefetcher) { p.readForAck(cursor) })
+	ctx = r.withPrefetch(ctx, caller, r.now(), func(p prefetcher) { p.readForAckThrough(int64(cursor)) })
 	_, err := r.ackQueue(ctx, caller, func(tx *txn) (int64, int64, error) {
 		head, err := tx.Head(caller.Key)
 		return int64(min(cursor, float64(head))), head, err

@@ -115,6 +115,24 @@ func TestAckSeesChangesJustBeforeTheLock(t *testing.T) {
 	}
 }
 
+func TestRefusedAckReadsNoMail(t *testing.T) {
+	c := newCluster(t)
+	r := c.start()
+	from, to := r.Enrol("from"), r.Enrol("to")
+	r.push(from, relaytest.Mail(from, to), relaytest.Mail(from, to))
+	page, caller := r.pull(to, relay.PullQuery{}), r.caller(to)
+	conn := c.connect()
+	testkit.Must(conn.Exec(t.Context(), "BEGIN; LOCK items")) // a read of mail now times out
+	_, errEpoch := r.Relay.Ack(t.Context(), caller, "another epoch", float64(page.LastSeq))
+	_, errFraction := r.Relay.Ack(t.Context(), caller, page.Epoch, 1.5)
+	testkit.Must(conn.Exec(t.Context(), "ROLLBACK"))
+	for code, err := range map[string]error{"EPOCH": errEpoch, "BAD_ACK": errFraction} {
+		if e, ok := errors.AsType[*relay.Error](err); !ok || e.Code != code {
+			t.Errorf("got %v; want %s", err, code)
+		}
+	}
+}
+
 func TestMailHoldsTheLockForOneRoundTrip(t *testing.T) {
 	c := newCluster(t)
 	hosted := func(s *setup) { withAccounts(s); s.Observers = []relay.Observer{embedded.Producer{}} }

@@ -184,8 +184,15 @@ func (p prefetcher) readForSenderList() {
 	_, _ = readLegacyState(p.Reader, p.caller.Key)
 }
 
-func (p prefetcher) readForAck(through float64) {
-	capability.ReaderOf(p.Reader).PrefetchAck(p.caller.Key, int64(through))
+// readForAck reads no mail if the epoch is wrong or through is not a seq.
+func (p prefetcher) readForAck(epoch string, through float64) {
+	if in, err := p.Info(); err == nil && in.Epoch == epoch && through == float64(int64(through)) {
+		p.readForAckThrough(int64(through))
+	}
+}
+
+func (p prefetcher) readForAckThrough(seq int64) {
+	capability.ReaderOf(p.Reader).PrefetchAck(p.caller.Key, seq)
 }
 
 // prefetchExpiry lists the reads of expireItem.

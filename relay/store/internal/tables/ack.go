@@ -14,8 +14,10 @@ var _ store.AckPrefetcher = (*Tx)(nil)
 const fromAckedItems = " FROM items WHERE target_pubkey = ? AND seq <= ?"
 
 // selectAckPlan returns, for each sender, what an ack would remove and what the sender has queued.
+// It reads no item if the seq is above the stored head, because such an ack is usually refused.
 const selectAckPlan = `SELECT a.*, (SELECT items` + ofAckedShare + `), (SELECT bytes` + ofAckedShare + `)
-	FROM (SELECT sender_pubkey, count(*), CAST(sum(bytes) AS bigint) FROM items WHERE target_pubkey = ?1 AND seq <= ?2 GROUP BY 1) a`
+	FROM (SELECT sender_pubkey, count(*), CAST(sum(bytes) AS bigint) FROM items WHERE target_pubkey = ?1 AND seq <= ?2
+		AND ?2 < (SELECT next_seq FROM seqs WHERE target_pubkey = ?1) GROUP BY 1) a`
 
 const ofAckedShare = " FROM shares WHERE target_pubkey = ?1 AND shares.sender_pubkey = a.sender_pubkey"
 
@@ -39,7 +41,7 @@ func (t *Tx) PrefetchAck(target wire.PublicKey, seq int64) {
 	if plan, ok := p.ackPlans[target]; ok && plan.through == seq {
 		return
 	}
-	head, errHead := t.Head(target)
+	queue, errQueue := t.counters.loadQueue(target)
 	plan := ackPlan{through: seq, removed: map[wire.PublicKey]store.Usage{}}
 	errRemoved := t.Conn.Query(func(r Row) error {
 		plan.removed[r.Key(0)] = store.Usage{Items: r.Int(1), Bytes: r.Int(2)}
@@ -50,8 +52,8 @@ func (t *Tx) PrefetchAck(target wire.PublicKey, seq int64) {
 	}, selectAckPlan, target, seq)
 	_, errNext := t.Conn.One(func(r Row) { plan.next = r.Time(0) },
 		"SELECT accepted_at FROM items WHERE target_pubkey = ? AND seq > ? ORDER BY seq LIMIT 1", target, seq)
-	// New items get a seq above the head, so they cannot invalidate the plan.
-	if cmp.Or(errHead, errRemoved, errNext) == nil && seq <= head {
+	// New items get a seq above the stored head, so they cannot invalidate the plan.
+	if cmp.Or(errQueue, errRemoved, errNext) == nil && seq < max(queue.stored.nextSeq, 1) {
 		p.ackPlans[target] = plan
 	}
 }
