@@ -6,10 +6,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 type revokedWriter interface{ PutRevoked(store.Enrolment) error }
@@ -38,16 +41,17 @@ func TestCostDoesNotGrowWithTheStore(t *testing.T) {
 	later := at.AddDate(1, 0, 0)
 	stopAfter := func(n int) func() bool { return func() bool { n--; return n > 0 } }
 	for name, do := range map[string]func(*tx) error{
-		"push":      func(x *tx) error { return push("new")(x) },
-		"ack":       func(x *tx) error { _, err := x.AckThrough(bob, limit); return err },
-		"page":      func(x *tx) error { return x.Page(bob, 500, limit, func(store.Item) bool { return true }) },
-		"enrolment": func(x *tx) error { _, err := x.Enrolment(storetest.Key("999")); return err },
-		"name":      func(x *tx) error { _, err := x.LiveByName("h999", limit); return err },
-		"account":   func(x *tx) error { _, err := x.AccountQueues("acme", storetest.Key("relay")); return err },
-		"state":     func(x *tx) error { _, err := x.StateNames("index/50", "index/50", 500); return err },
-		"log":       func(x *tx) error { _, err := x.Log("op0", 0, 1); return err },
-		"expired":   func(x *tx) error { _, err := x.Expired(at, later, limit); return err },
-		"trace":     func(x *tx) error { _, err := x.Copies("999", limit); return err },
+		"push":               func(x *tx) error { return push("new")(x) },
+		"ack":                func(x *tx) error { _, err := x.AckThrough(bob, limit); return err },
+		"ack above the head": func(x *tx) error { x.PrefetchAck(bob, 2*rows); return x.conn.Failed },
+		"page":               func(x *tx) error { return x.Page(bob, 500, limit, func(store.Item) bool { return true }) },
+		"enrolment":          func(x *tx) error { _, err := x.Enrolment(storetest.Key("999")); return err },
+		"name":               func(x *tx) error { _, err := x.LiveByName("h999", limit); return err },
+		"account":            func(x *tx) error { _, err := x.AccountQueues("acme", storetest.Key("relay")); return err },
+		"state":              func(x *tx) error { _, err := x.StateNames("index/50", "index/50", 500); return err },
+		"log":                func(x *tx) error { _, err := x.Log("op0", 0, 1); return err },
+		"expired":            func(x *tx) error { _, err := x.Expired(at, later, limit); return err },
+		"trace":              func(x *tx) error { _, err := x.Copies("999", limit); return err },
 		"redeliver": func(x *tx) error {
 			_, err := x.WasAcked(store.DedupKey{Sender: alice, ItemID: "999", Target: bob})
 			return err
@@ -125,4 +129,52 @@ func TestPruningReadsOnlyWhatItDeletes(t *testing.T) {
 	update(t, s, prune)
 	add(2, 100)
 	update(t, s, prune)
+}
+
+// An open snapshot, such as a backup's, keeps every version of the rows that each commit changes.
+func TestCostDoesNotGrowDuringASnapshot(t *testing.T) {
+	t.Parallel()
+	server := postgrestest.Shared(t)
+	db := newDatabase(t, server)
+	if err := open(t, db.direct).Close(); err != nil { // creates the tables
+		t.Fatal(err)
+	}
+	connect := func() *pgx.Conn {
+		c := testkit.Must(pgx.Connect(t.Context(), db.direct))
+		t.Cleanup(func() { closeConn(c.PgConn()) })
+		return c
+	}
+	snapshot, statistics := connect(), connect()
+	testkit.Must(snapshot.Exec(t.Context(), beginSnapshot+"; SELECT 1"))
+	query := func(sql string) (n int64) {
+		if err := statistics.QueryRow(t.Context(), sql).Scan(&n); err != nil {
+			t.Fatal(err)
+		}
+		return n
+	}
+	pagesRead := func() int64 {
+		testkit.WaitUntil(t, "closed sessions have reported their statistics", func() bool {
+			return query("SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND backend_type = 'client backend'") == 2
+		})
+		return query("SELECT CAST(sum(heap_blks_hit + heap_blks_read) AS bigint) FROM pg_statio_user_tables WHERE relname IN ('writer', 'totals')")
+	}
+	costOfMail := func(name string) int64 {
+		before, s := pagesRead(), open(t, db.direct)
+		for i := range 40 {
+			update(t, s, push(fmt.Sprint(name, i)))
+			queued(t, s)
+		}
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+		return pagesRead() - before
+	}
+	early := costOfMail("early")
+	server.Exec(t, db.direct, `DO $$ BEGIN FOR i IN 1..3000 LOOP
+		UPDATE `+schema+`.writer SET commits = commits + 1;
+		UPDATE `+schema+`.totals SET value = value WHERE name IN ('items', 'bytes');
+	END LOOP; END $$`)
+	if late := costOfMail("late"); early == 0 || late > 2*early {
+		t.Errorf("mail read %d pages after 3,000 commits, and %d before them; want about the same", late, early)
+	}
 }

@@ -56,7 +56,7 @@ func (t *tx) SetLease(l store.Lease) error {
 		l.Expires = l.Expires.UTC()
 	}
 	t.state.lease = l
-	return t.conn.Send("UPDATE writer SET lease_holder = ?, lease_term = ?, lease_expires = ? WHERE one", l.Holder, l.Term, l.Expires)
+	return t.conn.Send("UPDATE writer SET lease_holder = ?, lease_term = ?, lease_expires = ?"+whereLocked, l.Holder, l.Term, l.Expires)
 }
 
 func (r sharedReader) queryEntries(kind, where string, args ...any) (list []store.Entry, err error) {

@@ -11,8 +11,13 @@ import (
 )
 
 const (
-	nowMillis  = "CAST(extract(epoch FROM clock_timestamp()) * 1000 AS bigint)"
-	lockWriter = "SELECT FROM writer WHERE one FOR UPDATE"
+	nowMillis = "CAST(extract(epoch FROM clock_timestamp()) * 1000 AS bigint)"
+	// fromWriter selects the table's only row. While a backup or another old snapshot is open, PostgreSQL
+	// keeps every version of it. A backward scan usually finds the newest at once; a lookup by key checks them all.
+	fromWriter = " FROM writer ORDER BY one DESC LIMIT 1"
+	lockWriter = "SELECT" + fromWriter + " FOR UPDATE"
+	// whereLocked finds that row for an update. It requires the write lock, which keeps the row in place.
+	whereLocked = " WHERE ctid = (SELECT ctid" + fromWriter + ")"
 )
 
 // selectState returns the query for a writerRow, given an expression for the server's ID.
@@ -21,7 +26,7 @@ const (
 func selectState(server string) string {
 	return `SELECT version, commits, stamp, hosts_stamp, nullif(server, $1), nullif(lease_holder, $2), lease_term, lease_expires,
 		nullif(coalesce((SELECT v FROM meta WHERE k = 'relay_pubkey'), ''), $3), ` + nowMillis + `, nullif(` + server + `, server),
-		current_setting('default_transaction_read_only') = 'on' FROM writer WHERE one`
+		current_setting('default_transaction_read_only') = 'on'` + fromWriter
 }
 
 var stableColumns = [...]int{4, 5, 8}

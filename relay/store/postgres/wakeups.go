@@ -109,7 +109,7 @@ func (w *watcher) readWakeups() (st writerRow, err error) {
 	w.session.begin("")
 	w.store.readState(w.session, &st, func() error { return w.store.refuseRewound(st) })
 	results, err := w.session.Query(tables.Statement{
-		Query: `SELECT n, hosts FROM generate_series(CAST(?1 AS bigint) + 1, least((SELECT commits FROM writer WHERE one), ?1 + ?2 / 2)) g
+		Query: `SELECT n, hosts FROM generate_series(CAST(?1 AS bigint) + 1, least((SELECT commits` + fromWriter + `), ?1 + ?2 / 2)) g
 			JOIN wakeups ON slot = g % ?2 AND n = g WHERE stamp <> ?3`,
 		Args: []driver.Value{w.through, int64(ringSize), id},
 	})

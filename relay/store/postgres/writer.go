@@ -242,7 +242,7 @@ func (w *writer) sendCommit(scope tables.Scope, routine bool) error {
 	if routine {
 		st.stamp = w.state.stamp&changeBits | st.stamp&^changeBits
 	}
-	w.session.enqueue("UPDATE writer SET commits = ?, stamp = ?, hosts_stamp = ?, server = ? WHERE one",
+	w.session.enqueue("UPDATE writer SET commits = ?, stamp = ?, hosts_stamp = ?, server = ?"+whereLocked,
 		[]driver.Value{st.commits, st.stamp, int64(st.hostsStamp), st.lastServer}, nil)
 	w.store.sendWakeups(w.session, st.commits, w.tx, scope >= tables.SomeHosts && !routine)
 	began := time.Now()

@@ -13,7 +13,6 @@ var (
 	upsertQueues   = forManyRows(upsert("seqs", "target_pubkey", "target_pubkey, next_seq, items, bytes, mib, held_items, held_bytes, oldest"))
 	upsertShares   = forManyRows(upsert("shares", "target_pubkey, sender_pubkey", "target_pubkey, sender_pubkey, items, bytes"))
 	upsertAccounts = forManyRows(upsert("accounts", "account", "account, items, bytes"))
-	upsertTotals   = forManyRows(upsert("totals", "name", "name, value"))
 )
 
 // flush writes the changed counters. If a call flushes and then fails, revertCall also restores
@@ -50,14 +49,18 @@ func (c *counters) flush() error {
 	}); err != nil {
 		return err
 	}
-	return flushAll(c, c.totals, upsertTotals(), func(rows *rowBatch, k string, v *counter[int64]) error {
-		return writeIfChanged(c, v, func(n int64) error {
-			if db.remote == nil {
-				return db.Send("UPDATE totals SET value = ? WHERE name = ?", n, k)
-			}
-			return rows.addRow(k, n)
-		})
-	})
+	return c.flushTotals()
+}
+
+func (c *counters) flushTotals() error {
+	db := c.r.Conn
+	update := "UPDATE totals SET value = ?2" + db.whereTotal()
+	for name, total := range c.totals {
+		if err := writeIfChanged(c, total, func(n int64) error { return db.Send(update, name, n) }); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (c *counters) flushQueues() error {

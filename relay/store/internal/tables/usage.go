@@ -18,8 +18,19 @@ func AddUsage(a, b store.Usage) store.Usage {
 
 func negateUsage(u store.Usage) store.Usage { return store.Usage{Items: -u.Items, Bytes: -u.Bytes} }
 
+// whereTotal selects the row of totals that ?1 names. On PostgreSQL, an update with it requires the write lock.
+//
+// Most commits change these rows, and PostgreSQL keeps all their versions while an old snapshot is open.
+// A backward scan usually finds the newest at once; a lookup with "=" checks them all.
+func (c *Conn) whereTotal() string {
+	if c.remote == nil {
+		return " WHERE name = ?1"
+	}
+	return " WHERE ctid = (SELECT ctid FROM totals WHERE name BETWEEN ?1 AND ?1 ORDER BY name DESC LIMIT 1)"
+}
+
 func (r Reader) readTotal(name string) (int64, error) {
-	return r.Conn.Int("SELECT value FROM totals WHERE name = ?", name)
+	return r.Conn.Int("SELECT value FROM totals"+r.Conn.whereTotal(), name)
 }
 
 func (t *Tx) readTotal(name string) (int64, error) { return currentValue(t.counters.loadTotal(name)) }
