@@ -152,6 +152,8 @@ func TestLookupOfManyFormerKeysIsOneRequest(t *testing.T) {
 			}))
 		}
 		p.stop[p.beta]()
+		// The new sender list changes the peers' tag, which causes a lookup when the open poll ends.
+		p.pass(maxStream + time.Minute)
 		lookupsInAMinute := func() int {
 			p.link.takeCounts()
 			p.alpha.relay.requestRotationLookup()
