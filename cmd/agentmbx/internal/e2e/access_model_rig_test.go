@@ -100,7 +100,9 @@ func (d *modelRelay) env() []string {
 func (d *modelRelay) serve() bool {
 	d.started = time.Now().Truncate(time.Millisecond)
 	cmd := program(d.t, "relay", "serve")
-	cmd.Env = slices.Concat(cmd.Env, d.env(), d.repair)
+	// A restore closes and reopens the listeners. Meanwhile, another socket could take a port that is not reserved.
+	ports := []string{"MBX_RELAY_PORT=" + testkit.ReservePort(d.t).String(), "MBX_ADMIN_LISTEN=" + testkit.ReservePort(d.t).Addr()}
+	cmd.Env = slices.Concat(cmd.Env, d.env(), ports, d.repair)
 	p := launch(d.t, cmd)
 	d.process = p
 	serving := false
