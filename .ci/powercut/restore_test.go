@@ -74,7 +74,11 @@ func TestRestoreWithRestart(t *testing.T) {
 			restore.stop() // it would wait for a relay that has exited
 			return restore.field("to")
 		}, c.check)
-		p.prepare = func() { r = m.startRelay() }
+		p.prepare = func() {
+			r = m.startRelay()
+			// Each attempt starts from the same disk. Once its heartbeat is ten minutes old, the start changes the epoch.
+			c.old.epoch = r.info.Epoch
+		}
 		m.sweep(p)
 	})
 }
