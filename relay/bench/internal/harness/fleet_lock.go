@@ -20,7 +20,7 @@ type lockUse struct {
 
 // measureLock calls do, and records the replicas' use of the write lock meanwhile.
 //
-// A busy replica takes seconds to answer, with counters from the start of the request. So each reading
+// A busy replica takes seconds to respond, and its counters date from the start of the request. So each reading
 // counts from its start, and do does not wait for the first.
 func (r *fleetRun) measureLock(ctx context.Context, do func() error) error {
 	if !r.replicas {
@@ -50,7 +50,7 @@ func (r *fleetRun) measureLock(ctx context.Context, do func() error) error {
 	return err
 }
 
-// readLockUse asks all replicas at once, and adds up their answers.
+// readLockUse reads the metrics of all replicas concurrently, and returns their sum.
 func (r *fleetRun) readLockUse(ctx context.Context) (sum lockUse, err error) {
 	addresses := *r.addresses.Load()
 	uses := make([]lockUse, len(addresses))

@@ -13,7 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
-// The replicas answer the first reading only when all have been asked and the measured work has begun.
+// The replicas respond to the first reading only when each has received its request and the measured work has begun.
 func TestSlowReplicasDoNotDelayTheMeasurementOfTheLock(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
