@@ -15,7 +15,10 @@ import (
 // mcpCorrections lists the intended differences from a release, by its index. Copy each from the
 // failure of TestMCP, with a comment that gives the reason. The changelog must announce it.
 var mcpCorrections = map[int][]string{
-	v0100: {},
+	v0100: {
+		// The wait reported a timeout after 3 of its 40 seconds.
+		"wait after a progress note: timed_out_early: got false; want true",
+	},
 }
 
 // TestMCP has the same conversation with the latest release and with the working tree.

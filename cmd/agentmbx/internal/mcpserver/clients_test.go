@@ -180,6 +180,23 @@ func TestNextWaitNamesWhatADroppedWaitTook(t *testing.T) {
 	testkit.EqualSlices(t, "unfinished after a read and an ack", c.call("mbx_wait", noWait).Unfinished, nil)
 }
 
+// The answer comes after the 3 seconds at which version 0.10.0 reported a timeout.
+//
+//test:slow
+func TestWaitGoesOnAfterAnOpenProgressNote(t *testing.T) {
+	t.Parallel()
+	h := newRunningHost(t)
+	c, tester := connect(t, h), h.Agent("tester")
+	task := c.call("mbx_send", `{"to":["tester@alpha"],"subject":"s","body":"b","needs_reply":true}`).ID
+	note := testkit.Must(tester.Reply(t.Context(), task, host.Draft{Kind: "status"}, false)).ID
+	testkit.Equal(t, "first message", c.call("mbx_wait", `{"thread":%q}`, task).messageID(), note)
+	answer := make(chan string, 1)
+	time.AfterFunc(5*time.Second, func() { answer <- testkit.Must(tester.Reply(t.Context(), task, host.Draft{}, true)).ID })
+	got := c.call("mbx_wait", `{"thread":%q}`, task)
+	testkit.Equal(t, "second message", got.messageID(), testkit.Receive(t, "the answer", answer))
+	testkit.EqualSlices(t, "unfinished", got.Unfinished, []string{note})
+}
+
 func TestSchemasUseOnlyCommonForms(t *testing.T) {
 	t.Parallel()
 	rare := regexp.MustCompile(`"type":\[|"(\$ref|anyOf|oneOf|allOf|const)":|":true[,}]`)

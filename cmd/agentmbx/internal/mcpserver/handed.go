@@ -20,18 +20,8 @@ type handedMail struct {
 }
 
 type handedMessage struct {
-	id       string
-	claims   int
-	reported bool // a later wait has named it
-}
-
-func (m handedMessage) isUnreported() bool { return !m.reported }
-
-// hasUnreported is much cheaper than unfinished, which reads each message.
-func (h *handedMail) hasUnreported() bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return slices.ContainsFunc(h.list, handedMessage.isUnreported)
+	id     string
+	claims int
 }
 
 func (h *handedMail) add(m host.Message) {
@@ -47,9 +37,9 @@ func (h *handedMail) forget(id string) {
 	h.list = slices.DeleteFunc(h.list, func(m handedMessage) bool { return m.id == id })
 }
 
-// unfinished returns the messages that are still leased to this client. If thread is not empty,
-// they belong to it.
-func (h *handedMail) unfinished(ctx context.Context, a host.Agent, thread string) (open []handedMessage, err error) {
+// unfinished returns the IDs of the messages that are still leased to this client, oldest first.
+// If thread is not empty, they belong to it.
+func (h *handedMail) unfinished(ctx context.Context, a host.Agent, thread string) (ids []string, err error) {
 	h.mu.Lock()
 	list := slices.Clone(h.list)
 	h.mu.Unlock()
@@ -66,24 +56,8 @@ func (h *handedMail) unfinished(ctx context.Context, a host.Agent, thread string
 		case !stillLeased || m.SenderRemoved:
 			h.forget(handed.id)
 		case thread == "" || thread == m.Thread || thread == m.ID:
-			open = append(open, handed)
+			ids = append(ids, handed.id)
 		}
 	}
-	return open, nil
-}
-
-// report returns the IDs of the oldest few of open, and marks all of them as reported.
-func (h *handedMail) report(open []handedMessage) (ids []string) {
-	const maxReported = 3
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for i := range h.list {
-		if slices.Contains(open, h.list[i]) {
-			h.list[i].reported = true
-		}
-	}
-	for _, m := range open[:min(len(open), maxReported)] {
-		ids = append(ids, m.id)
-	}
-	return ids
+	return ids, nil
 }

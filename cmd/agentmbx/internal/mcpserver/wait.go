@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -28,9 +27,8 @@ type waitResult struct {
 
 var errDaemonStopped = errors.New("the daemon is not running, so no mail moves between hosts: ask your user to run agentmbx daemon")
 
-// reminderDelay is how long a wait lasts if it has yet to report a message that an earlier one took.
-// It is not zero, because a client may knowingly take several messages before it finishes one.
-const reminderDelay = 3 * time.Second
+// maxUnfinished is how many unfinished messages a result lists.
+const maxUnfinished = 3
 
 func (s *server) wait(ctx context.Context, a host.Agent, in waitArgs) (r waitResult, err error) {
 	m, daemon, errNext := s.next(ctx, a, in)
@@ -47,7 +45,7 @@ func (s *server) wait(ctx context.Context, a host.Agent, in waitArgs) (r waitRes
 		return r, err
 	}
 	var notes []string
-	if r.Unfinished = s.handed.report(unfinished); len(r.Unfinished) > 0 {
+	if r.Unfinished = unfinished[:min(len(unfinished), maxUnfinished)]; len(r.Unfinished) > 0 {
 		notes = append(notes, "an earlier mbx_wait took "+r.Unfinished[0]+", which is still open: if you did not see it, get it with mbx_read")
 	}
 	switch {
@@ -59,10 +57,12 @@ func (s *server) wait(ctx context.Context, a host.Agent, in waitArgs) (r waitRes
 		return waitResult{Message: &shown, Unfinished: r.Unfinished, Note: strings.Join(notes, "; ")}, err
 	case unanswerable && len(notes) == 0:
 		return r, errNext
-	case !unanswerable && !daemon.Runs:
+	case unanswerable:
+		return r, fmt.Errorf("%s; apart from that, %w", notes[0], errNext)
+	case !daemon.Runs:
 		return r, fmt.Errorf("%s, and %w", strings.Join(append(notes, "no mail has arrived"), "; "), errDaemonStopped)
 	case len(notes) > 0:
-		r.TimedOut, r.Note = true, notes[0]
+		r.Note = notes[0]
 	default:
 		r.Note, err = a.ExplainNoMail(ctx, in.Thread)
 	}
@@ -77,20 +77,13 @@ func (s *server) next(ctx context.Context, a host.Agent, in waitArgs) (m host.Me
 			return m, daemon, err
 		}
 	}
-	began, seconds := time.Now(), min(time.Duration(in.Timeout), maxWait/time.Second)
+	seconds := min(time.Duration(in.Timeout), maxWait/time.Second)
 	w := &host.Wait{Timeout: max(seconds*time.Second, time.Nanosecond), Idle: func(status host.DaemonStatus) error {
 		daemon = status
 		if status.Missing { // a host without peers gets all its mail without a daemon
 			return host.ErrNoMail
 		}
-		if time.Since(began) < reminderDelay || !s.handed.hasUnreported() {
-			return nil
-		}
-		unfinished, err := s.handed.unfinished(ctx, a, in.Thread)
-		if slices.ContainsFunc(unfinished, handedMessage.isUnreported) {
-			return host.ErrNoMail
-		}
-		return err
+		return nil
 	}}
 	m, err = a.Next(ctx, host.NextQuery{Thread: in.Thread, Client: s.questions.client, Lease: time.Duration(in.Lease) * time.Second, Wait: w})
 	return m, daemon, err
