@@ -1,7 +1,9 @@
 package docs_test
 
 import (
+	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -45,4 +47,42 @@ agentmbx ack "$id" --mailbox owner`},
 		served := testkit.Must(os.ReadFile(filepath.Join(s.dir, "state", client+".tools")))
 		testkit.EqualSlices(t, client+"'s tools", strings.Fields(string(served)), documented)
 	}
+}
+
+// TestWorkerService follows the guide's steps, and then starts the worker with the folder and the
+// variables that systemd would take from the unit and its override.
+//
+//test:slow
+func TestWorkerService(t *testing.T) {
+	t.Parallel()
+	requireProgram(t, "bash", "install")
+	blocks := read(t, "docs/hosts/workers.md").blocks
+	steps := blocks[slices.IndexFunc(blocks, func(b block) bool { return b.section == "Run a worker as a service" })].text
+	home, program := t.TempDir(), testkit.Program(t)
+	shell := func(script string) string {
+		cmd := exec.Command("bash", "-ec", script, program)
+		cmd.Dir, cmd.Env = home, []string{"HOME=" + home, "PATH=" + home + "/my tools:/usr/bin:/bin"}
+		out, err := cmd.CombinedOutput()
+		testkit.Succeeds(t, string(out), err)
+		return string(out)
+	}
+	shell(`"$0" init --name desk; systemctl() { :; }
+printf '#!/bin/sh\npwd\n' | install -D /dev/stdin "my tools/runtime"; echo '#!/usr/bin/env runtime' >agent.py
+` + steps)
+
+	unit := testkit.Must(os.ReadFile(filepath.Join(root, "docs/install/agentmbx-work@.service")))
+	override := testkit.Must(os.ReadFile(filepath.Join(home, ".config/systemd/user/agentmbx-work@reviewer.service.d/override.conf")))
+	settings := map[string]string{}
+	for line := range strings.Lines(strings.NewReplacer("%h", home, "%i", "reviewer").Replace(string(unit) + string(override))) {
+		name, value, _ := strings.Cut(strings.Trim(strings.TrimPrefix(line, "Environment="), "\"\n"), "=")
+		settings[name] = value
+	}
+	service := exec.Command(program, strings.Fields(os.Expand(settings["ExecStart"], func(name string) string { return settings[name] }))[1:]...)
+	service.Dir, service.Env = settings["WorkingDirectory"], []string{"HOME=" + home, "PATH=" + settings["PATH"]}
+	worker := testkit.Start(t, service)
+	worker.WaitForText("ready", 1)
+	testkit.Contains(t, "the task's folder", shell(`"$0" send reviewer --subject s --body b --wait-reply --timeout 5m --raw`), "/work/reviewer\n")
+	testkit.Equal(t, "warnings", strings.Contains(worker.Output.String(), "WARN"), false)
+	shell(`"$0" mailbox remove reviewer`)
+	testkit.Equal(t, "exit code", fmt.Sprint(worker.Wait()), settings["RestartPreventExitStatus"])
 }

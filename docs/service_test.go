@@ -175,11 +175,11 @@ func TestHostServiceFiles(t *testing.T) {
 	}
 
 	requireProgram(t, "systemd-analyze")
-	for unit, own := range map[string]string{"agentmbx.service": "Type=notify", "agentmbx-work@.service": "KillMode=mixed"} {
+	for unit, own := range map[string][]string{"agentmbx.service": {"Type=notify"}, "agentmbx-work@.service": {"KillMode=mixed", "RestartPreventExitStatus=4"}} {
 		if b, err = os.ReadFile(filepath.Join(root, "docs/install", unit)); err != nil {
 			t.Fatal(err)
 		}
-		for _, line := range []string{own, "Restart=on-failure", "StartLimitIntervalSec=0"} {
+		for _, line := range append(own, "Restart=on-failure", "StartLimitIntervalSec=0") {
 			if !strings.Contains(string(b), "\n"+line+"\n") {
 				t.Errorf("%s lacks %s", unit, line)
 			}

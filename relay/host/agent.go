@@ -33,6 +33,15 @@ func (a Agent) CheckMailbox(ctx context.Context) error {
 	return err
 }
 
+// CheckNotRemoved returns ErrNoMailbox if a user has removed the mailbox, and has not added it again.
+func (a Agent) CheckNotRemoved(ctx context.Context) error {
+	removed, err := hostdb.Load(ctx, a.host.db, hostdb.WasMailboxRemoved, a.Mailbox())
+	if removed {
+		return fmt.Errorf("%[1]s: %[2]w, because it was removed: to use it again, run agentmbx mailbox add %[1]s", a.Mailbox(), ErrNoMailbox)
+	}
+	return err
+}
+
 // InboxQuery selects messages for [Agent.Inbox].
 type InboxQuery struct {
 	After string // start after this message

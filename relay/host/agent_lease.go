@@ -28,9 +28,9 @@ func checkLease(d time.Duration) error {
 
 // newLease returns a lease for d from now. It does not use the transaction's time, which precedes
 // the wait for the write lock. It starts early to cover others' waits and small corrections of the clock.
-func (h *Host) newLease(d time.Duration, claims int) hostdb.Lease {
+func (h *Host) newLease(d time.Duration, claims, failures int) hostdb.Lease {
 	now := h.now()
-	return hostdb.Lease{From: now.Add(-5 * time.Minute).UnixMilli(), Until: now.Add(d).UnixMilli(), Claims: claims}
+	return hostdb.Lease{From: now.Add(-5 * time.Minute).UnixMilli(), Until: now.Add(d).UnixMilli(), Claims: claims, Failures: failures}
 }
 
 // NextQuery selects a message for [Agent.Next].
@@ -45,6 +45,24 @@ type NextQuery struct {
 	// SkipAwaited leaves replies and notices alone while an older message is leased, because the
 	// work on that message may be waiting for them.
 	SkipAwaited bool
+
+	// Cursor, if not nil, keeps the cost of repeated calls with SkipAwaited from growing with the
+	// mail that they skip. It has no effect with Thread.
+	Cursor *NextCursor
+}
+
+// A NextCursor remembers what [Agent.Next] has skipped in one mailbox. Start with the zero value,
+// and use it for one call at a time.
+type NextCursor struct{ skipped hostdb.ClaimCursor }
+
+// claimCursor returns the cursor for one call of Next, or nil if the query cannot use one.
+func (q NextQuery) claimCursor() *hostdb.ClaimCursor {
+	if !q.SkipAwaited || q.Thread != "" {
+		return nil
+	}
+	cursor := &cmp.Or(q.Cursor, &NextCursor{}).skipped
+	cursor.Rewind() // the caller may have opened host.db again
+	return cursor
 }
 
 // Next leases the oldest message that is not acked, withheld or leased, marks it as read and returns it
@@ -55,6 +73,7 @@ func (a Agent) Next(ctx context.Context, q NextQuery) (Message, error) {
 		a.host.addIndexes(ctx)
 	}
 	var page Page[Message]
+	cursor := q.claimCursor()
 	err := a.repeatUntilMail(ctx, q.Wait, func() (found bool, err error) {
 		var ended error // checked first, because a peer can reply and then leave
 		if q.Wait != nil && q.Thread != "" {
@@ -62,7 +81,7 @@ func (a Agent) Next(ctx context.Context, q NextQuery) (Message, error) {
 		}
 		page, err = a.claim(ctx, claimQuery{
 			ClaimFilter: hostdb.ClaimFilter{Thread: q.Thread, Client: q.Client, SkipAwaited: q.SkipAwaited},
-			limit:       1, lease: cmp.Or(q.Lease, DefaultLease), read: true,
+			limit:       1, lease: cmp.Or(q.Lease, DefaultLease), read: true, cursor: cursor,
 		})
 		if len(page.Messages) > 0 {
 			return true, nil
@@ -86,6 +105,8 @@ type claimQuery struct {
 	limit int
 	lease time.Duration
 	read  bool // mark the messages as read, and include their bodies
+
+	cursor *hostdb.ClaimCursor // if not nil, limit is 1
 }
 
 // claim leases the messages that q selects. It takes no write lock if there are none.
@@ -130,6 +151,13 @@ func (a Agent) findClaimable(t *tx, q claimQuery, limit int) ([]string, error) {
 		return nil, err
 	}
 	q.Mailbox, q.After = a.Mailbox(), after
+	if q.cursor != nil {
+		id, err := q.cursor.First(t, q.ClaimFilter)
+		if id == "" {
+			return nil, err
+		}
+		return []string{id}, err
+	}
 	if q.Thread != "" {
 		q.Thread, err = a.findThread(t, q.Thread)
 		if errors.Is(err, ErrNoMessage) { // its first message may be on its way
@@ -148,7 +176,7 @@ func (a Agent) claimMessage(t *tx, id string, q claimQuery) (Message, error) {
 	if err != nil {
 		return Message{}, err
 	}
-	if err := fact.Save(t, a.host.newLease(q.lease, earlier.Claims+1)); err != nil {
+	if err := fact.Save(t, a.host.newLease(q.lease, earlier.Claims+1, earlier.Failures)); err != nil {
 		return Message{}, err
 	}
 	m, _, err := loadDelivery(t, a.Mailbox(), id)
@@ -174,9 +202,9 @@ func (a Agent) SetLease(ctx context.Context, id string, d time.Duration) error {
 		if err != nil || m.State == StateAcked {
 			return err
 		}
-		lease := a.host.newLease(d, m.Claims)
+		lease := a.host.newLease(d, m.Claims, m.Failures)
 		if d == 0 {
-			lease, t.Delivered = hostdb.Lease{Claims: m.Claims}, true
+			lease, t.Delivered = hostdb.Lease{Claims: m.Claims, Failures: m.Failures}, true
 		}
 		return hostdb.LeaseOn(id, a.Mailbox()).Save(t, lease)
 	})
@@ -191,12 +219,33 @@ func (a Agent) Unclaim(ctx context.Context, claimed ...Message) error {
 			fact := hostdb.LeaseOn(m.ID, a.Mailbox())
 			lease, err := fact.Load(t)
 			if err == nil && lease.Claims > 0 && lease.Claims == m.Claims {
-				err = fact.Save(t, hostdb.Lease{Claims: m.Claims - 1})
+				err = fact.Save(t, hostdb.Lease{Claims: m.Claims - 1, Failures: lease.Failures})
 			}
 			if err != nil {
 				return err
 			}
 		}
 		return nil
+	})
+}
+
+// Postpone counts a failure of the work on a leased message, and offers the message again after
+// delay. Unlike a lease that runs out, that does not count in Claims. It reports false, and does
+// nothing, if the message is acked or has had a reply other than a progress note.
+func (a Agent) Postpone(ctx context.Context, id string, delay time.Duration) (postponed bool, err error) {
+	if err := checkLease(delay); err != nil {
+		return false, err
+	}
+	return hostdb.WriteValue(ctx, a.host.db, func(t *tx) (bool, error) {
+		m, _, err := loadDelivery(t, a.Mailbox(), id)
+		if err != nil || m.State == StateAcked {
+			return false, err
+		}
+		if answer, err := hostdb.AnswerTo(id, a.Mailbox()).Load(t); err != nil || answer.ID != "" {
+			return false, err
+		}
+		lease := a.host.newLease(delay, max(m.Claims-1, 0), m.Failures+1)
+		lease.IsDelay, t.Delivered = true, true // the mail that this message held back is free now
+		return true, hostdb.LeaseOn(id, a.Mailbox()).Save(t, lease)
 	})
 }

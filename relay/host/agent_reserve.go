@@ -12,7 +12,7 @@ const replyLease = time.Minute
 
 // leaseReplies keeps the replies to a sent message for client, or for WaitForReply if client is empty.
 func (a Agent) leaseReplies(t *tx, id, client string) error {
-	lease := a.host.newLease(replyLease, 0)
+	lease := a.host.newLease(replyLease, 0, 0)
 	lease.Client = client
 	return hostdb.LeaseOnReplies(id, a.Mailbox()).Save(t, lease)
 }

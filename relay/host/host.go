@@ -74,6 +74,10 @@ type Options struct {
 	// OnLockWait, if not nil, is called from another goroutine when a write has waited a few
 	// seconds for another process.
 	OnLockWait func()
+
+	// IsOwnTask, if not nil, reports whether this process belongs to the command that a worker
+	// runs for a message. A failed reply from any other process stops that command.
+	IsOwnTask func(mailbox, id string) (bool, error)
 }
 
 func (o Options) nowFunc() func() time.Time {

@@ -198,7 +198,7 @@ func (h *Host) advanceDelivery(t *tx, mailbox, id, state, note, did string) (m M
 		return m, false, err
 	}
 	if state == StateAcked {
-		m.LeasedUntil, m.Claims = time.Time{}, 0
+		m.LeasedUntil, m.Claims, m.Failures = time.Time{}, 0, 0
 		if err := hostdb.LeaseOn(id, mailbox).Delete(t); err != nil {
 			return m, false, err
 		}

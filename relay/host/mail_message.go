@@ -36,6 +36,7 @@ type Message struct {
 
 	LeasedUntil time.Time `json:"leased_until,omitzero"` // zero unless a worker has it now
 	Claims      int       `json:"claims,omitempty"`      // how often workers have taken it, until it is acked
+	Failures    int       `json:"failures,omitempty"`    // how often a worker has failed and postponed it, until it is acked
 
 	// SenderRemoved means that its host was removed while it was open, so it is withheld from workers.
 	SenderRemoved bool `json:"sender_removed,omitempty"`
@@ -146,7 +147,7 @@ func messageIn(t *tx, d hostdb.Delivery) (m Message, err error) {
 		return m, nil
 	}
 	lease, err := hostdb.LeaseOn(d.Msg, d.Mailbox).Load(t)
-	m.Claims = lease.Claims
+	m.Claims, m.Failures = lease.Claims, lease.Failures
 	if lease.Holds(t.Now) {
 		m.LeasedUntil = time.UnixMilli(lease.Until).UTC()
 	}

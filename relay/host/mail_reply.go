@@ -21,45 +21,80 @@ func (h *Host) Reply(ctx context.Context, mailbox, id string, d Draft) (Sent, er
 	return h.reply(ctx, mailbox, id, StateRead, d)
 }
 
-// reply sends a reply and raises the message to state, in one transaction. For StateAcked, it
-// sends nothing if the mailbox has already both answered and acked the message, or if the sender
-// is no longer paired. A progress note does not count as the final reply.
+// reply is storeReply in its own transaction. A failed reply also stops the command that a worker
+// is running for the message, unless that command is the caller.
 func (h *Host) reply(ctx context.Context, mailbox, id, state string, d Draft) (Sent, error) {
 	if err := d.checkBodySize(); err != nil {
 		return Sent{}, err
 	}
-	defer h.requestTick()
-	return hostdb.WriteValue(ctx, h.db, func(t *tx) (Sent, error) {
-		m, changed, err := h.advanceDelivery(t, mailbox, id, state, "", "")
-		if err := cmp.Or(err, m.checkReadable()); err != nil {
+	stops := d.Failed && !isProgressNote(d, state)
+	if stops && h.opts.IsOwnTask != nil {
+		own, err := h.opts.IsOwnTask(mailbox, id)
+		if err != nil {
 			return Sent{}, err
 		}
-		if m.Kind == "alert" && m.From == h.alertAddress() {
-			return Sent{}, fmt.Errorf("%w: %s is an alert from this host, which takes no replies: ack it instead", ErrBadMail, id)
-		}
-		answer := hostdb.AnswerTo(id, mailbox)
-		if state == StateAcked && !changed {
-			earlier, err := answer.Load(t)
-			followsNote := earlier.IsNote && d.Kind != "status"
-			isRepeat := earlier.ID != "" && !followsNote
-			if err != nil || isRepeat {
-				return Sent{ID: earlier.ID, Local: earlier.Local, Hosts: earlier.Hosts, Repeated: true}, err
-			}
-		}
-		if state == StateAcked {
-			if s, err := checkFormerPeer(t, m); err != nil || s.NotSent {
-				return s, err
-			}
-		}
-		d.From, d.To, d.ReplyTo, d.Thread = mailbox, []string{m.From}, id, cmp.Or(m.Thread, wireID(id))
-		d.Kind, d.Subject = cmp.Or(d.Kind, "reply"), cmp.Or(d.Subject, replySubject(m.Subject))
-		s, err := h.queueMessage(t, d)
-		isProgressNote := d.Kind == "status" && state != StateAcked
-		if err != nil || isProgressNote {
+		stops = !own
+	}
+	defer h.requestTick()
+	return hostdb.WriteValue(ctx, h.db, func(t *tx) (Sent, error) {
+		s, err := h.storeReply(t, mailbox, id, state, d)
+		if err != nil || !stops || s.Repeated {
 			return s, err
 		}
-		return s, answer.Save(t, hostdb.Answer{ID: s.ID, Local: s.Local, Hosts: s.Hosts, IsNote: d.Kind == "status"})
+		return s, requestStop(t, mailbox, id)
 	})
+}
+
+func isProgressNote(d Draft, state string) bool { return d.Kind == "status" && state != StateAcked }
+
+// storeReply sends a reply and raises the message to state. For StateAcked, it sends nothing if
+// the mailbox has already both answered and acked the message, or if the sender is no longer
+// paired. A progress note does not count as the final reply.
+func (h *Host) storeReply(t *tx, mailbox, id, state string, d Draft) (Sent, error) {
+	m, changed, err := h.advanceDelivery(t, mailbox, id, state, "", "")
+	if err := cmp.Or(err, m.checkReadable()); err != nil {
+		return Sent{}, err
+	}
+	if m.Kind == "alert" && m.From == h.alertAddress() {
+		return Sent{}, fmt.Errorf("%w: %s is an alert from this host, which takes no replies: ack it instead", ErrBadMail, id)
+	}
+	answer := hostdb.AnswerTo(id, mailbox)
+	if state == StateAcked && !changed {
+		earlier, err := answer.Load(t)
+		followsNote := earlier.IsNote && d.Kind != "status"
+		isRepeat := earlier.ID != "" && !followsNote
+		if err != nil || isRepeat {
+			return Sent{ID: earlier.ID, Local: earlier.Local, Hosts: earlier.Hosts, Repeated: true}, err
+		}
+	}
+	if state == StateAcked {
+		if s, err := checkFormerPeer(t, m); err != nil || s.NotSent {
+			return s, err
+		}
+	}
+	d.From, d.To, d.ReplyTo, d.Thread = mailbox, []string{m.From}, id, cmp.Or(m.Thread, wireID(id))
+	d.Kind, d.Subject = cmp.Or(d.Kind, "reply"), cmp.Or(d.Subject, replySubject(m.Subject))
+	s, err := h.queueMessage(t, d)
+	if err != nil || isProgressNote(d, state) {
+		return s, err
+	}
+	return s, answer.Save(t, hostdb.Answer{ID: s.ID, Local: s.Local, Hosts: s.Hosts, IsNote: d.Kind == "status"})
+}
+
+// requestStop makes a worker stop the command that it is running for a message.
+func requestStop(t *tx, mailbox, id string) error {
+	fact := hostdb.StopsOf(id, mailbox)
+	stops, err := fact.Load(t)
+	if err != nil {
+		return err
+	}
+	return fact.Save(t, stops+1)
+}
+
+// StopRequests counts the failed replies to a message that did not come from the work on it; see
+// Options.IsOwnTask. A worker stops that work when the number rises. id must be a full ID.
+func (a Agent) StopRequests(ctx context.Context, id string) (int, error) {
+	return hostdb.ReadValue(ctx, a.host.db, hostdb.StopsOf(id, a.Mailbox()).Load)
 }
 
 // checkFormerPeer returns a result with NotSent if the host that sent m is no longer paired, even

@@ -70,6 +70,60 @@ func TestWorkExplainsACommandThatCannotRun(t *testing.T) {
 	}
 }
 
+func TestCommandThatFailsItsOwnTaskGoesOn(t *testing.T) {
+	t.Parallel()
+	testkit.RequireLinux(t, "it runs setsid")
+	h := newHome(t, "home")
+	// Each command knows of its task in one way. Both outlast the check that stops a third one.
+	worker := h.startWork(`fail="$0 reply $MBX_TASK_ID --ack --failed --body own"
+		case $(cat) in
+		session) env -u MBX_TASK_ID $fail ;;
+		variable) setsid --wait $fail ;;
+		esac
+		until [ -e "$MBX_HOME/go" ]; do sleep 0.05; done; echo finished >&2`, "--jobs", "3", "--lease", "1s")
+	for _, body := range []string{"session", "variable"} {
+		h.ask("worker", body).want(t, cmdutil.CodeFailed, "own")
+	}
+	id := strings.Fields(h.run("send", "worker", "--subject", "third", "--body", "b"))[0]
+	testkit.WaitUntil(t, "status shows the task", func() bool { return strings.Contains(h.run("status"), id+" from owner@home") })
+	testkit.Contains(t, "status", h.run("status"), "busy with 3 of 3 jobs")
+	h.run("reply", id, "--ack", "--failed", "--body", "outside")
+	worker.WaitForText("task stopped", 1)
+	testkit.NoError(t, os.WriteFile(filepath.Join(h.dir, "go"), nil, 0o600))
+	worker.WaitForText("finished", 2)
+	worker.Stop()
+}
+
+func TestServiceDoesNotBringBackARemovedMailbox(t *testing.T) {
+	t.Parallel()
+	h := newHome(t, "home")
+	service := func(home string) commandResult {
+		return runProgram(t, nil, "work", "--service", "--home", home, "--mailbox", "worker", "--", "cat")
+	}
+	service(filepath.Join(t.TempDir(), "late")).want(t, cmdutil.CodeFailed, "no host here")
+	h.startWork("cat", "--service").Stop()
+	h.run("mailbox", "remove", "worker")
+	service(h.dir).want(t, cmdutil.CodeNotFound, "it was removed")
+	h.run("send", "worker@home", "--subject", "s", "--body", "arriving mail creates the mailbox")
+	service(h.dir).want(t, cmdutil.CodeNotFound, "it was removed")
+	h.run("mailbox", "add", "worker")
+	h.startWork("cat", "--service").Stop()
+}
+
+func TestWorkWarnsIfItsFolderContainsTheKeys(t *testing.T) {
+	t.Parallel()
+	h, link := newHome(t, "home"), filepath.Join(t.TempDir(), "link")
+	testkit.NoError(t, os.Symlink(filepath.Dir(h.dir), link))
+	for folder, want := range map[string]bool{h.dir: true, filepath.Dir(h.dir): true, link: true, "/": true, t.TempDir(): false} {
+		cmd := program(t, "work", "--home", h.dir, "--mailbox", "worker", "--", "cat")
+		cmd.Dir = folder
+		worker := testkit.Start(t, cmd)
+		worker.WaitForText("ready", 1)
+		worker.Stop()
+		testkit.Equal(t, "warning in "+folder, strings.Contains(worker.Output.String(), "contains this host's keys"), want)
+	}
+}
+
 func TestWaitSentFailsWhileTheMailIsStillHere(t *testing.T) {
 	t.Parallel()
 	relay := serve(t, t.TempDir())

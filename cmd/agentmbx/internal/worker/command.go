@@ -7,8 +7,10 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -17,8 +19,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
-// stopDelay is how long a command has to exit after SIGTERM, and to close its output after it has exited.
+// stopDelay is how long a command's processes have to exit after SIGTERM, and to close its output after it has exited.
 const stopDelay = 5 * time.Second
+
+const envTaskID = "MBX_TASK_ID"
 
 var (
 	errStopped  = errors.New("the command was stopped")
@@ -36,30 +40,29 @@ func (t *task) runCommand(ctx context.Context, out *output) (failure string, err
 	}
 	cmd := exec.CommandContext(ctx, w.Command[0], w.Command[1:]...)
 	cmd.Env = append(os.Environ(), t.variables()...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(t.Body), out, w.Stderr
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(t.Body), out, w.stderr.writer
 	cmd.SysProcAttr, cmd.WaitDelay = processAttributes(), stopDelay
 	stopped := false
+	var stopping sync.WaitGroup
 	cmd.Cancel = func() error {
 		stopped = true
-		return signalGroup(cmd, syscall.SIGTERM)
+		stopping.Go(func() { t.stopSession(session(cmd.Process.Pid)) })
+		return nil
 	}
 	runtime.LockOSThread() // on Linux, the command is killed when the thread that started it ends
 	defer runtime.UnlockOSThread()
-	if err := cmd.Start(); err != nil {
-		if errors.Is(err, syscall.ENOEXEC) {
-			err = fmt.Errorf("%w: a script needs a first line such as #!/bin/sh", err)
-		}
+	if err := t.start(cmd); err != nil {
 		return t.describeStop(ctx, fmt.Errorf("cannot start the command: %w", err))
 	}
+	defer t.publish()()
 	err = cmd.Wait()
-	if wasTerminated(cmd.ProcessState) && !stopped {
-		// At a shutdown, the command may get its signal just before the worker.
-		stopped = backoff.Sleep(ctx, time.Second) != nil
+	stopping.Wait()
+	// At a shutdown, the command may get its signal just before the worker.
+	if wasTerminated(cmd.ProcessState) && !stopped && backoff.Sleep(ctx, time.Second) != nil {
+		stopped = true
+		t.stopSession(t.session)
 	}
 	if stopped {
-		if err := signalGroup(cmd, syscall.SIGKILL); err != nil && !errors.Is(err, os.ErrProcessDone) {
-			t.log.Warn("cannot kill the command's processes", "err", err)
-		}
 		return t.describeStop(ctx, errStopped)
 	}
 	if errors.Is(err, exec.ErrWaitDelay) {
@@ -70,6 +73,45 @@ func (t *task) runCommand(ctx context.Context, out *output) (failure string, err
 		return "The command failed: " + err.Error() + ".", nil
 	}
 	return "", nil
+}
+
+// start starts the command, and records its session in the task's lock file.
+func (t *task) start(cmd *exec.Cmd) error {
+	if err := checkInterpreter(t.worker.Command); err != nil { // an upgrade may have removed it
+		return err
+	}
+	err := cmd.Start()
+	if errors.Is(err, syscall.ENOEXEC) {
+		return fmt.Errorf("%w: a script needs a first line such as #!/bin/sh", err)
+	}
+	if err != nil {
+		return err
+	}
+	t.session = session(cmd.Process.Pid)
+	if err := t.lock.write([]byte(strconv.Itoa(cmd.Process.Pid))); err != nil {
+		t.log.Warn("cannot record the command's process, so its children would outlast this worker's death", "err", err)
+	}
+	return nil
+}
+
+// publish lists the task in the worker's status, until withdraw is called.
+func (t *task) publish() (withdraw func()) {
+	running := RunningTask{ID: t.ID, From: t.From, Subject: t.Subject, StartedAt: t.worker.now()}
+	t.worker.status.update(func(s *Status) { s.Running = append(s.Running, running) })
+	return func() {
+		t.worker.status.update(func(s *Status) {
+			s.Running = slices.DeleteFunc(s.Running, func(other RunningTask) bool { return other.ID == t.ID })
+		})
+	}
+}
+
+func (t *task) stopSession(s session) {
+	if s == 0 { // the time limit ended before the start
+		return
+	}
+	if err := s.stop(); err != nil {
+		t.log.Warn("cannot stop the command's processes", "err", err)
+	}
 }
 
 // describeStop is the result of runCommand for a command that did not run to its end.
@@ -92,25 +134,16 @@ func (t *task) variables() []string {
 	for name, value := range map[string]string{
 		"MBX_HOME":         t.worker.Home,
 		config.EnvAgent:    t.Mailbox,
-		"MBX_TASK_ID":      t.ID,
+		envTaskID:          t.ID,
 		"MBX_TASK_FROM":    display.Line(t.From),
 		"MBX_TASK_SUBJECT": display.Line(t.Subject),
 		"MBX_TASK_THREAD":  display.Line(t.Thread),
 		"MBX_TASK_KIND":    t.Kind,
-		"MBX_TASK_ATTEMPT": strconv.Itoa(t.Claims),
+		"MBX_TASK_ATTEMPT": strconv.Itoa(t.attempt()),
 	} {
 		list = append(list, name+"="+value)
 	}
 	return list
-}
-
-// signalGroup signals a command and the processes that it has started.
-func signalGroup(cmd *exec.Cmd, s syscall.Signal) error {
-	err := syscall.Kill(-cmd.Process.Pid, s)
-	if errors.Is(err, syscall.ESRCH) {
-		return os.ErrProcessDone
-	}
-	return err
 }
 
 // wasTerminated reports whether SIGTERM ended a process, or a program that it ran as a shell.

@@ -9,167 +9,174 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/backoff"
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host"
 )
 
-// task is a message that a worker has leased.
+// task is a message that a worker has leased and locked.
 type task struct {
 	host.Message
-	worker *Worker
-	log    *slog.Logger
+	worker       *Worker
+	log          *slog.Logger
+	lock         lockFile // has no file once it is released
+	stopRequests int      // when it was taken; see host.Agent.StopRequests
+	session      session  // of its command, once that has started
 }
 
 // The reasons to stop a command while the worker goes on.
 var (
 	errSenderRemoved = errors.New("its sender's host was removed")
 	errTaskGone      = errors.New("it is no longer in the mailbox")
+	errStopRequested = errors.New("it has had a failed reply from outside its command")
 )
+
+// handle finishes the message, or gives it back if ctx ends first.
+func (t *task) handle(ctx context.Context) (err error) {
+	defer t.unlock()
+	switch {
+	case !isTask(t.Message):
+		t.log.Info("not a task, so it is acked without an answer", "kind", t.Kind, "subject", t.Subject)
+		err = t.ack(ctx, "")
+	case t.Claims > maxAttempts:
+		err = t.fail(ctx, "Three workers took this task and stopped before they had finished it. It was not started again.")
+	default:
+		err = t.run(ctx)
+	}
+	if errors.Is(err, host.ErrNoMessage) { // it was acked and pruned, or host.db was restored
+		t.log.Warn("the task is no longer in the mailbox", "err", err)
+		return nil
+	}
+	return err
+}
+
+// unlock lets other workers start the task. It may be called more than once.
+func (t *task) unlock() {
+	if t.lock.File == nil {
+		return
+	}
+	if err := t.lock.release(); err != nil {
+		t.log.Warn("cannot remove the task's lock file", "err", err)
+	}
+	t.lock = lockFile{}
+}
+
+// attempt counts this start of the task, and the earlier ones that failed or whose workers died.
+func (t *task) attempt() int { return t.Claims + t.Failures }
 
 // run runs the command and replies. It keeps the lease until the reply is stored.
 func (t *task) run(ctx context.Context) error {
-	t.log.Info("task started", "subject", t.Subject, "attempt", t.Claims)
+	t.log.Info("task started", "subject", t.Subject, "attempt", t.attempt())
 	commandCtx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	stopRenewing := t.keepLease(ctx, stop)
-	defer stopRenewing()
+	stopWatching := t.watch(ctx, stop)
+	defer stopWatching()
 	out := &output{dir: t.worker.outputDir(), prefix: t.Mailbox + "-" + t.ID, onFailure: stop}
 	failure, err := t.runCommand(commandCtx, out)
-	if err == nil {
+	if err != nil {
+		stopWatching()
+		return errors.Join(out.discard(), t.abandon(ctx, err, context.Cause(commandCtx)))
+	}
+	if failure == "" {
+		t.worker.streak.recordSuccess()
+	}
+	if failure == "" || t.worker.Retries == 0 || out.cut != "" {
 		return t.sendOutput(ctx, failure, out)
 	}
-	stopRenewing()
-	errRelease := errors.Join(out.discard(), t.giveBack(context.WithoutCancel(ctx)))
-	if !errors.Is(err, errStopped) {
-		return errors.Join(err, errRelease)
+	t.worker.streak.recordFailure(t.ID, failure)
+	if t.Failures >= t.worker.Retries {
+		return t.sendOutput(ctx, fmt.Sprintf("%s That was the last of %d attempts.", failure, t.attempt()), out)
 	}
-	t.log.Info("task stopped and given back", "cause", context.Cause(commandCtx))
+	stopWatching() // a renewal would shorten the delay
+	if postponed, err := t.postpone(ctx, failure); postponed || err != nil {
+		return errors.Join(err, out.discard())
+	}
+	return t.sendOutput(ctx, failure, out)
+}
+
+// abandon ends a task whose command was stopped because of cause, or could not be started.
+func (t *task) abandon(ctx context.Context, commandErr, cause error) error {
+	if errors.Is(cause, errStopRequested) {
+		t.log.Info("task stopped", "cause", cause)
+		return t.ack(ctx, "") // the failed reply may have left it open
+	}
+	t.unlock() // first, because another worker may take the task at once
+	ctx = context.WithoutCancel(ctx)
+	errRelease := t.worker.Open(ctx, func(a host.Agent) error { return a.Unclaim(ctx, t.Message) })
+	if !errors.Is(commandErr, errStopped) {
+		return errors.Join(commandErr, errRelease)
+	}
+	t.log.Info("task stopped and given back", "cause", cause)
 	return errRelease
 }
 
-// keepLease renews the lease until stop is called, which may happen more than once. It calls
-// interrupt if the task or its sender's host is removed.
-func (t *task) keepLease(ctx context.Context, interrupt context.CancelCauseFunc) (stop func()) {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // a command takes a while to stop
-	var renewing sync.WaitGroup
-	renew := func(a host.Agent) error {
-		err := a.SetLease(ctx, t.ID, t.worker.Lease)
-		if errors.Is(err, host.ErrNoMessage) {
-			interrupt(errTaskGone)
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		m, err := a.Read(ctx, t.ID)
-		if m.SenderRemoved {
-			interrupt(errSenderRemoved)
+// postpone offers a failed task again after a delay. It reports false if the task has been answered or acked.
+func (t *task) postpone(ctx context.Context, failure string) (postponed bool, err error) {
+	isOpen := false
+	err = t.worker.retry(ctx, "postpone a task", func(a host.Agent) error {
+		m, err := a.Read(context.WithoutCancel(ctx), t.ID)
+		isOpen = m.State != host.StateAcked
+		return err
+	})
+	if err != nil || !isOpen {
+		return false, err
+	}
+	t.stopSession(t.session) // those that the command has left must not run beside the next attempt
+	delay := retryDelay(t.Failures)
+	err = t.worker.retry(ctx, "postpone a task", func(a host.Agent) (err error) {
+		if !postponed {
+			postponed, err = a.Postpone(context.WithoutCancel(ctx), t.ID, delay)
 		}
 		return err
+	})
+	if postponed {
+		t.log.Warn("task failed; will retry", "reason", failure, "delay", delay, "retries_left", t.worker.Retries-t.Failures)
 	}
-	renewing.Go(func() {
-		for backoff.Sleep(ctx, min(t.worker.Lease/4, maxRenewalInterval)) == nil {
-			if err := t.worker.Open(ctx, renew); err != nil && ctx.Err() == nil {
-				t.log.Warn("cannot renew the lease, so another worker may start the task", "err", err)
+	return postponed, err
+}
+
+// watch renews the lease until stop is called, which may happen more than once. It calls
+// interrupt if the command must not go on.
+func (t *task) watch(ctx context.Context, interrupt context.CancelCauseFunc) (stop func()) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // a command takes a while to stop
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		for backoff.Sleep(ctx, t.worker.checkInterval()) == nil {
+			err := t.worker.Open(ctx, func(a host.Agent) error { return t.check(ctx, a, interrupt) })
+			if errors.Is(err, host.ErrNoMessage) {
+				interrupt(errTaskGone)
+			} else if err != nil && ctx.Err() == nil {
+				t.log.Warn("cannot renew the lease", "err", err)
 			}
 		}
 	})
 	return func() {
 		cancel()
-		renewing.Wait()
+		watching.Wait()
 	}
 }
 
-// maxRenewalInterval limits how long a removed host's task keeps running under a long lease.
-const maxRenewalInterval = 15 * time.Second
-
-func (t *task) giveBack(ctx context.Context) error {
-	return t.worker.Open(ctx, func(a host.Agent) error { return a.Unclaim(ctx, t.Message) })
+// checkInterval returns how often each running task is checked. Each check opens host.db, so the
+// interval grows with the number of jobs.
+func (w *Worker) checkInterval() time.Duration {
+	const least, perJob, most = time.Second, 100 * time.Millisecond, 15 * time.Second
+	return min(w.Lease/4, most, max(least, time.Duration(w.Jobs)*perJob))
 }
 
-// sendOutput replies with the command's output. failure is the reason why the command failed, or "".
-func (t *task) sendOutput(ctx context.Context, failure string, out *output) error {
-	body, problem := out.text(failure)
-	if problem == "" {
-		err := t.reply(ctx, body, failure)
-		if !isRefused(err) {
-			return errors.Join(err, t.keepAfter(err, out))
-		}
-		problem = "could not be sent (" + err.Error() + ")"
-	}
-	return t.fail(ctx, joinSentences(failure, t.keepOutput(out, problem)))
-}
-
-// isRefused reports whether err is about one reply, so that the worker can go on.
-func isRefused(err error) bool {
-	return errors.Is(err, host.ErrBadMail) || errors.Is(err, host.ErrNoPeer)
-}
-
-// keepAfter saves the output if err has kept it from being sent.
-func (t *task) keepAfter(err error, out *output) error {
-	if err == nil {
-		return nil
-	}
-	path, err := out.keep()
-	if err == nil {
-		t.log.Warn("the reply was not stored, so the output is kept in a file", "file", path)
-	}
-	return err
-}
-
-// keepOutput saves output that has a problem, and returns the sentences for the sender.
-func (t *task) keepOutput(out *output, problem string) string {
-	text := fmt.Sprintf("The command's output (%s) %s.", display.Plural(out.size, "byte"), problem)
-	path, err := out.keep()
-	if err != nil {
-		return fmt.Sprintf("%s It is lost, because it could not be saved on the worker's host: %v.", text, err)
-	}
-	return text + " It is kept on the worker's host, in this file:\n" + path
-}
-
-// fail sends a failed reply. If no reply can be sent to the sender's address, it only acks the task.
-func (t *task) fail(ctx context.Context, reason string) error {
-	err := t.reply(ctx, reason+"\n", reason)
-	if isRefused(err) {
-		t.log.Error("the task failed, and its sender cannot be answered", "reason", reason, "err", err)
-		return t.ack(ctx, "the task failed, and no reply could be sent")
-	}
-	return err
-}
-
-// reply sends a reply and acks the task. failure is logged, and marks the reply as failed unless it is "".
-func (t *task) reply(ctx context.Context, body, failure string) error {
-	var sent host.Sent
-	d := host.Draft{Body: body, Failed: failure != "", MustFit: true}
-	err := t.worker.retry(ctx, "store a reply", func(a host.Agent) (err error) {
-		sent, err = a.Reply(context.WithoutCancel(ctx), t.ID, d, true)
+// check calls interrupt if the command must not go on, and renews the lease once a quarter of it has passed.
+func (t *task) check(ctx context.Context, a host.Agent, interrupt context.CancelCauseFunc) error {
+	m, errRead := a.Read(ctx, t.ID)
+	stopRequests, errStops := a.StopRequests(ctx, t.ID)
+	if err := errors.Join(errRead, errStops); err != nil {
 		return err
-	})
-	for _, warning := range sent.Warnings {
-		t.log.Warn(warning)
 	}
 	switch {
-	case err != nil, sent.NotSent:
-	case sent.Repeated:
-		t.log.Info("the task was already answered, so the output was not sent", "reply", sent.ID)
-	case d.Failed:
-		t.log.Warn("task failed", "reply", sent.ID, "reason", failure)
-	default:
-		t.log.Info("task done", "reply", sent.ID)
+	case stopRequests > t.stopRequests:
+		interrupt(errStopRequested)
+	case m.SenderRemoved:
+		interrupt(errSenderRemoved)
 	}
-	return err
-}
-
-func (t *task) ack(ctx context.Context, note string) error {
-	return t.worker.retry(ctx, "ack a message", func(a host.Agent) error {
-		_, err := a.Ack(context.WithoutCancel(ctx), t.ID, note, "")
-		return err
-	})
-}
-
-func joinSentences(first, second string) string {
-	if first == "" {
-		return second
+	lease := t.worker.Lease
+	if m.State == host.StateAcked || m.LeasedUntil.Sub(t.worker.now()) > lease*3/4 {
+		return nil
 	}
-	return first + " " + second
+	return a.SetLease(ctx, t.ID, lease)
 }

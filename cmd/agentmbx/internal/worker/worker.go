@@ -5,10 +5,11 @@ package worker
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
+	"os"
 	"slices"
-	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -28,19 +29,49 @@ type Worker struct {
 
 	Command []string      // the program and its arguments
 	Home    string        // the host's folder
+	Mailbox string        // the mailbox of Open
 	Jobs    int           // the most commands that run at once
 	Lease   time.Duration // renewed while a command runs
 	Timeout time.Duration // of one command; zero means no limit
+	Retries int           // how often a task whose command fails is tried again; zero also means no pauses
+	Ready   func()        // called before the first task is taken
 	Log     *slog.Logger
-	Stderr  io.Writer // receives the commands' standard error
+	Stderr  io.Writer        // receives the commands' standard error; it may fail, but must not block for long
+	Now     func() time.Time // nil means time.Now
 
 	problems []string // of the daemon, as last logged
-	running  sync.Map // has the IDs of the messages that are being handled
+	cursor   host.NextCursor
+	status   *statusFile
+	stderr   *stderrPipe
+	streak   *failureStreak
+}
+
+// now returns the time in UTC. That also drops the monotonic reading, which does not advance during sleep.
+func (w *Worker) now() time.Time {
+	if w.Now != nil {
+		return w.Now().UTC()
+	}
+	return time.Now().UTC()
 }
 
 // Run works until ctx ends, and then returns nil. It fails if the command cannot be started, or if the
 // mailbox or host is gone. In each case it first stops the running commands and gives their tasks back.
-func (w *Worker) Run(ctx context.Context) error {
+func (w *Worker) Run(ctx context.Context) (err error) {
+	if err := checkInterpreter(w.Command); err != nil {
+		return fmt.Errorf("cannot start the command: %w", err)
+	}
+	w.status, w.streak = &statusFile{home: w.Home, log: w.Log}, &failureStreak{worker: w}
+	if w.stderr, err = newStderrPipe(w.Stderr, w.status); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, w.stderr.close(), w.status.close()) }()
+	w.status.update(func(s *Status) {
+		*s = Status{Mailbox: w.Mailbox, PID: os.Getpid(), StartedAt: w.now(), Jobs: w.Jobs, Running: []RunningTask{}}
+	})
+	if err := cleanUpLocks(w.Home, w.Mailbox); err != nil {
+		w.Log.Warn("cannot clean up after a worker that has died", "err", err)
+	}
+	w.Ready()
 	jobs, jobCtx := errgroup.WithContext(ctx)
 	jobs.Go(func() error { return w.takeTasks(jobCtx, jobs) })
 	return jobs.Wait()
@@ -55,20 +86,18 @@ func (w *Worker) takeTasks(ctx context.Context, jobs *errgroup.Group) error {
 		case <-ctx.Done():
 			return nil
 		}
-		m, err := w.next(ctx)
+		t, err := w.next(ctx)
 		if errors.Is(err, context.Canceled) {
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		w.running.Store(m.ID, true)
 		handle := func() error {
 			defer func() { <-busy }()
-			defer w.running.Delete(m.ID)
-			return w.handle(ctx, m)
+			return t.handle(ctx)
 		}
-		if m.Claims < maxAttempts {
+		if t.Claims < maxAttempts {
 			jobs.Go(handle)
 			continue
 		}
@@ -81,24 +110,60 @@ func (w *Worker) takeTasks(ctx context.Context, jobs *errgroup.Group) error {
 	return nil
 }
 
-// next waits for a message that can be read, and that this worker is not handling already.
-func (w *Worker) next(ctx context.Context) (m host.Message, err error) {
-	q := host.NextQuery{Lease: w.Lease, SkipAwaited: true, Wait: &host.Wait{Idle: w.logDaemonProblems}}
-	err = w.retry(ctx, "take a task", func(a host.Agent) (err error) {
-		for {
-			if m, err = a.Next(ctx, q); err != nil {
-				return err
-			}
-			if _, isRunning := w.running.Load(m.ID); !isRunning {
+// next waits for a message that can be read and that no other job on this machine has, and locks it.
+func (w *Worker) next(ctx context.Context) (t *task, err error) {
+	q := host.NextQuery{Lease: w.Lease, SkipAwaited: true, Cursor: &w.cursor, Wait: &host.Wait{Idle: w.logDaemonProblems}}
+	for t == nil {
+		if err := w.streak.awaitEndOfPause(ctx); err != nil {
+			return nil, err
+		}
+		err := w.retry(ctx, "take a task", func(a host.Agent) error {
+			if t != nil { // only closing the host has failed
 				return nil
 			}
-			// Its lease ended while the machine was asleep. That must not count as an attempt.
-			if err := errors.Join(a.Unclaim(ctx, m), a.SetLease(ctx, m.ID, w.Lease)); err != nil {
-				return err
+			m, err := a.Next(ctx, q)
+			if err == nil {
+				t, err = w.lockTask(context.WithoutCancel(ctx), a, m)
 			}
+			return err
+		})
+		if err != nil && t == nil {
+			return nil, err
 		}
-	})
-	return m, err
+	}
+	return t, nil
+}
+
+// lockTask returns the task for a message that it has leased, or nil if that must not be started now.
+func (w *Worker) lockTask(ctx context.Context, a host.Agent, m host.Message) (*task, error) {
+	if w.streak.isPaused() { // the pause began during the wait
+		return nil, a.Unclaim(ctx, m)
+	}
+	lock, err := tryLock(lockName{taskLocks, m.Mailbox, m.ID}.pathIn(w.Home))
+	if errors.Is(err, errLocked) {
+		// Its lease ended while the machine was asleep. That must not count as an attempt.
+		return nil, errors.Join(a.Unclaim(ctx, m), a.SetLease(ctx, m.ID, w.Lease))
+	}
+	if err != nil {
+		return nil, errors.Join(err, a.Unclaim(ctx, m))
+	}
+	t := &task{worker: w, Message: m, lock: lock, log: w.Log.With("id", m.ID, "from", m.From)}
+	if err := lock.stopLeftovers(m.ID); err != nil {
+		t.log.Warn("cannot stop the processes of an earlier attempt", "err", err)
+	}
+	t.stopRequests, err = a.StopRequests(ctx, m.ID)
+	if err != nil {
+		return nil, errors.Join(err, lock.release())
+	}
+	// The lock's last holder may have finished or postponed the task since it was leased.
+	now, err := a.Read(ctx, m.ID)
+	if err == nil && now.Claims > 0 && now.Failures == m.Failures && !now.SenderRemoved {
+		return t, nil
+	}
+	if errors.Is(err, host.ErrNoMessage) {
+		err = nil
+	}
+	return nil, errors.Join(err, lock.release())
 }
 
 func (w *Worker) logDaemonProblems(s host.DaemonStatus) error {
@@ -131,26 +196,6 @@ func (w *Worker) retry(ctx context.Context, action string, fn func(host.Agent) e
 // isPermanent reports whether a retry is pointless. A busy host.db and a full disk are not permanent.
 func isPermanent(err error) bool {
 	return errkind.Of(err) != errkind.KindFailed || errors.Is(err, host.ErrNoDB) || errors.Is(err, host.ErrDamagedDB)
-}
-
-// handle finishes a message, or gives it back if ctx ends first.
-func (w *Worker) handle(ctx context.Context, m host.Message) error {
-	t := &task{worker: w, Message: m, log: w.Log.With("id", m.ID, "from", m.From)}
-	var err error
-	switch {
-	case !isTask(m):
-		t.log.Info("not a task, so it is acked without an answer", "kind", m.Kind, "subject", m.Subject)
-		err = t.ack(ctx, "")
-	case m.Claims > maxAttempts:
-		err = t.fail(ctx, "Three workers took this task and stopped before they had finished it. It was not started again.")
-	default:
-		err = t.run(ctx)
-	}
-	if errors.Is(err, host.ErrNoMessage) { // it was acked and pruned, or host.db was restored
-		t.log.Warn("the task is no longer in the mailbox", "err", err)
-		return nil
-	}
-	return err
 }
 
 // isTask reports whether m gets a reply. Replies and notices get none unless they ask for one,

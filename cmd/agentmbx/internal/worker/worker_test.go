@@ -37,15 +37,20 @@ type rig struct {
 func newRig(t *testing.T, script string) *rig { return newRigIn(t, t.TempDir(), script) }
 
 func newRigIn(t *testing.T, dir, script string) *rig {
-	r := &rig{t: t, clock: testkit.NewClock(time.Now())}
-	options := host.Options{Home: filepath.Join(dir, "home"), Now: r.clock.Now}
+	clock := testkit.NewClock(time.Now())
+	options := host.Options{Home: filepath.Join(dir, "home"), Now: clock.Now}
 	testkit.NoError(t, host.Init(t.Context(), options, "alpha"))
 	h := testkit.Must(host.Open(t.Context(), options))
 	t.Cleanup(func() { testkit.NoError(t, h.Close()) })
 	testkit.NoError(t, h.AddMailbox(t.Context(), "worker", nil))
-	r.host, r.lead, r.agent = h, h.Agent("lead"), h.Agent("worker")
+	return newRigOn(t, h, clock, options.Home, script)
+}
+
+func newRigOn(t *testing.T, h *host.Host, clock *testkit.Clock, home, script string) *rig {
+	r := &rig{t: t, clock: clock, host: h, lead: h.Agent("lead"), agent: h.Agent("worker")}
 	r.Worker = Worker{
-		Command: []string{"sh", "-c", script}, Home: options.Home, Jobs: 1, Lease: time.Second,
+		Command: []string{"sh", "-c", script}, Home: home, Mailbox: "worker", Jobs: 1, Lease: time.Second,
+		Now: r.clock.Now, Ready: func() { r.Log.Info("ready") },
 		Log: slog.New(slog.NewTextHandler(&r.log, nil)), Stderr: &r.log,
 		Open: func(_ context.Context, fn func(host.Agent) error) error {
 			if r.diskFull.Load() {

@@ -25,6 +25,7 @@ var factKinds = []factKind{
 	{mailPrefix + "*" + leaseFact + "*", "0.9.0", withMessage, isDamage},
 	{mailPrefix + "*" + awaitedFact + "*", "0.9.0", withMessage, isDamage},
 	{mailPrefix + "*" + answerFact + "*", "0.9.0", withMessage, isDamage},
+	{mailPrefix + "*" + stopsFact + "*", "0.11.0", withMessage, isDamage},
 
 	{RelayFact, "0.7.0", notPurged, unchecked},
 	{causeFact + "*", "0.8.0", notPurged, unchecked},
@@ -44,6 +45,7 @@ var factKinds = []factKind{
 	{linkEventsFact, "0.9.0", notPurged, isDamage},
 	{RefusedNameFact, "0.9.0", notPurged, unchecked},
 	{newMailboxFact + "*", "0.8.0", notPurged, unchecked},
+	{removedMailboxFact + "*", "0.11.0", notPurged, unchecked},
 	{groupChangesFact, "0.9.0", notPurged, unchecked},
 }
 
@@ -82,12 +84,14 @@ const (
 	mailPrefix = "mail "
 	// withheldFact is empty. With any value, workers are not offered the message.
 	withheldFact = " withheld"
-	// leaseFact is followed by a mailbox, and is its Lease on the message.
+	// leaseFact is followed by a mailbox, and is its Lease on the message. 0.11.0 added "failures" and "is_delay".
 	leaseFact = " lease "
 	// awaitedFact is followed by a mailbox, and is its Lease on the replies. 0.10.0 added "client".
 	awaitedFact = " awaited "
 	// answerFact is followed by a mailbox, and is its newest Answer. 0.10.0 added "is_note".
 	answerFact = " answer "
+	// stopsFact is followed by a mailbox, and is a counter. When it rises, a worker stops the message's command.
+	stopsFact = " stops "
 )
 
 // Facts about relays and this host's keys.
@@ -130,6 +134,9 @@ const (
 	RefusedNameFact = "refused name"
 	// newMailboxFact is followed by a mailbox that only arriving mail has used, and is empty.
 	newMailboxFact = "new mailbox "
+	// removedMailboxFact is followed by a mailbox that a local user has removed, and is empty. It has no
+	// effect once a local user has created that mailbox again.
+	removedMailboxFact = "removed mailbox "
 	// groupChangesFact is a counter, which is cheaper to watch than groupsFact.
 	groupChangesFact = "group changes"
 )

@@ -62,6 +62,7 @@ func TestMalformedFactsAreReadAsDeclared(t *testing.T) {
 				"mail x lease x":      func() bool { return reportsDamage(LeaseOn("x", "x").Load(tx)) },
 				"mail x awaited x":    func() bool { return reportsDamage(LeaseOnReplies("x", "x").Load(tx)) },
 				"mail x answer x":     func() bool { return reportsDamage(AnswerTo("x", "x").Load(tx)) },
+				"mail x stops x":      func() bool { return reportsDamage(StopsOf("x", "x").Load(tx)) },
 				"move":                func() bool { return reportsDamage(LoadMove(tx)) },
 				"left":                func() bool { return reportsDamage(LoadLeft(tx)) },
 				"fetched":             func() bool { return reportsDamage(LoadFetched(tx)) },

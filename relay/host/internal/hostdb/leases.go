@@ -20,6 +20,9 @@ func AnswerTo(msg, mailbox string) MailFact[Answer] {
 	return mailFact[Answer](msg, answerFact, mailbox)
 }
 
+// StopsOf names the number of times that the work on a message in a mailbox was stopped from outside.
+func StopsOf(msg, mailbox string) MailFact[int] { return mailFact[int](msg, stopsFact, mailbox) }
+
 // Load returns the value, which is zero if the row does not exist.
 func (f MailFact[T]) Load(t *Tx) (T, error) { return loadJSON[T](t, string(f), nil) }
 
@@ -56,46 +59,10 @@ type Lease struct {
 
 	// Client is set in a lease on replies that lets this client, and any reader of their thread, claim them.
 	Client string `json:"client,omitempty"`
+
+	Failures int  `json:"failures,omitempty"` // how often the work on the message has failed and was postponed
+	IsDelay  bool `json:"is_delay,omitempty"` // nobody has the message, which waits for its next attempt
 }
 
 // Holds reports whether the lease applies at the time now.
 func (l Lease) Holds(now int64) bool { return l.From <= now && now < l.Until }
-
-// isLeased is Lease.Holds in SQL, for the mailbox ?1 and the time ?2. The lease must also match where.
-func isLeased(msg, kind, where string) string {
-	return "EXISTS (SELECT 1 FROM facts WHERE name = '" + mailPrefix + "' || " + msg + " || '" + kind + `' || ?1
-		AND value ->> 'from' <= ?2 AND ?2 < value ->> 'until' AND ` + where + ")"
-}
-
-// mayBeAwaited is true of a message m for which the work on another message may be waiting. That is a
-// reply or notice that asks for nothing, or any reply to a question from the mailbox ?1.
-const mayBeAwaited = "(m.kind IN ('reply', 'status', 'alert') AND NOT coalesce(json_extract(" + envelopeJSON + `, '$.needs_reply'), false)
-	OR EXISTS (SELECT 1 FROM (SELECT id AS question FROM messages WHERE origin = '' AND sender GLOB ?1 || '@*' AND kind <> 'reply')
-		WHERE question = ` + parentID + "))"
-
-// ClaimFilter selects the messages for Claimable.
-type ClaimFilter struct {
-	Mailbox string
-	Thread  string // if not empty, only messages in it
-	After   int64  // a position in the mailbox
-	Client  string // include the replies that are leased to it
-
-	// SkipAwaited leaves out each message that mayBeAwaited, for as long as an older message is leased.
-	SkipAwaited bool
-}
-
-// Claimable returns the IDs of a mailbox's oldest messages that match f and are not acked, withheld or leased.
-func Claimable(t *Tx, f ClaimFilter, limit int) ([]string, error) {
-	olderIsLeased := "EXISTS (SELECT 1 FROM deliveries o WHERE o.mailbox = ?1 AND o.state <> 'acked' AND o.n < d.n AND " + isLeased("o.msg", leaseFact, "true") + ")"
-	forAnother := "(value ->> 'client' IS NULL OR (?5 = '' AND value ->> 'client' <> ?6))"
-	// CASE fixes the order of the tests, because the later ones parse the envelope.
-	free := " ON d.msg = m.id WHERE d.mailbox = ?1 AND d.n > ?3 AND " + openForWorkers + " AND CASE" +
-		" WHEN " + isLeased("d.msg", leaseFact, "true") + " THEN false" +
-		" WHEN ?7 AND " + mayBeAwaited + " AND " + olderIsLeased + " THEN false" +
-		" ELSE NOT " + isLeased(parentID, awaitedFact, forAnother) + " END"
-	query := "SELECT m.id FROM deliveries d CROSS JOIN messages m" + free + " ORDER BY d.n LIMIT ?4"
-	if f.Thread != "" {
-		query = "SELECT m.id FROM messages m CROSS JOIN deliveries d" + free + " AND " + threadID + " = ?5 ORDER BY m.n LIMIT ?4"
-	}
-	return Column[string](t, query, f.Mailbox, t.Now, f.After, limit, f.Thread, f.Client, f.SkipAwaited)
-}

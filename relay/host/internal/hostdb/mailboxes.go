@@ -80,7 +80,23 @@ func MailboxExists(t *Tx, name string) (bool, error) {
 
 // DeleteMailbox deletes a mailbox and its deliveries.
 func DeleteMailbox(t *Tx, name string) error {
+	made, err := MailboxesNamed(t, name)
+	if err == nil && len(made) > 0 {
+		err = SetFact(t, removedMailboxFact+name, "")
+	}
+	if err != nil {
+		return err
+	}
 	return t.ExecAll([]string{"DELETE FROM deliveries WHERE mailbox = ?", "DELETE FROM mailboxes WHERE name = ?"}, name)
+}
+
+// WasMailboxRemoved reports whether a local user's mailbox was removed, and no local user has created it again.
+func WasMailboxRemoved(t *Tx, name string) (bool, error) {
+	made, err := MailboxesNamed(t, name)
+	if err != nil || len(made) > 0 {
+		return false, err
+	}
+	return hasFact(t, removedMailboxFact+name)
 }
 
 // MailboxesWithOpenMail returns the mailboxes that have a message that is neither acked nor withheld.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/worker"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host"
 )
@@ -45,6 +46,9 @@ again after it lost its identity at the relay.`,
 			diagnose = host.Doctor
 		}
 		d := diagnose(cmd.Context(), o)
+		if d.Host != "" { // the folder can be read
+			d.Checks = append(d.Checks, checkWorkers(o.Home)...)
+		}
 		r := cmdutil.Textf(d, "%s", display.Lines(d.String()))
 		if !d.Healthy {
 			r.FailWith(errkind.Unhealthy(errors.New("this host is unhealthy: see the checks marked fail")))
@@ -52,4 +56,18 @@ again after it lost its identity at the relay.`,
 		return r.Write(e, *asJSON)
 	}
 	return cmd
+}
+
+// checkWorkers returns a warning for each problem that a running worker reports.
+func checkWorkers(home string) (checks []host.Check) {
+	workers, err := worker.List(home)
+	if err != nil {
+		return []host.Check{{Level: host.LevelInfo, Name: "workers", Text: "not checked: " + err.Error()}}
+	}
+	for _, w := range workers {
+		for _, problem := range w.Problems() {
+			checks = append(checks, host.Check{Level: host.LevelWarn, Name: "workers", Text: problem.Text, Fix: problem.Fix})
+		}
+	}
+	return checks
 }

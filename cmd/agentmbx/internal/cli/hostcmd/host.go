@@ -16,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/worker"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/input"
 )
@@ -101,6 +102,7 @@ func (f *homeFlag) withHost(ctx context.Context, log *slog.Logger, fn func(h *ho
 		return err
 	}
 	o.Log = log
+	o.IsOwnTask = func(mailbox, id string) (bool, error) { return worker.IsOwnTask(o.Home, mailbox, id) }
 	if f.reportsWaits() {
 		o.OnLockWait = func() { f.cmd.PrintErrln("waiting for another process that is writing to host.db") }
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/worker"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host"
 )
@@ -18,22 +19,25 @@ import (
 func NewStatus(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show this host's daemon, relay, peers and open mail",
-		Long: `Show this host's daemon, relay, peers and open mail. The command reads only the host's
-folder, and exits with 0 even if it shows a warning. To test the host, run
+		Short: "Show this host's daemon, relay, peers, open mail and workers",
+		Long: `Show this host's daemon, relay, peers, open mail and workers. The command reads only
+the host's folder, and exits with 0 even if it shows a warning. To test the host, run
 "agentmbx doctor". For a relay that you operate, run "agentmbx relay status".`,
 		Example: `  agentmbx status
   agentmbx status --json`,
 	}
-	builder := onHost(e, cmd)
-	open := builder.Open
-	builder.Open = func(ctx context.Context, fn func(*host.Host) error) error {
-		err := open(ctx, fn)
+	home := bindHome(cmd)
+	var homeDir string
+	builder := cmdutil.Builder[*host.Host]{Streams: e, Cmd: cmd, Open: func(ctx context.Context, fn func(*host.Host) error) error {
+		err := home.withHost(ctx, nil, func(h *host.Host, dir string) error {
+			homeDir = dir
+			return fn(h)
+		})
 		if errors.Is(err, host.ErrNoHome) {
 			return fmt.Errorf("%w; for a relay, run agentmbx relay status", err)
 		}
 		return err
-	}
+	}}
 	return builder.Report(func(ctx context.Context, h *host.Host, _ []string) (_ *cmdutil.Result, err error) {
 		var out statusOutput
 		if out.Agent, err = new(mailboxChoice).name(); err != nil {
@@ -45,6 +49,14 @@ folder, and exits with 0 even if it shows a warning. To test the host, run
 		if err := h.Agent(cmp.Or(out.Agent, "owner")).CheckMailbox(ctx); err != nil {
 			out.Warnings = append(out.Warnings, "MBX_AGENT: "+err.Error())
 		}
+		if out.Workers, err = worker.List(homeDir); err != nil {
+			out.Warnings = append(out.Warnings, "cannot list the workers: "+err.Error())
+		}
+		for _, w := range out.Workers {
+			for _, problem := range w.Problems() {
+				out.Warnings = append(out.Warnings, problem.Text+"; "+problem.Fix)
+			}
+		}
 		return cmdutil.Render(out, printStatus), nil
 	})
 }
@@ -52,7 +64,8 @@ folder, and exits with 0 even if it shows a warning. To test the host, run
 // statusOutput is what `status --json` prints.
 type statusOutput struct {
 	host.Status
-	Agent string `json:"agent,omitempty"` // MBX_AGENT
+	Agent   string          `json:"agent,omitempty"` // MBX_AGENT
+	Workers []worker.Status `json:"workers,omitempty"`
 }
 
 func printStatus(e cmdutil.Streams, s statusOutput) error {
@@ -78,10 +91,31 @@ func printStatus(e cmdutil.Streams, s statusOutput) error {
 	if s.Quarantined > 0 {
 		line("quarantine", display.Plural(s.Quarantined, "item")+": see agentmbx relay quarantine")
 	}
+	for _, worker := range s.Workers {
+		line("worker", describeWorker(worker))
+		for _, task := range worker.Running {
+			line("  running", fmt.Sprintf("%s from %s, started %s: %s", task.ID, task.From, timeAgo(task.StartedAt), task.Subject))
+		}
+	}
 	for _, warning := range s.Warnings {
 		line("warning", warning)
 	}
 	return w.Flush()
+}
+
+func describeWorker(w worker.Status) string {
+	if w.PID == 0 {
+		return w.Mailbox + ", state unknown"
+	}
+	state := "idle"
+	switch {
+	case !w.PausedUntil.IsZero():
+		rest := max(time.Until(w.PausedUntil), time.Second).Round(time.Second)
+		state = "paused for another " + display.Duration(rest) + ". " + w.LastFailure
+	case len(w.Running) > 0:
+		state = fmt.Sprintf("busy with %d of %s", len(w.Running), display.Plural(w.Jobs, "job"))
+	}
+	return fmt.Sprintf("%s, process %d, %s", w.Mailbox, w.PID, state)
 }
 
 func describeRelay(s host.Status) string {

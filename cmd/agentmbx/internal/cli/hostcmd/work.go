@@ -1,11 +1,16 @@
 package hostcmd
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"os/exec"
+	"os/signal"
+	"path/filepath"
 	"strconv"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,7 +22,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host"
 )
 
-const maxJobs = 256
+const (
+	maxJobs    = 256
+	maxRetries = 1000
+)
 
 func NewWork(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
@@ -34,38 +42,90 @@ If the command fails or exceeds --timeout, the reply is marked as failed. So is 
 to a task that three workers took and did not finish. Output that is too long or not UTF-8
 is kept in a file in the host's folder, and a failed reply names that file.
 
-Stopping the worker stops its commands and gives their tasks back. Replies and notices
-are only logged and acked, unless they ask for a reply. See docs/hosts/workers.md.`,
-		Example: `  agentmbx work --mailbox reviewer -- python3 agent.py
+With --retries, a task whose command fails is first tried again, after delays that grow
+from 2 seconds to an hour. If several tasks fail in a row, the worker also pauses.
+
+Stopping the worker stops its commands and gives their tasks back. To stop one task, run
+"agentmbx reply ID --ack --failed". "agentmbx status" lists the workers and their tasks.
+Replies and notices are only logged and acked, unless they ask for a reply.
+See docs/hosts/workers.md.`,
+		Example: `  agentmbx work --mailbox reviewer --retries 3 -- python3 agent.py
   agentmbx work --mailbox builder --jobs 4 --timeout 20m -- ./build.sh`,
 		Args: cmdutil.NArgs(1, -1, "the command to run"),
 	}
 	cmdutil.Takes(cmd, cmdutil.Text)
 	cmd.Flags().SetInterspersed(false) // later flags belong to the command
 	home, mailbox := bindHome(cmd), bindMailbox(e, cmd, "")
-	w := &worker.Worker{Stderr: e.Err}
+	w := &worker.Worker{}
 	cmd.Flags().IntVar(&w.Jobs, "jobs", 1, "run up to this `number` of tasks at once")
 	cmd.Flags().DurationVar(&w.Lease, "lease", 45*time.Second, "if this worker dies, its tasks are offered again after at most this `duration`")
 	cmd.Flags().DurationVar(&w.Timeout, "timeout", time.Hour, "stop a task's command after this `duration`; 0 means no limit")
+	cmd.Flags().IntVar(&w.Retries, "retries", 0, "try a task again up to this `number` of times if its command fails")
+	asService := cmd.Flags().Bool("service", false, "exit with 4 only if the mailbox was removed, and do not create it again")
 	cmdutil.Check(cmd, func(command []string) error { return checkWorker(w, command[0]) })
 	cmd.RunE = func(cmd *cobra.Command, command []string) error {
 		format, err := config.LogFormat()
 		if err != nil {
 			return err
 		}
-		w.Command, w.Log = command, cmdutil.NewLog(format, e.Err, e.Err)
+		stderr := cmdutil.NewLogWriter(e.Err)
+		defer stderr.Flush()
+		w.Command, w.Log, w.Stderr = command, cmdutil.NewLog(format, e.Err, e.Err), stderr
 		defer cmdutil.WarnOnHangup(w.Log, "SIGHUP ignored: stop the worker with SIGTERM")()
-		w.Open, err = home.serveMailbox(cmd.Context(), mailbox, func(address, dir string) error {
-			w.Home = dir
-			w.Log.Info("ready", "address", address, "jobs", w.Jobs)
-			return nil
-		})
+		brokenPipe := make(chan os.Signal, 1)
+		signal.Notify(brokenPipe, syscall.SIGPIPE) // commands would inherit an ignored signal
+		defer signal.Stop(brokenPipe)
+		err = runWorker(cmd.Context(), w, home, mailbox, *asService)
+		if *asService && errkind.Of(err) == errkind.KindNotFound && !errors.Is(err, host.ErrNoMailbox) {
+			return errkind.With(errkind.KindFailed, err) // the host's folder may be mounted later
+		}
+		return err
+	}
+	return cmd
+}
+
+func runWorker(ctx context.Context, w *worker.Worker, home *homeFlag, mailbox *mailboxChoice, asService bool) (err error) {
+	if w.Mailbox, err = mailbox.name(); err != nil {
+		return err
+	}
+	if asService {
+		err := home.withHost(ctx, nil, func(h *host.Host, _ string) error { return h.Agent(w.Mailbox).CheckNotRemoved(ctx) })
 		if err != nil {
 			return err
 		}
-		return w.Run(cmd.Context())
 	}
-	return cmd
+	w.Open, err = home.serveMailbox(ctx, mailbox, func(address, dir string) error {
+		w.Home, w.Ready = dir, func() { w.Log.Info("ready", "address", address, "jobs", w.Jobs) }
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	switch exposed, err := isInWorkingFolder(w.Home); {
+	case err != nil:
+		w.Log.Warn("cannot check whether the working folder contains this host's keys", "err", err)
+	case exposed:
+		w.Log.Warn("the working folder contains this host's keys, which a task could make the command reveal: start the worker in a folder of its own", "home", w.Home)
+	}
+	return w.Run(ctx)
+}
+
+// isInWorkingFolder reports whether dir is the working folder or is below it, with or without following its links.
+func isInWorkingFolder(dir string) (bool, error) {
+	working, errWorking := os.Stat(".")
+	resolved, errDir := filepath.EvalSymlinks(dir)
+	if err := errors.Join(errWorking, errDir); err != nil {
+		return false, err
+	}
+	for _, path := range []string{dir, resolved} {
+		for below := ""; path != below; below, path = path, filepath.Dir(path) {
+			folder, err := os.Stat(path)
+			if err != nil || os.SameFile(folder, working) {
+				return err == nil, err
+			}
+		}
+	}
+	return false, nil
 }
 
 func checkWorker(w *worker.Worker, program string) error {
@@ -74,6 +134,8 @@ func checkWorker(w *worker.Worker, program string) error {
 		return cmdutil.BadValue("--jobs", strconv.Itoa(w.Jobs), fmt.Errorf("must be from 1 to %d", maxJobs))
 	case w.Lease < time.Second || w.Lease > host.MaxLease:
 		return cmdutil.BadValue("--lease", w.Lease.String(), errors.New("must be from 1s to 24h"))
+	case w.Retries < 0 || w.Retries > maxRetries:
+		return cmdutil.BadValue("--retries", strconv.Itoa(w.Retries), fmt.Errorf("must be from 0 to %d", maxRetries))
 	case w.Timeout < 0:
 		return cmdutil.BadValue("--timeout", w.Timeout.String(), errors.New("must not be negative"))
 	}

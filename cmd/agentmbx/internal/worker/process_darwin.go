@@ -1,0 +1,31 @@
+package worker
+
+import (
+	"slices"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// processAttributes gives a command its own session, so that the worker can find all its processes
+// and none can wait for a terminal.
+func processAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }
+
+func (s session) processes() (list []process, err error) {
+	const zombie = 5 // SZOMB in sys/proc.h
+	all, err := unix.SysctlKinfoProcSlice("kern.proc.all")
+	for _, p := range all {
+		pid := int(p.Proc.P_pid)
+		if sid, err := unix.Getsid(pid); err == nil && pid > 0 && sid == int(s) && p.Proc.P_stat != zombie {
+			list = append(list, process{pid, int(p.Eproc.Pgid)})
+		}
+	}
+	return list, err
+}
+
+// hasVariable reports whether the process was started with a NAME=VALUE. It is false if that cannot be read.
+func (p process) hasVariable(variable string) bool {
+	argsAndEnvironment, err := unix.SysctlRaw("kern.procargs2", p.pid)
+	return err == nil && slices.Contains(strings.Split(string(argsAndEnvironment), "\x00"), variable)
+}

@@ -1,0 +1,117 @@
+package worker
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/host"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+)
+
+// awaitStatus returns the status of the only worker once it matches.
+func (r *rig) awaitStatus(what string, matches func(Status) bool) (s Status) {
+	r.t.Helper()
+	testkit.WaitUntil(r.t, what, func() bool {
+		list := testkit.Must(List(r.Home))
+		if len(list) == 1 {
+			s = list[0]
+		}
+		return len(list) == 1 && matches(s)
+	})
+	return s
+}
+
+func TestFailedTaskIsTriedAgainAfterGrowingDelays(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, `echo "attempt $MBX_TASK_ATTEMPT"; [ "$MBX_TASK_ATTEMPT" = "$(cat)" ]`)
+	r.Retries = 4
+	r.start()
+	failures := 0
+	failFourTimes := func(id string) {
+		for _, delay := range []time.Duration{2 * time.Second, 10 * time.Second, 30 * time.Second, 2 * time.Minute} {
+			failures++
+			r.awaitLog("will retry", failures)
+			testkit.Equal(t, "delay", r.state(id).LeasedUntil.Sub(r.clock.Now().Truncate(time.Millisecond)), delay)
+			r.clock.Advance(delay)
+		}
+	}
+	recovers := r.send(host.Draft{Body: "5"})
+	failFourTimes(recovers)
+	reply := r.replyTo(recovers)
+	testkit.Equal(t, "reply", fmt.Sprint(reply.Failed, " ", reply.Body), "false attempt 5\n")
+
+	hopeless := r.send(host.Draft{})
+	failFourTimes(hopeless)
+	reply = r.replyTo(hopeless)
+	testkit.Equal(t, "reply", fmt.Sprint(reply.Failed, " ", reply.Body), "true The command failed: exit status 1. That was the last of 5 attempts.\nattempt 5\n")
+	testkit.Equal(t, "one task causes a pause", strings.Contains(r.log.String(), "paused"), false)
+}
+
+func TestOutagePausesTheWorkerAndFailsNoTask(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, `[ -e "$MBX_HOME/go" ]`)
+	r.Retries = 12
+	var tasks []string
+	for range 10 {
+		tasks = append(tasks, r.send(host.Draft{}))
+	}
+	r.start()
+	for i, pause := range []time.Duration{2 * time.Second, 10 * time.Second, 30 * time.Second, 2 * time.Minute, maxPause, maxPause} {
+		r.awaitLog("will retry", i+2)
+		s := r.awaitStatus("a pause", func(s Status) bool { return !s.PausedUntil.IsZero() })
+		testkit.Equal(t, "pause", s.PausedUntil.Sub(r.clock.Now()), pause)
+		testkit.Equal(t, "starts", strings.Count(r.log.String(), "task started"), i+2)
+		testkit.Contains(t, "problem", s.Problems()[0].Text, fmt.Sprintf("paused after %d failures", i+2))
+		if i == 5 {
+			r.release()
+			pause = time.Hour
+		}
+		r.clock.Advance(pause)
+	}
+	for _, id := range tasks {
+		testkit.Equal(t, "failed", r.replyTo(id).Failed, false)
+	}
+	r.awaitStatus("no failures", func(s Status) bool { return s.Failures == 0 && len(s.Problems()) == 0 })
+}
+
+func TestIdleJobTakesNoTaskDuringAPause(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, `exit 1`)
+	r.Retries, r.Jobs = 1, 4
+	r.send(host.Draft{})
+	r.send(host.Draft{})
+	r.start()
+	r.awaitLog("will retry", 2)
+	late := r.send(host.Draft{})
+	testkit.WaitUntil(t, "the task is given back", func() bool {
+		m := testkit.Must(r.agent.Inbox(t.Context(), host.InboxQuery{Limit: 3})).Messages[2]
+		return m.ID == late && m.Claims == 0
+	})
+	testkit.Equal(t, "starts", strings.Count(r.log.String(), "task started"), 2)
+}
+
+func TestTaskThatItsCommandHasClosedIsNotTriedAgain(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, waitForRelease+"exit 1")
+	r.Retries = 3
+	id := r.send(host.Draft{})
+	r.start()
+	r.awaitLog("running", 1)
+	testkit.Must(r.agent.Reply(t.Context(), id, host.Draft{Body: "done"}, true))
+	r.release()
+	r.awaitLog("already answered", 1)
+	testkit.Equal(t, "retries", strings.Count(r.log.String(), "will retry"), 0)
+}
+
+func TestWaitingRetryHoldsBackNoOtherMail(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, "exit 1")
+	r.Retries = 1
+	r.send(host.Draft{})
+	r.start()
+	r.awaitLog("will retry", 1)
+	r.send(host.Draft{Kind: "alert"})
+	r.awaitLog("not a task", 1)
+}
