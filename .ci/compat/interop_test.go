@@ -2,6 +2,7 @@ package compat
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 )
 
@@ -42,12 +43,29 @@ func checkInterop(t *testing.T, release build) {
 			}
 			exchange(t, alpha, beta, sync)
 			exchange(t, beta, alpha, sync)
+			if tt.alpha == current && tt.beta == release {
+				checkUnansweredRequest(t, alpha, beta, sync)
+			}
 			for _, h := range []host{alpha, beta} {
 				if got := listAt(h.json("inbox --all owner"), "messages"); len(got) > 0 {
 					t.Errorf("alerts at %s: got %v; want none", h.name, got)
 				}
 			}
 		})
+	}
+}
+
+// checkUnansweredRequest checks that a host before 0.11.0 drops a request, and that its sender times out.
+func checkUnansweredRequest(t *testing.T, asking, old host, sync func()) {
+	eventually(t, func() error {
+		if code, output := asking.try("peers mailboxes --timeout 2s " + old.name); code != 6 || !strings.Contains(output, "too old") {
+			return fmt.Errorf("got exit code %d and %q; want 6, and that the host may be too old", code, output)
+		}
+		return nil
+	})
+	sync()
+	if got := listAt(old.json("relay quarantine"), "items"); len(got) > 0 {
+		t.Errorf("quarantine at %s: got %v; want nothing", old.name, got)
 	}
 }
 

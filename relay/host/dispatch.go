@@ -17,8 +17,8 @@ import (
 // finds rows whose backoff has ended, and the writes of commands whose wake-up was lost or never sent.
 const tickInterval = 2 * time.Second
 
-// dispatcher schedules all of a host's work. It runs at most one job for the relay and one for
-// each peer, and a row is claimed by one job at a time. A daemon calls run, which never waits
+// dispatcher schedules all of a host's work. It runs at most one job for the relay, one for queries
+// and one for each peer, and a row is claimed by one job at a time. A daemon calls run, which never waits
 // for a job, and Tick calls runRound. Only the calling goroutine uses the fields.
 type dispatcher struct {
 	*Host
@@ -33,6 +33,8 @@ type dispatcher struct {
 	claimed map[rowKey]bool
 	busy    map[string]bool  // the peers that have a job
 	failed  map[string]batch // claimed rows that the relay did not accept, until their peer is free
+
+	sendingQueries bool
 
 	cancelPass    func()      // nil unless a pass or the upkeep is running
 	upkeepSince   int64       // when the pass began that the upkeep is to follow, or 0
@@ -53,7 +55,7 @@ type dispatcher struct {
 
 func newDispatcher(h *Host) *dispatcher {
 	return &dispatcher{
-		Host: h, finished: make(chan func(), maxLANCalls+1),
+		Host: h, finished: make(chan func(), maxLANCalls+2),
 		claimed: map[rowKey]bool{}, busy: map[string]bool{}, failed: map[string]batch{}, receiptsSince: map[*pace.Budget]time.Time{},
 	}
 }
@@ -144,17 +146,19 @@ func (d *dispatcher) startJobs(ctx context.Context) error {
 	d.startUpkeep(ctx)
 	errPass := d.startPass(ctx)
 	d.startUpkeep(ctx) // if the pass had nothing to do
-	return errors.Join(errPass, d.startPeers(ctx, map[string]bool{}))
+	return errors.Join(errPass, d.startQueries(ctx), d.startPeers(ctx, map[string]bool{}))
 }
 
 // runRound runs each job once, in a fixed order so that a simulation can be replayed: the
-// relay's pass, then the peers' jobs, then the upkeep. A step runs even if an earlier one fails.
+// relay's pass, the queries, the peers' jobs and the upkeep. A step runs even if an earlier one fails.
 func (d *dispatcher) runRound(ctx context.Context) (Report, error) {
 	if err := d.prepareRound(ctx); err != nil {
 		return Report{}, err
 	}
 	d.errs = append(d.errs, d.db.EndReceiptDelays(ctx)) // the next round may be hours away
 	d.errs = append(d.errs, d.startPass(ctx))
+	d.waitForJobs()
+	d.errs = append(d.errs, d.startQueries(ctx))
 	d.waitForJobs()
 	started := map[string]bool{}
 	for {

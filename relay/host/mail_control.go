@@ -23,6 +23,9 @@ const (
 	controlReport = "group-report" // from a member
 	controlProbe  = "probe"        // finds out whether a peer still accepts mail from this host
 	controlLeave  = "leave"        // also goes to the peer's owner, as ordinary mail
+
+	controlRequest  = "request" // see query.go
+	controlResponse = "response"
 )
 
 // controlRecipient is not a valid mailbox name, so an older host drops mail for it.
@@ -132,9 +135,18 @@ func (ps *pusher) pushControlBatch(ctx context.Context, batch []outgoingItem) er
 
 // applyControl acts on a peer's verified control mail that is for no mailbox.
 func (h *Host) applyControl(t *tx, from *hostdb.Peer, kind string, body []byte) error {
-	if kind != controlList && kind != controlReport {
-		return nil
+	switch kind {
+	case controlRequest:
+		return h.receiveRequest(t, from, body)
+	case controlResponse:
+		return receiveResponse(t, from, body)
+	case controlList, controlReport:
+		return h.receiveGroupMail(t, from, kind, body)
 	}
+	return nil
+}
+
+func (h *Host) receiveGroupMail(t *tx, from *hostdb.Peer, kind string, body []byte) error {
 	var msg group.Message
 	if wire.Decode(body, &msg) != nil {
 		return hostdb.Audit(t, "group.list_refused", from.Name+": the message is malformed")

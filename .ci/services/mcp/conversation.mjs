@@ -45,6 +45,10 @@ for (const [i, body] of bodies.entries()) {
 assert.equal((await agents[0].call("mbx_read", { id: ids.at(-1) })).untrusted.body, bodies.at(-1));
 assert.equal((await agents[0].call("mbx_ack", { id: ids.at(-1) })).changed, true);
 
+const { untrusted } = await agents[0].call("mbx_mailboxes", { host: agents[1].host });
+assert.deepEqual(untrusted.mailboxes.map((box) => box.name), ["owner", "reviewer"]);
+assert.deepEqual((await agents[0].call("mbx_stop", { id: ids[0] })).hosts, [{ host: agents[1].host, outcome: "finished" }]);
+
 async function list(agent, tool, args) {
   const { messages, next_after } = await agent.call(tool, args);
   return next_after ? [...messages, ...(await list(agent, tool, { ...args, after: next_after }))] : messages;

@@ -48,6 +48,47 @@ func TestWorkerServesAnotherHost(t *testing.T) {
 	worker.Stop()
 }
 
+func TestSenderListsMailboxesAndStopsARunningTask(t *testing.T) {
+	t.Parallel()
+	home, work := homesOnRelay(t, serve(t, t.TempDir()))
+	work.run("mailbox", "add", "worker", "--role", "build")
+	worker := work.startWork(`[ "$(cat)" = quick ] || { echo hanging >&2; sleep 1000; }`)
+	send := func(body string) string {
+		return strings.Fields(home.run("send", "worker@work", "--subject", "s", "--body", body, "--wait-sent"))[0]
+	}
+	run := func(args ...string) commandResult { return runToEnd(t, home.command(args...)) }
+	patient := "--timeout=" + testkit.Timeout.String()
+
+	c := connectMCP(home, "owner")
+	defer c.close()
+	text, _ := c.try("mbx_mailboxes", `{"host":"work"}`)
+	testkit.Contains(t, "mbx_mailboxes", text, `{"name":"worker","roles":["build"]}`)
+	id := send("slow")
+	worker.WaitForText("hanging", 1)
+	text, _ = c.try("mbx_stop", `{"id":"`+id+`"}`)
+	testkit.Contains(t, "mbx_stop", text, `{"host":"work","outcome":"stopped"}`)
+	worker.WaitForText("task stopped", 1)
+
+	home.daemon.Stop() // the commands do its work
+	c.wantError("mbx_mailboxes", `{"host":"work"}`, "daemon is not running")
+	run("peers", "mailboxes", "work", patient).want(t, 0, "worker@work")
+	quick, slow := send("quick"), send("slow")
+	worker.WaitForText("hanging", 2)
+	run("cancel", slow, "--stop", "--dry-run").want(t, 0, "would stop "+slow+" on work")
+	run("cancel", slow, "--stop").want(t, cmdutil.CodeUsage, "add --yes")
+	run("cancel", "--all", "--stop", "--yes").want(t, cmdutil.CodeUsage, "message IDs")
+	run("cancel", quick, slow, "--stop", "--yes", patient).want(t, 0, quick+"  had already finished on work\n"+slow+"  stopped on work\n")
+	worker.WaitForText("task stopped", 2)
+
+	work.run("mailbox", "listing", "off")
+	run("peers", "mailboxes", "work", patient).want(t, cmdutil.CodeRefused, "declined")
+	run("peers", "mailboxes", "stranger").want(t, cmdutil.CodeNotFound, "not paired")
+	work.daemon.Stop()
+	run("peers", "mailboxes", "work", "--timeout", "1s").want(t, cmdutil.CodeTimeout, "no response from work")
+	run("cancel", send("slow"), "--stop", "--yes", "--timeout", "1s").want(t, cmdutil.CodeTimeout, "may still run")
+	worker.Stop()
+}
+
 func TestWorkerLeavesTheReplyThatItsCommandAwaits(t *testing.T) {
 	t.Parallel()
 	h := newHome(t, "home")

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
@@ -70,86 +69,91 @@ func (w *mortalWorker) takeTurn() {
 	}
 }
 
-// runWork runs agentmbx work, and kills it at some time after it has started a task.
-func (w *mortalWorker) runWork(ctx context.Context) {
-	t := w.home.t
-	cmd := programIn(t, "", "work", "--home", w.home.dir, "--mailbox", "worker", "--lease", "2s", "--jobs", "2", "--", "cat")
-	stderr := testkit.Must(cmd.StderrPipe())
-	if err := cmd.Start(); err != nil {
-		t.Error(err)
-		return
+// gaveUp is the reply to a task whose workers kept dying.
+const gaveUp = "Three workers took this task and stopped before they had finished it. It was not started again.\n"
+
+// workerRig sends numbered tasks from one host to mortal workers on another.
+type workerRig struct {
+	home, work *homeDir
+	seed       uint64
+	allowed    map[string][]string // the bodies that a task's one reply may have; nil if it must have none
+}
+
+func newWorkerRig(t *testing.T) *workerRig {
+	r := &workerRig{seed: uint64(envInt(t, "MBX_TORTURE_SEED", 1)), allowed: map[string][]string{}}
+	r.home, r.work = homesOnRelay(t, serve(t, t.TempDir()))
+	r.work.run("mailbox", "add", "worker")
+	return r
+}
+
+// startWorkers calls live repeatedly for each of four workers, until stop is called or the test ends.
+func (r *workerRig) startWorkers(live func(context.Context, *mortalWorker)) (stop func()) {
+	t := r.home.t
+	ctx, cancel := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	for i := range uint64(4) {
+		w := &mortalWorker{home: r.work, rand: rand.New(rand.NewPCG(r.seed, i))}
+		wg.Go(func() {
+			for ctx.Err() == nil && !t.Failed() {
+				live(ctx, w)
+			}
+		})
 	}
-	kill := func() { _ = cmd.Process.Kill() } // it may have been killed already
-	defer context.AfterFunc(ctx, kill)()
-	lifetime := time.Duration(w.rand.Int64N(int64(time.Millisecond << w.rand.IntN(10))))
-	var log strings.Builder
-	for lines := bufio.NewScanner(stderr); lines.Scan(); {
-		fmt.Fprintln(&log, lines.Text())
-		if strings.Contains(lines.Text(), "task started") {
-			defer time.AfterFunc(lifetime, kill).Stop()
+	stop = func() {
+		cancel()
+		wg.Wait()
+	}
+	t.Cleanup(stop)
+	return stop
+}
+
+func (r *workerRig) sendTasks() (ids []string) {
+	for i := range 10 * envInt(r.home.t, "MBX_TORTURE_ROUNDS", 2) {
+		id := strings.Fields(r.home.run("send", "worker@work", "--subject", "task", "--body", fmt.Sprint(i)))[0]
+		ids, r.allowed[id] = append(ids, id), []string{fmt.Sprint(i), gaveUp}
+	}
+	return ids
+}
+
+// checkReplies waits for the end of all tasks, stops the workers, and checks each task's replies.
+func (r *workerRig) checkReplies(stopWorkers func()) {
+	t, delivered := r.home.t, 0
+	for _, bodies := range r.allowed {
+		delivered += min(len(bodies), 1)
+	}
+	testkit.WaitUntil(t, "every task is acked", func() bool {
+		return t.Failed() || column[int](r.work, "SELECT count(*) FROM deliveries WHERE state = 'acked'")[0] == delivered
+	})
+	stopWorkers()
+	testkit.WaitUntil(t, "every reply has arrived", func() bool { return r.work.pendingWork() == "" })
+	givenUp := 0
+	for id, allowed := range r.allowed {
+		got := column[string](r.home, `SELECT e ->> 'body' FROM (SELECT CAST(envelope AS TEXT) AS e FROM messages WHERE origin <> '') WHERE e ->> 'reply_to' = ?`, id)
+		isAllowed := len(got) == 1 && slices.Contains(allowed, got[0])
+		if !isAllowed && len(got)+len(allowed) > 0 {
+			t.Errorf("%s: got the replies %q; want one of %q", id, got, allowed)
+		}
+		if slices.Contains(got, gaveUp) {
+			givenUp++
 		}
 	}
-	if err := cmd.Wait(); cmd.ProcessState.Exited() {
-		t.Errorf("work: %v: %s", err, &log)
+	if givenUp > delivered/2 {
+		t.Error("most tasks were given up")
 	}
-	if ctx.Err() == nil {
-		w.deaths++
-	}
+	t.Logf("MBX_TORTURE_SEED=%d: %d tasks, %d given up", r.seed, len(r.allowed), givenUp)
 }
 
 func TestKilledWorkersAnswerEachTaskOnce(t *testing.T) {
 	t.Parallel()
-	t.Run("next and reply", func(t *testing.T) {
-		testKilledWorkers(t, func(w *mortalWorker, _ context.Context) { w.takeTurn() })
-	})
-	t.Run("work", func(t *testing.T) { testKilledWorkers(t, (*mortalWorker).runWork) })
-}
-
-func testKilledWorkers(t *testing.T, live func(*mortalWorker, context.Context)) {
-	t.Parallel()
-	seed, count := uint64(envInt(t, "MBX_TORTURE_SEED", 1)), 10*envInt(t, "MBX_TORTURE_ROUNDS", 2)
-	home, work := homesOnRelay(t, serve(t, t.TempDir()))
-	work.run("mailbox", "add", "worker")
-	ctx, stop := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	defer stop()
+	r := newWorkerRig(t)
 	var deaths atomic.Int64
-	for i := range uint64(4) {
-		w := &mortalWorker{home: work, rand: rand.New(rand.NewPCG(seed, i))}
-		wg.Go(func() {
-			for ctx.Err() == nil && !t.Failed() {
-				live(w, ctx)
-			}
-			deaths.Add(int64(w.deaths))
-		})
-	}
-	var want []string
-	for i := range count {
-		id := strings.Fields(home.run("send", "worker@work", "--subject", "task", "--body", fmt.Sprint(i)))[0]
-		want = append(want, fmt.Sprint(id, " ", i))
-	}
-	testkit.WaitUntil(t, "every task is acked", func() bool {
-		return t.Failed() || column[int](work, "SELECT count(*) FROM deliveries WHERE state = 'acked'")[0] == count
+	stop := r.startWorkers(func(_ context.Context, w *mortalWorker) {
+		before := w.deaths
+		w.takeTurn()
+		deaths.Add(int64(w.deaths - before))
 	})
-	stop()
-	wg.Wait()
-	testkit.WaitUntil(t, "every reply has arrived", func() bool { return work.pendingWork() == "" })
-	got := column[string](home, `SELECT (e ->> 'reply_to') || ' ' || (e ->> 'body')
-		FROM (SELECT CAST(envelope AS TEXT) AS e FROM messages WHERE origin <> '') ORDER BY 1`)
-	slices.Sort(want)
-	gaveUp := 0
-	for i, reply := range got[:min(len(got), len(want))] {
-		if id, body, _ := strings.Cut(reply, " "); strings.HasPrefix(body, "Three workers") && strings.HasPrefix(want[i], id) {
-			got[i] = want[i]
-			gaveUp++
-		}
-	}
-	if gaveUp == count {
-		t.Error("every task was given up")
-	}
-	testkit.EqualSlices(t, "replies", got, want)
-	t.Logf("MBX_TORTURE_SEED=%d: %d tasks, %d deaths, %d tasks given up", seed, count, deaths.Load(), gaveUp)
+	r.sendTasks()
+	r.checkReplies(stop)
 	if deaths.Load() == 0 {
 		t.Error("no worker died")
 	}

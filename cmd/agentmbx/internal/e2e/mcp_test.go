@@ -87,7 +87,7 @@ func TestMCPActsOnlyAsItsMailbox(t *testing.T) {
 	c := connectMCP(h, "worker")
 	defer c.close()
 	secret := testkit.Must(h.send(h, "secret"))
-	for _, tool := range []string{"mbx_read", "mbx_ack", "mbx_thread", "mbx_sent"} {
+	for _, tool := range []string{"mbx_read", "mbx_ack", "mbx_thread", "mbx_sent", "mbx_stop"} {
 		c.wantError(tool, `{"id":"`+secret+`"}`, "no such message")
 		c.wantError(tool, `{"id":"0"}`, "mbx_inbox")
 	}

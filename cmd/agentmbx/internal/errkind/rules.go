@@ -44,11 +44,12 @@ var (
 		{KindRefused, hasType[*host.KeyMismatchError]},
 		{KindNotFound, isAnyOf(host.ErrNoHome, account.ErrNoRecord, host.ErrNoPeer, host.ErrNoRelay, host.ErrNoMessage, host.ErrNotQuarantined)},
 		{KindNotFound, isAnyOf(host.ErrNoMailbox)},
+		{KindTimeout, isAnyOf(host.ErrNoResponse)},
 		{KindUsage, isAnyOf(host.ErrAmbiguousID, host.ErrBadLease, host.ErrBadLinkUses)},
 		{KindUsage, isAnyOf(host.ErrBadMail, host.ErrBadName, host.ErrBadRelayKey, host.ErrBadTokenLife, host.ErrBadLinkLife, wire.ErrBadToken)},
 		{KindRefused, isAnyOf(host.ErrUnsafe, host.ErrExists, host.ErrDaemonRuns, host.ErrOtherMachine, host.ErrForeignDB, host.ErrNewerDB)},
 		{KindRefused, isAnyOf(host.ErrTaken, host.ErrPairRefused, host.ErrUnproven, host.ErrTooManyOpen, host.ErrGroupFull, host.ErrNotIntroducer)},
-		{KindRefused, isAnyOf(host.ErrNotEnrolled, host.ErrLinkRefused, host.ErrOtherRelay, host.ErrTooManyLinks)},
+		{KindRefused, isAnyOf(host.ErrNotEnrolled, host.ErrLinkRefused, host.ErrOtherRelay, host.ErrTooManyLinks, host.ErrDeclined)},
 	}
 	outboxRules = []rule{
 		{KindRefused, isAnyOf(file.ErrForeign, file.ErrNewer)},

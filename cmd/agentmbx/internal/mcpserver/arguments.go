@@ -16,12 +16,13 @@ import (
 
 // Types of arguments that have limits or defaults. The SDK applies both.
 type (
-	pageSize     int
-	byteOffset   int
-	waitSeconds  int
-	leaseSeconds int
-	mailKind     string
-	resultSize   int
+	pageSize        int
+	byteOffset      int
+	waitSeconds     int
+	leaseSeconds    int
+	responseSeconds int
+	mailKind        string
+	resultSize      int
 )
 
 // maxWait leaves a result time to arrive within 50 seconds. Many clients give up at 60.
@@ -36,12 +37,13 @@ func argumentSchemas() map[reflect.Type]*jsonschema.Schema {
 		kinds.Enum = append(kinds.Enum, kind)
 	}
 	return map[reflect.Type]*jsonschema.Schema{
-		reflect.TypeFor[pageSize]():     integer(1, 100, 20),
-		reflect.TypeFor[byteOffset]():   {Type: "integer", Minimum: new(0.0)},
-		reflect.TypeFor[waitSeconds]():  {Type: "integer", Minimum: new(0.0), Default: fmt.Append(nil, maxWait.Seconds())},
-		reflect.TypeFor[leaseSeconds](): integer(1, host.MaxLease.Seconds(), host.DefaultLease.Seconds()),
-		reflect.TypeFor[mailKind]():     kinds,
-		reflect.TypeFor[resultSize]():   integer(defaultResultSize, maxResultSize, defaultResultSize),
+		reflect.TypeFor[pageSize]():        integer(1, 100, 20),
+		reflect.TypeFor[byteOffset]():      {Type: "integer", Minimum: new(0.0)},
+		reflect.TypeFor[waitSeconds]():     {Type: "integer", Minimum: new(0.0), Default: fmt.Append(nil, maxWait.Seconds())},
+		reflect.TypeFor[leaseSeconds]():    integer(1, host.MaxLease.Seconds(), host.DefaultLease.Seconds()),
+		reflect.TypeFor[responseSeconds](): {Type: "integer", Minimum: new(1.0), Default: []byte("30")},
+		reflect.TypeFor[mailKind]():        kinds,
+		reflect.TypeFor[resultSize]():      integer(defaultResultSize, maxResultSize, defaultResultSize),
 	}
 }
 

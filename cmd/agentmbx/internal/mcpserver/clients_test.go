@@ -259,7 +259,7 @@ func TestEveryResultFitsTheSmallestClient(t *testing.T) {
 		testkit.Must(h.Agent(roles[0]).Ack(ctx, id, long(500), long(200)))
 		c.call("mbx_wait", noWait)
 	}
-	for _, tool := range []string{"mbx_read", "mbx_sent", "mbx_thread", "mbx_ack"} {
+	for _, tool := range []string{"mbx_read", "mbx_sent", "mbx_thread", "mbx_ack", "mbx_stop"} {
 		c.call(tool, `{"id":%q}`, id)
 		testkit.Equal(t, tool+" refuses a long ID", c.try(tool, `{"id":%q}`, long(99_000)).failed, true)
 	}

@@ -118,7 +118,7 @@ func inFull(m host.SentMessage, part partArgs, size resultSize) (message, error)
 }
 
 // sizeOf returns the length of v as JSON.
-func sizeOf[T message | progress | string](v T) int {
+func sizeOf[T shownValue](v T) int {
 	encoded, err := json.Marshal(v)
 	if err != nil { // such as a time after the year 9999, which the SDK then reports
 		return 0
@@ -196,8 +196,13 @@ func sentPage(p host.Page[host.SentMessage], size resultSize) page {
 	return newPage(list, p.More, size)
 }
 
+// shownValue is a part of a result whose size is limited.
+type shownValue interface {
+	message | progress | string | host.PeerMailbox | hostStop
+}
+
 // cutList returns the start of list that fits in limit bytes of JSON.
-func cutList[T message | progress | string](list []T, limit int) []T {
+func cutList[T shownValue](list []T, limit int) []T {
 	for i, item := range list {
 		if limit -= sizeOf(item) + len(","); limit < 0 {
 			return list[:i]

@@ -31,6 +31,11 @@ func (s *server) addTools() error {
 				"For a further reply, pass ack: false. For a progress note, which leaves the message open, pass kind: status."),
 		addTool(s, "mbx_ack", changesMail, ack,
 			"Mark a message as done without answering it. The result has changed: false if it was acked before."),
+		addTool(s, "mbx_stop", stopsWork, stopTask,
+			"Stop a task that you sent and no longer need, even if it is running on another host. The result says whether it was stopped or had finished. "+
+				"A stopped task gets a failed reply. Repeating the call is safe."),
+		addTool(s, "mbx_mailboxes", readsMail, peerMailboxes,
+			"Ask a paired host for its mailboxes and their roles, to find a recipient. Unlike mail to *, this starts no work there."+untrusted),
 	)
 }
 

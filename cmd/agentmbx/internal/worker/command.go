@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"runtime"
@@ -40,7 +41,8 @@ func (t *task) runCommand(ctx context.Context, out *output) (failure string, err
 	}
 	cmd := exec.CommandContext(ctx, w.Command[0], w.Command[1:]...)
 	cmd.Env = append(os.Environ(), t.variables()...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(t.Body), out, w.stderr.writer
+	recorded := make(chan struct{})
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = gatedReader{recorded, strings.NewReader(t.Body)}, out, w.stderr.writer
 	cmd.SysProcAttr, cmd.WaitDelay = processAttributes(), stopDelay
 	stopped := false
 	var stopping sync.WaitGroup
@@ -51,7 +53,9 @@ func (t *task) runCommand(ctx context.Context, out *output) (failure string, err
 	}
 	runtime.LockOSThread() // on Linux, the command is killed when the thread that started it ends
 	defer runtime.UnlockOSThread()
-	if err := t.start(cmd); err != nil {
+	err = t.start(cmd)
+	close(recorded) // no work may begin that the next worker could not find and stop
+	if err != nil {
 		return t.describeStop(ctx, fmt.Errorf("cannot start the command: %w", err))
 	}
 	defer t.publish()()
@@ -92,6 +96,17 @@ func (t *task) start(cmd *exec.Cmd) error {
 		t.log.Warn("cannot record the command's process, so its children would outlast this worker's death", "err", err)
 	}
 	return nil
+}
+
+// gatedReader reads nothing until open is closed.
+type gatedReader struct {
+	open   <-chan struct{}
+	reader io.Reader
+}
+
+func (r gatedReader) Read(p []byte) (int, error) {
+	<-r.open
+	return r.reader.Read(p)
 }
 
 // publish lists the task in the worker's status, until withdraw is called.

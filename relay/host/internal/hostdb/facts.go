@@ -40,6 +40,9 @@ var factKinds = []factKind{
 	{receiptSeqFact, "0.6.0", notPurged, unchecked},
 	{LANAddrFact, "0.6.0", notPurged, unchecked},
 
+	{queryFact + "*", "0.11.0", notPurged, restricts},
+	{listingOffFact, "0.11.0", notPurged, restricts},
+
 	{discardedFact + "*", "0.8.0", notPurged, unchecked},
 	{newlyRevokedFact + "*", "0.9.0", notPurged, unchecked},
 	{linkEventsFact, "0.9.0", notPurged, isDamage},
@@ -120,6 +123,16 @@ const (
 	receiptSeqFact = "receipt_seq"
 	// LANAddrFact is the address of the daemon's LAN listener.
 	LANAddrFact = "lan_addr"
+)
+
+// Facts for requests between hosts.
+const (
+	// queryFact is followed by a host ID, "request" or "response" and an ID, and is a Query. The daemon
+	// deletes it when it expires. A malformed one counts as expired.
+	queryFact = "query "
+	// listingOffFact is empty. With any value, this host declines to list its mailboxes. After a restore,
+	// the owner must repeat a later change.
+	listingOffFact = "listing off"
 )
 
 // Facts for alerts, doctor and the daemon.

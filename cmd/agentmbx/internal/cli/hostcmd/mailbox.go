@@ -26,7 +26,7 @@ func NewMailbox(e cmdutil.Streams) *cobra.Command {
 		Short: "List the mailboxes of this host",
 		Example: `  agentmbx mailbox
   agentmbx mailbox add reviewer --role review`,
-	}, newMailboxAdd(e), newMailboxRemove(e))
+	}, newMailboxAdd(e), newMailboxListing(e), newMailboxRemove(e))
 	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, _ []string) (*cmdutil.Result, error) {
 		boxes, err := h.Mailboxes(ctx)
 		return cmdutil.Render(mailboxList{boxes}, printMailboxes), err

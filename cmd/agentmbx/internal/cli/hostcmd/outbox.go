@@ -27,7 +27,7 @@ type cancelOutput struct {
 func NewCancel(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cancel {ID... | --to ADDRESS | --all}",
-		Short: "Stop sending mail that waits in the outbox",
+		Short: "Stop sending mail, or stop a task that has been delivered",
 		Long: `Stop sending mail that is queued, or that the relay has accepted and the recipient has
 not confirmed. Select it by ID, with --to or with --all. The daemon can keep running.
 
@@ -35,14 +35,19 @@ A copy that has left this host cannot be recalled: only the relay's operator can
 it. The plan says how much mail may still be delivered. Recipients on the same host
 share one copy, so a message is cancelled for all of them.
 
-If an ID or the recipient has no waiting mail, nothing changes and the exit code is 4.`,
+If an ID or the recipient has no waiting mail, nothing changes and the exit code is 4.
+
+With --stop, the command also asks each host that may have one of the messages to close it
+with a failed reply, which stops a worker's command. It reports whether the task was stopped
+or had finished. The exit code is 6 if a host does not respond within --timeout.`,
 		Example: `  agentmbx cancel --all --dry-run
   agentmbx cancel --to reviewer@desktop --yes
-  agentmbx cancel 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB`,
+  agentmbx cancel 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB
+  agentmbx cancel 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB --stop --yes`,
 		Args: cobra.ArbitraryArgs,
 	}
 	return outboxCommand{
-		verb: "cancel", past: "cancelled", state: "waiting", confirmsIDs: true,
+		verb: "cancel", past: "cancelled", state: "waiting", confirmsIDs: true, stop: bindStop(e, cmd),
 		list: host.View.WaitingMail, apply: (*host.Host).Cancel,
 		effect: func(w host.Waiting) string { return w.Stage.Effect() },
 		result: func(mail []host.Waiting, tooLate int, dryRun bool, lines []string) *cmdutil.Result {
@@ -89,6 +94,8 @@ type outboxCommand struct {
 	state       string // describes the mail that list returns
 	confirmsIDs bool   // it asks for confirmation even if each message is named
 
+	stop *stopCommand // nil unless the command has --stop
+
 	list   func(host.View, context.Context) ([]host.Waiting, error)
 	apply  func(*host.Host, context.Context, []host.Waiting, func(done int)) ([]host.Waiting, error)
 	effect func(host.Waiting) string
@@ -112,6 +119,9 @@ func (c outboxCommand) bind(e cmdutil.Streams, cmd *cobra.Command) *cobra.Comman
 		view, err := mailbox.orAll(ctx, h)
 		if err != nil {
 			return nil, err
+		}
+		if c.stop != nil && c.stop.on {
+			return c.stop.run(ctx, view, ids, f)
 		}
 		mail, err := c.selectMail(ctx, view, ids, *to)
 		if err != nil {
@@ -157,9 +167,13 @@ func (c outboxCommand) selectMail(ctx context.Context, view host.View, ids []str
 		matchesAddress := isTo(w.Host) || slices.ContainsFunc(w.To, isTo)
 		return !matchesID || !matchesAddress
 	})
+	advice := "see agentmbx sent"
+	if c.stop != nil {
+		advice += ", or add --stop if it is a task that has been delivered"
+	}
 	for _, id := range ids {
 		if !slices.ContainsFunc(mail, func(w host.Waiting) bool { return w.ID == id }) {
-			return nil, errkind.NotFound(fmt.Errorf("message %s is not %s: nothing was done; see agentmbx sent", cmdutil.QuoteValue(id), c.state))
+			return nil, errkind.NotFound(fmt.Errorf("message %s is not %s: nothing was done; %s", cmdutil.QuoteValue(id), c.state, advice))
 		}
 	}
 	if to != "" && len(mail) == 0 {

@@ -25,8 +25,9 @@ func NewPeers(e cmdutil.Streams) *cobra.Command {
 		Use:   "peers",
 		Short: "List the paired hosts",
 		Example: `  agentmbx peers
+  agentmbx peers mailboxes studio
   agentmbx peers remove studio`,
-	}, newPeersRemove(e))
+	}, newPeersMailboxes(e), newPeersRemove(e))
 	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, _ []string) (*cmdutil.Result, error) {
 		peers, err := h.Peers(ctx)
 		return cmdutil.Render(peerList{peers}, printPeers), err

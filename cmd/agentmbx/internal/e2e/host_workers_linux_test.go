@@ -1,0 +1,152 @@
+package e2e
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/host"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+)
+
+// watchfulAgent prints its task's number. It records a task that is already running, and a log that
+// it cannot write. Some tasks outlast their lease, and some fail at first.
+const watchfulAgent = `number=$(cat)
+exec 9>"$MBX_HOME/started-$MBX_TASK_ID"
+flock -n 9 || echo "$MBX_TASK_ID ran twice at once" >>"$MBX_HOME/faults"
+sleep $((number % 3)).2
+echo working >&2 || echo "$MBX_TASK_ID could not log" >>"$MBX_HOME/faults"
+[ $((number % 5)) != 0 ] || [ "$MBX_TASK_ATTEMPT" != 1 ] || exit 75
+printf %s "$number"`
+
+// The troubles that a worker has in turn.
+const (
+	killed = iota
+	suspended
+	hungUp
+	troubles
+)
+
+// runWork runs agentmbx work on a terminal, and gives it some trouble after it has started a task.
+func (w *mortalWorker) runWork(ctx context.Context, trouble int) (hadTrouble bool) {
+	const lease, afterwards = time.Second, 3 * time.Second
+	t := w.home.t
+	screen, terminal := openTerminal(t, 80, 24)
+	defer screen.Close()
+	cmd := programIn(t, "", "work", "--home", w.home.dir, "--mailbox", "worker", "--lease", lease.String(), "--jobs", "2", "--retries", "3", "--", "sh", "-c", watchfulAgent)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = terminal, terminal, terminal, &syscall.SysProcAttr{Setsid: true, Setctty: true}
+	if err := errors.Join(cmd.Start(), terminal.Close()); err != nil {
+		t.Error(err)
+		return false
+	}
+	var log testkit.Buffer
+	started := make(chan struct{})
+	var reading sync.WaitGroup
+	defer reading.Wait()
+	reading.Go(func() {
+		reportStart := sync.OnceFunc(func() { close(started) })
+		defer reportStart() // the worker has exited
+		for lines := bufio.NewScanner(screen); lines.Scan(); {
+			fmt.Fprintln(&log, lines.Text())
+			if strings.Contains(lines.Text(), "task started") {
+				reportStart()
+			}
+		}
+	})
+	select {
+	case <-started:
+	case <-ctx.Done():
+	}
+	hadTrouble = backoff.Sleep(ctx, time.Duration(w.rand.Int64N(int64(time.Millisecond<<w.rand.IntN(10))))) == nil
+	var errs []error
+	last := syscall.SIGTERM
+	switch {
+	case !hadTrouble, trouble == killed:
+		last = syscall.SIGKILL
+	case trouble == suspended:
+		errs = append(errs, cmd.Process.Signal(syscall.SIGSTOP))
+		_ = backoff.Sleep(ctx, 3*lease) // the test may end meanwhile
+		errs = append(errs, cmd.Process.Signal(syscall.SIGCONT))
+		_ = backoff.Sleep(ctx, afterwards)
+	case trouble == hungUp:
+		errs = append(errs, screen.Close())
+		_ = backoff.Sleep(ctx, afterwards)
+	}
+	errs = append(errs, cmd.Process.Signal(last))
+	if err := cmd.Wait(); last == syscall.SIGTERM || cmd.ProcessState.Exited() {
+		errs = append(errs, err)
+	}
+	if err := errors.Join(errs...); err != nil {
+		t.Errorf("work with trouble %d: %v: %s", trouble, err, &log)
+	}
+	return hadTrouble
+}
+
+// cancelTask stops a task from one of the two hosts, and returns the replies that it may have.
+func (r *workerRig) cancelTask(id string, number int) (allowed []string) {
+	t, finished := r.home.t, []string{fmt.Sprint(number), gaveUp}
+	if number%12 != 3 { // the others are stopped wherever they are
+		testkit.WaitUntil(t, "the start of "+id, func() bool {
+			_, err := os.Stat(filepath.Join(r.work.dir, "started-"+id))
+			return err == nil || t.Failed() || len(column[int](r.work, "SELECT 1 FROM deliveries WHERE msg = ? AND state = 'acked'", id)) > 0
+		})
+	}
+	if number%12 == 11 {
+		var sent host.Sent
+		testkit.NoError(t, json.Unmarshal([]byte(r.work.run("reply", id, "--ack", "--failed", "--body", "Cancelled.", "--json")), &sent))
+		if sent.Repeated {
+			return finished
+		}
+		return []string{"Cancelled."}
+	}
+	var out struct{ Tasks []host.TaskStop }
+	testkit.NoError(t, json.Unmarshal([]byte(r.home.run("cancel", id, "--stop", "--yes", "--json", "--timeout", testkit.Timeout.String())), &out))
+	return map[string][]string{
+		host.OutcomeStopped:      {"The task was stopped at its sender's request.\n"},
+		host.OutcomeFinished:     finished,
+		host.OutcomeNotDelivered: nil,
+	}[out.Tasks[0].Outcome]
+}
+
+func TestKilledWorkersOfWorkGiveEachTaskOneOutcome(t *testing.T) {
+	t.Parallel()
+	r := newWorkerRig(t)
+	var mu sync.Mutex
+	var turns int
+	var counts [troubles]int
+	stop := r.startWorkers(func(ctx context.Context, w *mortalWorker) {
+		mu.Lock()
+		trouble := turns % troubles
+		turns++
+		mu.Unlock()
+		if w.runWork(ctx, trouble) {
+			mu.Lock()
+			counts[trouble]++
+			mu.Unlock()
+		}
+	})
+	ids := r.sendTasks()
+	for number := 3; number < len(ids); number += 4 {
+		r.allowed[ids[number]] = r.cancelTask(ids[number], number)
+	}
+	r.checkReplies(stop)
+	faults, err := os.ReadFile(filepath.Join(r.work.dir, "faults"))
+	if !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("the agents report: %s (%v)", faults, err)
+	}
+	t.Logf("%d workers were killed, %d were suspended and %d lost their terminals", counts[killed], counts[suspended], counts[hungUp])
+	if min(counts[killed], counts[suspended], counts[hungUp]) == 0 {
+		t.Error("some kind of trouble did not occur")
+	}
+}

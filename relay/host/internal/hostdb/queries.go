@@ -1,0 +1,125 @@
+package hostdb
+
+import (
+	"encoding/json"
+	"errors"
+	"time"
+)
+
+// A Query is a request to a peer for which a command is waiting, or the response to a peer's request.
+type Query struct {
+	ID         string          `json:"id"` // chosen by the host that asks
+	HostID     string          `json:"host"`
+	PairedAt   int64           `json:"paired_at"` // of the peer, so that a machine that takes its name gets nothing
+	IsResponse bool            `json:"is_response,omitzero"`
+	Body       json.RawMessage `json:"body"`
+	From       int64           `json:"from"` // it is dropped outside these times
+	Until      int64           `json:"until"`
+
+	Sent     bool            `json:"sent,omitzero"` // a response is deleted instead
+	Failures int             `json:"failures,omitzero"`
+	NextAt   int64           `json:"next_at,omitzero"`
+	Problem  string          `json:"problem,omitempty"` // why it is not sent yet
+	Response json.RawMessage `json:"response,omitempty"`
+}
+
+// NewQuery returns a query for a peer that lasts for life.
+func NewQuery(t *Tx, p *Peer, id string, life time.Duration) Query {
+	const clockCorrection = 5 * time.Minute
+	return Query{ID: id, HostID: p.HostID, PairedAt: p.PairedAt, From: t.Now - clockCorrection.Milliseconds(), Until: t.Now + life.Milliseconds()}
+}
+
+func (q Query) name() string {
+	if q.IsResponse {
+		return queryFact + q.HostID + " response " + q.ID
+	}
+	return queryFact + q.HostID + " request " + q.ID
+}
+
+// Save stores q.
+func (q Query) Save(t *Tx) error { return saveJSON(t, q.name(), q) }
+
+// Delete deletes q.
+func (q Query) Delete(t *Tx) error { return deleteFact(t, q.name()) }
+
+// Reload returns the stored query with the ID, host and direction of q, or nil if there is none.
+func (q Query) Reload(t *Tx) (*Query, error) { return loadQuery(t, q.name()) }
+
+func loadQuery(t *Tx, name string) (*Query, error) {
+	q, err := loadJSON(t, name, func(q Query) bool { return q.name() == name })
+	if errors.Is(err, errMalformedFact) {
+		return nil, nil
+	}
+	if err != nil || q.ID == "" {
+		return nil, err
+	}
+	return &q, nil
+}
+
+// Peer returns the peer that q is for, or nil if that pairing has ended.
+func (q Query) Peer(t *Tx) (*Peer, error) {
+	p, err := FindPeer(t, q.HostID)
+	if err != nil || p == nil || p.PairedAt != q.PairedAt {
+		return nil, err
+	}
+	return p, nil
+}
+
+// Queries returns the queries that have not expired, and reports whether there are other rows.
+func Queries(t *Tx) (current []Query, anyExpired bool, err error) {
+	current, expired, err := splitQueries(t)
+	return current, len(expired) > 0, err
+}
+
+// DeleteExpiredQueries deletes the rows that Queries leaves out.
+func DeleteExpiredQueries(t *Tx) error {
+	_, expired, err := splitQueries(t)
+	for _, name := range expired {
+		err = errors.Join(err, deleteFact(t, name))
+	}
+	return err
+}
+
+func splitQueries(t *Tx) (current []Query, expired []string, err error) {
+	suffixes, err := factSuffixes(t, queryFact)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, suffix := range suffixes {
+		switch q, err := loadQuery(t, queryFact+suffix); {
+		case err != nil:
+			return nil, nil, err
+		case q == nil, t.Now < q.From, t.Now >= q.Until:
+			expired = append(expired, queryFact+suffix)
+		default:
+			current = append(current, *q)
+		}
+	}
+	return current, expired, nil
+}
+
+// CountResponses counts the responses that wait to be sent to a host.
+func CountResponses(t *Tx, hostID string) (int, error) {
+	prefix := Query{HostID: hostID, IsResponse: true}.name()
+	return Value[int](t, "SELECT count(*) FROM facts WHERE name > ?1 AND name < ?1 || '~'", prefix)
+}
+
+// IsListingOff reports whether this host declines to list its mailboxes.
+func IsListingOff(t *Tx) (bool, error) { return hasFact(t, listingOffFact) }
+
+// SetListingOff sets the result of IsListingOff.
+func SetListingOff(t *Tx, off bool) error {
+	if off {
+		return SetFact(t, listingOffFact, "")
+	}
+	return deleteFact(t, listingOffFact)
+}
+
+// ListedMailboxes returns the first limit mailboxes of local users, without their counts, and the number of all.
+func ListedMailboxes(t *Tx, limit int) (first []Mailbox, all int, err error) {
+	if all, err = Value[int](t, "SELECT count(*) FROM mailboxes WHERE made"); err != nil {
+		return nil, 0, err
+	}
+	first, err = Collect(t, func(m *Mailbox) []any { return []any{&m.Name, &m.Roles} }, "SELECT name, roles FROM mailboxes WHERE made ORDER BY name LIMIT ?", limit)
+	return first, all, err
+}

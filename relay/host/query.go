@@ -1,0 +1,199 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// A query is one request and its response, both in control mail. The caller stores the request and
+// waits, so it needs no network. The dispatchers of the two hosts send them: see query_send.go.
+
+// Errors of a request to a peer.
+var (
+	ErrNoResponse = errors.New("no response")
+	ErrDeclined   = errors.New("declined")
+)
+
+const (
+	defaultQueryTimeout = 30 * time.Second
+
+	// responseLife is how long a host tries to send a response.
+	responseLife = 10 * time.Minute
+
+	// maxResponses limits the responses that wait for one peer. Further requests get none.
+	maxResponses = 16
+)
+
+// Values of queryRequest.Type.
+const (
+	queryMailboxes = "mailboxes"
+	queryStop      = "stop"
+)
+
+// queryRequest is the body of controlRequest.
+type queryRequest struct {
+	ID    string   `json:"id"`
+	Type  string   `json:"type"`
+	Tasks []string `json:"tasks,omitempty"` // the message IDs for queryStop
+}
+
+// queryResponse is the body of controlResponse.
+type queryResponse struct {
+	ID      string `json:"id"`
+	Refusal string `json:"refusal,omitempty"`
+
+	Mailboxes []PeerMailbox `json:"mailboxes,omitempty"`
+	Omitted   int           `json:"omitted,omitzero"`
+	Outcomes  []string      `json:"outcomes,omitempty"` // one for each of Tasks
+}
+
+// Values of queryResponse.Refusal.
+const (
+	refusalDeclined    = "declined"
+	refusalUnsupported = "unsupported"
+)
+
+// peerQuery is a request to one peer, and its result once askPeers has returned.
+type peerQuery struct {
+	peer    *hostdb.Peer
+	request queryRequest
+
+	stored   hostdb.Query
+	response queryResponse
+	failure  error // why there is no usable response
+}
+
+// askPeers sends requests, and waits until each has a response or w.Timeout has passed. A request
+// that is not sent by then is dropped. An error means that the wait itself has failed.
+func (h *Host) askPeers(ctx context.Context, queries []*peerQuery, w Wait) error {
+	if len(queries) == 0 {
+		return nil
+	}
+	w.Timeout = cmp.Or(w.Timeout, defaultQueryTimeout)
+	err := h.db.Write(ctx, func(t *tx) (err error) {
+		for _, q := range queries {
+			q.request.ID = wire.NewID(h.now())
+			q.stored = hostdb.NewQuery(t, q.peer, q.request.ID, w.Timeout+time.Minute)
+			if q.stored.Body, err = wire.Marshal(q.request); err != nil {
+				return err
+			}
+			if err := q.stored.Save(t); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	h.requestTick()
+	errWait := h.Agent("owner").repeatUntilMail(ctx, &w, func() (bool, error) {
+		return hostdb.ReadValue(ctx, h.db, func(t *tx) (bool, error) { return reloadQueries(t, queries) })
+	})
+	if errors.Is(errWait, ErrNoMail) {
+		errWait = nil
+	}
+	return errors.Join(errWait, h.db.Write(context.WithoutCancel(ctx), func(t *tx) error {
+		_, err := reloadQueries(t, queries)
+		for _, q := range queries {
+			q.failure = q.readResponse()
+			err = errors.Join(err, q.stored.Delete(t))
+		}
+		return err
+	}))
+}
+
+// reloadQueries updates the stored state of queries, and reports whether all have a response.
+func reloadQueries(t *tx, queries []*peerQuery) (complete bool, err error) {
+	complete = true
+	for _, q := range queries {
+		stored, err := q.stored.Reload(t)
+		if err != nil {
+			return false, err
+		}
+		if stored != nil { // otherwise it has expired while the machine was asleep
+			q.stored = *stored
+		}
+		complete = complete && q.stored.Response != nil
+	}
+	return complete, nil
+}
+
+// readResponse sets q.response, or returns the reason why it cannot.
+func (q *peerQuery) readResponse() error {
+	name := q.peer.Name
+	switch {
+	case q.stored.Response == nil && q.stored.Sent:
+		return fmt.Errorf("%w from %s: it may be offline, or too old for this request, which needs agentmbx 0.11.0", ErrNoResponse, name)
+	case q.stored.Response == nil:
+		return fmt.Errorf("%w from %s, because the request was not sent: %s", ErrNoResponse, name,
+			cmp.Or(q.stored.Problem, "check that this host's daemon is running, and is this version"))
+	case wire.Decode(q.stored.Response, &q.response) != nil:
+		return q.malformed()
+	case q.response.Refusal == refusalDeclined:
+		return fmt.Errorf("%s has %w the request", name, ErrDeclined)
+	case q.response.Refusal != "":
+		return fmt.Errorf("%s has %w the request, which it does not support (%s)", name, ErrDeclined, display.Label(q.response.Refusal, 40, '?'))
+	}
+	return nil
+}
+
+func (q *peerQuery) malformed() error {
+	return fmt.Errorf("the response of %s is malformed", q.peer.Name)
+}
+
+// maxQueryBody limits the body of a request or a response.
+const maxQueryBody = 64 << 10
+
+// queryID returns the ID in a request or a response, or "" if that is malformed.
+func queryID(body []byte) string {
+	if len(body) > maxQueryBody {
+		return ""
+	}
+	return extractID(body)
+}
+
+// receiveResponse stores the response to a request for which a command is still waiting.
+func receiveResponse(t *tx, from *hostdb.Peer, body []byte) error {
+	q, err := hostdb.Query{ID: queryID(body), HostID: from.HostID}.Reload(t)
+	if err != nil || q == nil || q.Response != nil || q.PairedAt != from.PairedAt {
+		return err
+	}
+	q.Sent, q.Response, t.Delivered = true, body, true
+	return q.Save(t)
+}
+
+// receiveRequest acts on a peer's request, and queues the response. A repeated request gets the same result.
+func (h *Host) receiveRequest(t *tx, from *hostdb.Peer, body []byte) error {
+	var request queryRequest
+	if queryID(body) == "" || wire.Decode(body, &request) != nil {
+		return hostdb.Audit(t, "peer.request_refused", from.Name+": the request is malformed")
+	}
+	response := queryResponse{Refusal: refusalUnsupported}
+	var err error
+	switch {
+	case request.Type == queryMailboxes:
+		response, err = listMailboxes(t)
+	case request.Type == queryStop && isTaskList(request.Tasks):
+		response, err = h.stopTasksOf(t, from, request.Tasks)
+	}
+	if err != nil {
+		return err
+	}
+	if waiting, err := hostdb.CountResponses(t, from.HostID); err != nil || waiting >= maxResponses {
+		return err
+	}
+	q := hostdb.NewQuery(t, from, request.ID, responseLife)
+	q.IsResponse, response.ID = true, request.ID
+	if q.Body, err = wire.Marshal(response); err != nil {
+		return err
+	}
+	return q.Save(t)
+}

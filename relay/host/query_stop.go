@@ -1,0 +1,308 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// MaxStoppedTasks is the most tasks that one call of [View.StopTasks] takes.
+const MaxStoppedTasks = 100
+
+// Values of TaskStop.Outcome. All but OutcomeUnknown are also values in a response.
+const (
+	OutcomeStopped      = "stopped"       // a mailbox had not finished it, and has sent a failed reply instead
+	OutcomeFinished     = "finished"      // every mailbox had answered or acked it
+	OutcomeNotDelivered = "not-delivered" // it has reached no mailbox there, and will not
+	OutcomeUnknown      = "unknown"
+)
+
+// stoppedBySender is the "did" of the ack of a stopped task. It lets a repeated request get the same outcome.
+const stoppedBySender = "stopped by its sender"
+
+// TaskStop is the result of stopping a task on one host.
+type TaskStop struct {
+	ID      string `json:"id"`
+	Host    string `json:"host"`
+	Outcome string `json:"outcome,omitempty"` // empty in a plan
+	Problem string `json:"problem,omitempty"` // the cause of OutcomeUnknown
+
+	// Err is Problem as an error. It matches ErrNoResponse after a timeout.
+	Err error `json:"-"`
+}
+
+func (s *TaskStop) fail(err error) { s.Outcome, s.Problem, s.Err = OutcomeUnknown, err.Error(), err }
+
+// StopTasks withdraws messages that the view has sent, wherever they are. It cancels the copies that
+// are still on their way, as [Host.Cancel] does, and asks each host that may have one to close it with
+// a failed reply. It returns a result for each message and host, in order, and is safe to repeat.
+// A w.Timeout of zero means 30 seconds. If an ID is unknown, nothing changes.
+func (v View) StopTasks(ctx context.Context, ids []string, w Wait) ([]TaskStop, error) {
+	plan := &stopPlan{host: v.host, asked: map[*peerQuery][]int{}}
+	err := v.host.db.Write(ctx, func(t *tx) error {
+		tasks, err := v.loadTasks(t, ids)
+		if err != nil {
+			return err
+		}
+		for _, m := range tasks {
+			if err := plan.add(t, m); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	if err := v.host.askPeers(ctx, plan.queries, w); err != nil {
+		return nil, err
+	}
+	return plan.results, v.host.db.Write(context.WithoutCancel(ctx), plan.applyResponses)
+}
+
+// PlanStop returns the messages and hosts for which StopTasks would return results, without outcomes.
+func (v View) PlanStop(ctx context.Context, ids []string) (planned []TaskStop, err error) {
+	err = v.host.db.Read(ctx, func(t *tx) error {
+		tasks, err := v.loadTasks(t, ids)
+		for _, m := range tasks {
+			if len(m.Local) > 0 {
+				planned = append(planned, TaskStop{ID: m.ID, Host: v.host.Name()})
+			}
+			for _, r := range m.Routes {
+				planned = append(planned, TaskStop{ID: m.ID, Host: r.Host})
+			}
+		}
+		return err
+	})
+	return planned, err
+}
+
+// loadTasks returns the destinations of sent messages, once for each message.
+func (v View) loadTasks(t *tx, ids []string) (tasks []SentMessage, err error) {
+	if len(ids) > MaxStoppedTasks {
+		return nil, fmt.Errorf("%w: stop at most %d tasks at once", ErrBadMail, MaxStoppedTasks)
+	}
+	for _, given := range ids {
+		id, err := v.findID(t, hostdb.Sent, given)
+		if err != nil {
+			return nil, err
+		}
+		m, err := v.host.loadDestinations(t, id)
+		if err != nil {
+			return nil, err
+		}
+		if !slices.ContainsFunc(tasks, func(earlier SentMessage) bool { return earlier.ID == id }) {
+			tasks = append(tasks, m)
+		}
+	}
+	return tasks, nil
+}
+
+// stopPlan is the state of one call of StopTasks.
+type stopPlan struct {
+	host    *Host
+	results []TaskStop
+	queries []*peerQuery         // one for each peer
+	asked   map[*peerQuery][]int // the indexes in results of a query's tasks
+}
+
+// add stops what this host can stop of a message, and plans the requests for the rest.
+func (p *stopPlan) add(t *tx, m SentMessage) error {
+	if len(m.Local) > 0 {
+		outcome, err := p.host.stopTask(t, m.ID)
+		if err != nil {
+			return err
+		}
+		p.results = append(p.results, TaskStop{ID: m.ID, Host: p.host.Name(), Outcome: outcome})
+	}
+	for _, r := range m.Routes {
+		if err := p.addRoute(t, m, r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *stopPlan) addRoute(t *tx, m SentMessage, r Route) error {
+	hostID := wire.FoldName(r.Host)
+	result := TaskStop{ID: m.ID, Host: r.Host, Outcome: outcomeInReceipts(m, r)}
+	lost, errLost := p.host.explainLostPeer(t, m.ID, r)
+	unreached, errCancel := cancelForStop(t, m.ID, r)
+	if err := errors.Join(errLost, errCancel); err != nil {
+		return err
+	}
+	switch {
+	case result.Outcome != "":
+	case unreached:
+		result.Outcome = OutcomeNotDelivered
+	case lost != "":
+		result.fail(errors.New("cannot ask the host: " + lost))
+	default:
+		q, err := p.queryFor(t, hostID)
+		if err != nil {
+			return err
+		}
+		q.request.Tasks, p.asked[q] = append(q.request.Tasks, m.ID), append(p.asked[q], len(p.results))
+	}
+	p.results = append(p.results, result)
+	return nil
+}
+
+// cancelForStop cancels a route if it is waiting, and reports whether it has certainly reached no mailbox.
+func cancelForStop(t *tx, id string, r Route) (unreached bool, err error) {
+	hostID := wire.FoldName(r.Host)
+	if r.State == "queued" || r.State == "relay-accepted" {
+		cancelled, err := cancelBatch(t, []Waiting{{ID: id, hostID: hostID}})
+		return len(cancelled) > 0 && cancelled[0].Stage == "unsent", err
+	}
+	if r.State == "undelivered" && r.Stopped != "" {
+		return true, nil
+	}
+	return hostdb.ReachedNoMailbox(t, id, hostID)
+}
+
+// outcomeInReceipts returns the outcome on a route if all its recipients have acked, and otherwise "".
+func outcomeInReceipts(m SentMessage, r Route) string {
+	outcome := OutcomeFinished
+	for _, to := range r.To {
+		i := slices.IndexFunc(m.Confirmations, func(c Confirmation) bool { return c.Recipient == to && c.State == StateAcked })
+		if i < 0 { // as for a role, whose mailboxes only the peer knows
+			return ""
+		}
+		if m.Confirmations[i].Did == stoppedBySender {
+			outcome = OutcomeStopped
+		}
+	}
+	return outcome
+}
+
+func (p *stopPlan) queryFor(t *tx, hostID string) (*peerQuery, error) {
+	if i := slices.IndexFunc(p.queries, func(q *peerQuery) bool { return q.peer.HostID == hostID }); i >= 0 {
+		return p.queries[i], nil
+	}
+	peer, err := hostdb.FindPeer(t, hostID)
+	q := &peerQuery{peer: peer, request: queryRequest{Type: queryStop}}
+	p.queries = append(p.queries, q)
+	return q, err
+}
+
+// applyResponses completes the results. It ends the routes of undelivered tasks, and so any wait for their replies.
+func (p *stopPlan) applyResponses(t *tx) error {
+	for _, q := range p.queries {
+		failure := stopFailure(q)
+		for n, i := range p.asked[q] {
+			result := &p.results[i]
+			if failure != nil {
+				result.fail(failure)
+				continue
+			}
+			result.Outcome = q.response.Outcomes[n]
+			if result.Outcome != OutcomeNotDelivered {
+				continue
+			}
+			t.Delivered = true
+			if err := hostdb.StopRoute(t, result.ID, q.peer.HostID, "undelivered", hostdb.Cancelled, "before it reached a mailbox"); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// stopFailure returns nil if a query has an outcome for each of its tasks.
+func stopFailure(q *peerQuery) error {
+	isInvalid := func(outcome string) bool {
+		return outcome != OutcomeStopped && outcome != OutcomeFinished && outcome != OutcomeNotDelivered
+	}
+	switch {
+	case errors.Is(q.failure, ErrNoResponse) && q.stored.Sent:
+		return fmt.Errorf("%w; if it is only offline, it stops the task when it returns", q.failure)
+	case q.failure != nil:
+		return q.failure
+	case len(q.response.Outcomes) != len(q.request.Tasks), slices.ContainsFunc(q.response.Outcomes, isInvalid):
+		return q.malformed()
+	}
+	return nil
+}
+
+func isTaskList(ids []string) bool {
+	return len(ids) <= MaxStoppedTasks && !slices.ContainsFunc(ids, func(id string) bool { return !wire.ValidID(id) })
+}
+
+// stopTasksOf stops tasks at the request of a peer. It looks them up as that peer's mail, so it can reach no other.
+func (h *Host) stopTasksOf(t *tx, from *hostdb.Peer, ids []string) (r queryResponse, err error) {
+	r.Outcomes = make([]string, len(ids))
+	for i, id := range ids {
+		if r.Outcomes[i], err = h.stopTaskOf(t, from, id); err != nil {
+			return r, err
+		}
+	}
+	return r, nil
+}
+
+func (h *Host) stopTaskOf(t *tx, from *hostdb.Peer, sentID string) (outcome string, err error) {
+	id, known, err := hostdb.LocalMessageID(t, sentID, from.HostID)
+	if err != nil {
+		return "", err
+	}
+	if !known { // the request may have overtaken the task, which then counts as a duplicate
+		return OutcomeNotDelivered, hostdb.RememberID(t, sentID, from.HostID)
+	}
+	boxes, onlyIDIsStored, err := hostdb.PrunedMailboxes(t, sentID, from.HostID)
+	reachedNoMailbox := onlyIDIsStored && len(boxes) == 0
+	if err != nil || reachedNoMailbox {
+		return OutcomeNotDelivered, err
+	}
+	return h.stopTask(t, id)
+}
+
+// stopTask closes a message in each mailbox that has not finished it, and returns the outcome.
+func (h *Host) stopTask(t *tx, id string) (outcome string, err error) {
+	boxes, err := hostdb.MailboxesWith(t, id)
+	if err != nil {
+		return "", err
+	}
+	outcome = OutcomeFinished
+	for _, box := range boxes {
+		stopped, err := h.stopDelivery(t, box, id)
+		if err != nil {
+			return "", err
+		}
+		if stopped {
+			outcome = OutcomeStopped
+		}
+	}
+	return outcome, nil
+}
+
+// stopDelivery acks a message with a failed reply, unless the mailbox has finished it. It also
+// reports true for a message that it has stopped before.
+func (h *Host) stopDelivery(t *tx, mailbox, id string) (stopped bool, err error) {
+	m, origin, err := loadDelivery(t, mailbox, id)
+	if err != nil || m.State == StateAcked {
+		return m.Did == stoppedBySender, err
+	}
+	if answer, err := hostdb.AnswerTo(id, mailbox).Load(t); err != nil || answer.ID != "" {
+		return false, err
+	}
+	if origin != "" {
+		if isSender, err := isSenderPaired(t, m, origin); err != nil || !isSender { // a machine that had the peer's name sent it
+			return false, err
+		}
+	}
+	if _, _, err := h.advanceDelivery(t, mailbox, id, StateAcked, "", stoppedBySender); err != nil {
+		return false, err
+	}
+	err = t.Savepoint(func() error {
+		_, err := h.storeReply(t, mailbox, id, StateAcked, Draft{Body: "The task was stopped at its sender's request.\n", Failed: true})
+		return err
+	})
+	if err != nil && !errors.Is(err, ErrBadMail) && !errors.Is(err, errUnreadable) { // otherwise it only cannot have a reply
+		return false, err
+	}
+	return true, errors.Join(requestStop(t, mailbox, id), hostdb.Audit(t, "mail.stopped", id+" in "+mailbox))
+}
