@@ -47,9 +47,10 @@
 // # Scheduling
 //
 // The dispatcher runs one job for the relay and one for each peer, and claims each row for one
-// of them. A row that the relay does not accept passes to its peer's job. A daemon starts each
-// job as soon as its budget (internal/pace) allows, and waits for none. [Host.Tick] runs the
-// same jobs in a fixed order, and [Host.Once] repeats that until nothing is left.
+// of them. A row that the relay does not accept passes to its peer's job. A further job sends
+// the requests and responses of query.go. A daemon starts each job as soon as its budget
+// (internal/pace) allows, and waits for none. [Host.Tick] runs the same jobs in a fixed order,
+// and [Host.Once] repeats that until nothing is left.
 //
 // The daemon holds an operating-system lock on the home. A commit in another process wakes it
 // (internal/wake), and it checks every two seconds in any case, or five when idle.
