@@ -91,7 +91,7 @@ func (h *Host) Send(ctx context.Context, d Draft) (s Sent, err error) {
 }
 
 func (h *Host) queueMessage(t *tx, d Draft) (Sent, error) {
-	plan, err := h.resolveRecipients(t, d)
+	plan, err := h.planRoutes(t, d)
 	if err != nil {
 		return Sent{}, err
 	}
@@ -124,7 +124,7 @@ func (h *Host) queueMessage(t *tx, d Draft) (Sent, error) {
 	if err := h.storeMessage(t, e.ID, e, opened, "", plan.local, false); err != nil {
 		return Sent{}, err
 	}
-	s := Sent{ID: e.ID, Local: plan.local, Hosts: []string{}}
+	s := Sent{ID: e.ID, Local: plan.local, Hosts: []string{}, Warnings: plan.warnings}
 	for _, box := range plan.local {
 		if isNew, err := hostdb.IsNewMailbox(t, box); err != nil {
 			return Sent{}, err
@@ -212,6 +212,30 @@ type routePlan struct {
 	toEveryPeer bool
 	hosts       []*hostdb.Peer
 	recipients  map[string][]string
+	warnings    []string
+}
+
+// planRoutes is resolveRecipients, and also reports that a group's members may be left out.
+func (h *Host) planRoutes(t *tx, d Draft) (routePlan, error) {
+	plan, err := h.resolveRecipients(t, d)
+	if !plan.dependsOnMembers(err) {
+		return plan, err
+	}
+	missing, errLists := describeMissingLists(t)
+	if errLists != nil || missing == "" {
+		return plan, cmp.Or(errLists, err)
+	}
+	const advice = "agentmbx send --wait-sent waits for the list"
+	if err != nil {
+		return plan, fmt.Errorf("%w: %s; %s", err, missing, advice)
+	}
+	plan.warnings = []string{missing + ", so this message does not go to the group's other members; " + advice}
+	return plan, nil
+}
+
+// dependsOnMembers reports whether more peers could change the result p, err of resolveRecipients.
+func (p routePlan) dependsOnMembers(err error) bool {
+	return p.toEveryPeer || errors.Is(err, ErrNoPeer)
 }
 
 // resolveRecipients resolves every recipient to local mailboxes and specific peers. Relays

@@ -38,7 +38,10 @@ With --wait-reply, the command prints the first reply that is not a progress not
 exits with 1 if the reply is marked as failed, or if nobody can answer any more. With
 both flags, it needs no daemon either.
 
-Both exit with 6 after --timeout. The message is not withdrawn, and
+On a host that is joining a group, both first wait for the member list if the
+recipients may depend on it.
+
+Both exit with 6 after --timeout. A message that was stored is not withdrawn, and
 "agentmbx next --thread" gets a late reply.`,
 		Example: `  agentmbx send reviewer@studio --subject "Ready" --body "The branch is pushed."
   git diff | agentmbx send role:reviewer --subject "Please review" --kind request --wait-reply
@@ -53,13 +56,16 @@ Both exit with 6 after --timeout. The message is not withdrawn, and
 	cmdutil.ID.FlagVar(cmd, &d.Thread, "thread", "", "`id` of the thread (default that of --reply-to, else a new one)")
 	cmdutil.ID.FlagVar(cmd, &d.ReplyTo, "reply-to", "", "`id` of the message to reply to")
 	cmdutil.Require(cmd, "subject")
-	return sendCommand(e, cmd, &d, "message", func(ctx context.Context, h *host.Host, args []string) (host.Agent, host.Sent, error) {
+	cmdutil.Check(cmd, func(args []string) error {
+		d.To = args
+		return nil
+	})
+	return sendCommand(e, cmd, &d, "message", func(ctx context.Context, h *host.Host, _ []string) (host.Agent, host.Sent, error) {
 		name, err := from.name()
 		if err != nil {
 			return host.Agent{}, host.Sent{}, err
 		}
 		a := h.Agent(cmp.Or(name, "owner"))
-		d.To = args
 		s, err := a.Send(ctx, d)
 		return a, s, err
 	})
@@ -124,6 +130,9 @@ func sendCommand(e cmdutil.Streams, cmd *cobra.Command, d *host.Draft, kind stri
 		}
 		if !utf8.ValidString(strings.Join(slices.Concat(d.Refs, d.Tags, []string{d.Thread, d.ReplyTo}), " ")) {
 			return errkind.Usage(errors.New("--ref, --tag, --thread and --reply-to must be UTF-8 text"))
+		}
+		if err := awaitMembers(ctx, e, h, d.To, wait); err != nil {
+			return err
 		}
 		d.AwaitReply = wait.on
 		a, s, err := send(ctx, h, args)

@@ -12,6 +12,28 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host"
 )
 
+// awaitMembers completes a join on which the recipients depend, if the command waits. The time
+// that it takes counts towards --timeout.
+func awaitMembers(ctx context.Context, e cmdutil.Streams, h *host.Host, to []string, flags *waitFlags) error {
+	const list = "the member list of the group that this host is joining"
+	wait := flags.start(e, func() (string, error) { return list, nil })
+	if wait == nil {
+		return nil
+	}
+	began := time.Now()
+	err := h.WaitForMembers(ctx, to, *wait)
+	if errors.Is(err, host.ErrNoMail) {
+		err = noteSandbox(fmt.Errorf("%w: the introducer's daemon must be running; see agentmbx doctor", flags.explain(err, list+" did not arrive")))
+	}
+	if err != nil {
+		return fmt.Errorf("nothing was sent: %w", flags.explain(err, ""))
+	}
+	if flags.timeout > 0 { // zero would mean no limit
+		flags.timeout = max(flags.timeout-time.Since(began), time.Nanosecond)
+	}
+	return nil
+}
+
 // sentWait is a command's wait for a message that it has just sent.
 type sentWait struct {
 	streams cmdutil.Streams
