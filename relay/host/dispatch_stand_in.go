@@ -24,6 +24,11 @@ type standIn struct {
 	next   time.Time
 }
 
+// SyncWithoutDaemon sends and receives once, unless a daemon is running and will do that.
+func (h *Host) SyncWithoutDaemon(ctx context.Context) error {
+	return (&standIn{host: h}).runIfDue(ctx)
+}
+
 func (s *standIn) runIfDue(ctx context.Context) error {
 	if time.Now().Before(s.next) || ctx.Err() != nil {
 		return nil

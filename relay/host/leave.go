@@ -50,9 +50,9 @@ func (h *Host) planDeparture(t *tx) (d Departure, err error) {
 }
 
 // Leave notifies every peer, ends the enrolment, removes the peers, and stops using the relay. It first
-// fetches the mail that waits there, and it deletes no mail or file. If the relay is unusable, it returns
-// ErrCannotNotify and removes nothing, unless force is set. If only the enrolment cannot be ended, the
-// result says so, and a later call tries again.
+// fetches the mail that waits there and sends its receipts. It acks nothing, and deletes no mail or file.
+// If the relay is unusable, it returns ErrCannotNotify and removes nothing, unless force is set. If only
+// the enrolment cannot be ended, the result says so, and a later call tries again.
 func (h *Host) Leave(ctx context.Context, force bool) (Departure, error) {
 	plan, err := h.PlanLeave(ctx)
 	if err != nil {
@@ -141,8 +141,11 @@ func (x *relayExit) notifyPeers(ctx context.Context, force bool) (notified []str
 	}
 	peers, err := hostdb.ReadValue(ctx, x.db, hostdb.AllPeers)
 	for _, p := range peers {
-		// A peer that unpaired now would quarantine the mail that is still at the relay.
-		if !slices.Contains(notified, p.Name) && x.notifyOverLAN(ctx, p) {
+		if slices.Contains(notified, p.Name) { // if it unpaired now, it would quarantine the mail that is still at the relay
+			continue
+		}
+		x.sendLastReceiptsOverLAN(ctx, p)
+		if x.notifyOverLAN(ctx, p) {
 			notified = append(notified, p.Name)
 		}
 	}
@@ -159,6 +162,11 @@ func (x *relayExit) notifyThroughRelay(ctx context.Context) (notified []string, 
 	if err := x.fetchMail(ctx); err != nil {
 		return nil, err
 	}
+	paired, err := hostdb.ReadValue(ctx, x.db, hostdb.AllPeers)
+	if err != nil {
+		return nil, err
+	}
+	x.pushLastReceipts(ctx, paired)
 	peers, err := x.Peers(ctx)
 	if err != nil {
 		return nil, err
@@ -203,5 +211,5 @@ func (h *Host) applyLeave(t *tx, from *hostdb.Peer, notice wire.Envelope) error 
 	if badTime != nil || sent.UnixMilli() < origin.Since || notice.Sig.Key != from.Key.Fingerprint() {
 		return nil
 	}
-	return h.forgetPeer(t, from, "peer.left")
+	return h.forgetPeer(t, from, hostdb.PeerLeft)
 }

@@ -214,7 +214,11 @@ func (h *Host) dropPeer(t *tx, p *hostdb.Peer, event string) (mail Abandoned, er
 	if err != nil {
 		return mail, err
 	}
-	notAcked, err := countByMailbox(hostdb.NotAckedBySender(t, p.HostID))
+	findNotAcked := hostdb.NotAckedBySender
+	if event == hostdb.PeerLeft { // --wait-reply leaves progress notes in the inbox
+		findNotAcked = hostdb.NotAckedWorkBySender
+	}
+	notAcked, err := countByMailbox(findNotAcked(t, p.HostID))
 	if err != nil {
 		return mail, err
 	}

@@ -8,6 +8,9 @@ import (
 
 const maxAudit = 10_000
 
+// PeerLeft is the event of a peer that has sent the notice of its departure.
+const PeerLeft = "peer.left"
+
 // Audit appends an entry to the audit log and deletes the oldest entries beyond maxAudit.
 func Audit(t *Tx, event, detail string) error {
 	if err := t.Exec("INSERT INTO audit (at, event, detail) VALUES (?, ?, ?)", t.Now, event, display.Line(detail[:min(len(detail), 500)])); err != nil {

@@ -103,6 +103,11 @@ func (d *DB) EndReceiptDelays(ctx context.Context) error {
 	})
 }
 
+// MakeReceiptsDue ends the delay or backoff of every receipt for a host.
+func MakeReceiptsDue(t *Tx, hostID string) error {
+	return t.Exec("UPDATE receipts_out SET next_at = ?2 WHERE fold = ?1 AND next_at > ?2", hostID, t.Now)
+}
+
 // MarkRelayed moves a receipt that the relay accepted to receipts_sent. The relay may lose
 // it unnoticed. A lost "delivered" receipt is replaced when the sender resends the message,
 // but nothing triggers that for later states, so those receipts are scheduled to be sent a

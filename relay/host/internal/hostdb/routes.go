@@ -122,7 +122,17 @@ func RelayedBySender(t *Tx, hostID string) ([]SenderCount, error) {
 
 // NotAckedBySender counts the mail that a peer has confirmed, and that one of its mailboxes has not acked.
 func NotAckedBySender(t *Tx, hostID string) ([]SenderCount, error) {
-	return Collect(t, (*SenderCount).columns, "SELECT m.sender, count(*) FROM routes r CROSS JOIN messages m ON m.id = r.msg WHERE r.fold = ? AND "+awaitsAck+" GROUP BY m.sender", hostID)
+	return notAckedBySender(t, hostID, "true")
+}
+
+// NotAckedWorkBySender is like NotAckedBySender, but leaves out progress notes, which ask for nothing.
+func NotAckedWorkBySender(t *Tx, hostID string) ([]SenderCount, error) {
+	return notAckedBySender(t, hostID, "NOT ("+isProgressNote+" AND "+parentID+" IS NOT NULL)")
+}
+
+func notAckedBySender(t *Tx, hostID, where string) ([]SenderCount, error) {
+	return Collect(t, (*SenderCount).columns,
+		"SELECT m.sender, count(*) FROM routes r CROSS JOIN messages m ON m.id = r.msg WHERE r.fold = ? AND "+awaitsAck+" AND "+where+" GROUP BY m.sender", hostID)
 }
 
 // CountNotAcked is the sum of NotAckedBySender for all peers.

@@ -26,12 +26,15 @@ func (s Scope) Thread(t *Tx, thread, after string, limit int) ([]Delivery, error
 		s.args(thread, after, limit)...)
 }
 
+// isProgressNote is true of a reply m that neither answers nor asks anything.
+const isProgressNote = "(m.kind = 'status' AND json_extract(" + envelopeJSON + ", '$.needs_reply') IS NOT TRUE)"
+
 // FirstReply returns the ID of a mailbox's first reply to its message msg, or "". It ignores
 // progress notes, withheld mail, and replies from hosts and local mailboxes to which the message did not go.
 func FirstReply(t *Tx, msg, mailbox string) (string, error) {
 	return Value[string](t, `SELECT m.id FROM messages m CROSS JOIN deliveries d ON d.msg = m.id AND d.mailbox = ?2
 		WHERE `+parentID+` = ?1 AND NOT `+isWithheld+`
-		AND (m.kind <> 'status' OR json_extract(`+envelopeJSON+`, '$.needs_reply')) AND iif(m.origin = '',
+		AND NOT `+isProgressNote+` AND iif(m.origin = '',
 			EXISTS (SELECT 1 FROM deliveries WHERE msg = ?1 AND m.sender GLOB mailbox || '@*'),
 			EXISTS (SELECT 1 FROM routes WHERE msg = ?1 AND fold = m.origin))
 		ORDER BY m.n LIMIT 1`, msg, mailbox)

@@ -156,9 +156,9 @@ func sendCommand(e cmdutil.Streams, cmd *cobra.Command, d *host.Draft, kind stri
 		case s.NotSent:
 			return cmdutil.Lines(s).Write(e, *format.json)
 		case wait.on:
-			return sentWait{e, a, s.ID, wait}.printReply(ctx, format)
+			return sentWait{e, h, a, s.ID, wait}.printReply(ctx, format)
 		case wait.untilSent:
-			if err := (sentWait{e, a, s.ID, wait}).awaitDeparture(ctx); err != nil {
+			if err := (sentWait{e, h, a, s.ID, wait}).awaitDeparture(ctx); err != nil {
 				return err
 			}
 			return cmdutil.Lines(s, s.ID+"  "+destinationText(s, "sent to")).Write(e, *format.json)

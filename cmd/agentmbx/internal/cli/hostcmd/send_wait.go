@@ -37,6 +37,7 @@ func awaitMembers(ctx context.Context, e cmdutil.Streams, h *host.Host, to []str
 // sentWait is a command's wait for a message that it has just sent.
 type sentWait struct {
 	streams cmdutil.Streams
+	host    *host.Host
 	agent   host.Agent
 	id      string
 	flags   *waitFlags
@@ -94,10 +95,26 @@ func (w sentWait) printReply(ctx context.Context, format messageFormat) error {
 	if err == nil && !reply.NeedsReply {
 		_, err = a.Ack(ctx, reply.ID, "", "")
 	}
+	if w.flags.untilSent {
+		w.sendReceipts(ctx)
+	}
 	if err == nil && reply.Failed {
 		return fmt.Errorf("the task failed at %s: see the reply %s", reply.From, reply.ID)
 	}
 	return err
+}
+
+// receiptTimeout limits the attempt to confirm a reply. A daemon or leave repeats it.
+const receiptTimeout = 10 * time.Second
+
+// sendReceipts confirms the reply, because no daemon may ever run here. It cannot fail, because
+// the command has its result.
+func (w sentWait) sendReceipts(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, receiptTimeout)
+	defer cancel()
+	if err := w.host.SyncWithoutDaemon(ctx); err != nil {
+		fmt.Fprintln(w.streams.Err, "warning: the receipt for the reply stays queued:", cmdutil.OneLine(err))
+	}
 }
 
 // adviseOnSilence returns the next step after a wait that ended while a reply could still arrive.
