@@ -105,7 +105,7 @@ func (h *Host) removeAllPeers(ctx context.Context, notified []string) (d Departu
 	if _, _, err := h.CancelPairing(ctx); err != nil {
 		return d, err
 	}
-	err = h.commitTrust(ctx, func(t *tx, p *hostdb.Pairings, _ *group.State) (err error) {
+	err = h.commitTrust(ctx, func(t *tx, p *hostdb.Pairings, g *group.State) (err error) {
 		if d, err = h.planDeparture(t); err != nil {
 			return err
 		}
@@ -115,11 +115,16 @@ func (h *Host) removeAllPeers(ctx context.Context, notified []string) (d Departu
 			return err
 		}
 		for _, peer := range peers {
-			if _, err := h.dropPeer(t, peer, "peer.removed"); err != nil {
+			origin, err := hostdb.OriginOf(t, peer)
+			if err != nil {
 				return err
 			}
-			if !slices.Contains(notified, peer.Name) {
+			getsNewList := g.JoinedVia(origin.Introducer) != nil && slices.Contains(notified, origin.Introducer)
+			if !getsNewList && !slices.Contains(notified, peer.Name) {
 				d.NotNotified = append(d.NotNotified, peer.Name)
+			}
+			if _, err := h.dropPeer(t, peer, "peer.removed"); err != nil {
+				return err
 			}
 		}
 		if err := (hostdb.Left{Relay: d.Relay, Unpaired: true}).Save(t); err != nil {

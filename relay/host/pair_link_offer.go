@@ -274,7 +274,11 @@ func (d linkDecision) accept(paired bool, replaced *hostdb.Peer) error {
 		d.groups.Own.Add(m)
 		d.groups.Peers = "" // the peer may have a newer key than its request
 	}
-	err := errors.Join(hostdb.MarkDirect(d.t, wire.FoldName(q.Host), d.t.Now), hostdb.DeleteToken(d.t, o.TokenKey))
+	since := d.t.Now
+	if !paired { // the host may date a notice of its departure before this decision
+		since = min(o.Saved, since)
+	}
+	err := errors.Join(hostdb.MarkDirect(d.t, wire.FoldName(q.Host), since), hostdb.DeleteToken(d.t, o.TokenKey))
 	if err != nil || o.IsPlain() { // after a plain link, scripts expect the owner's first mail to be the peer's
 		return err
 	}

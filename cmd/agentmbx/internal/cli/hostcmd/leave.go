@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -25,9 +26,10 @@ func NewLeave(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "leave",
 		Short: "Notify all peers and stop using this host",
-		Long: `Retire this host: fetch its mail from the relay, notify its peers, remove them, and end
-its enrolment, which frees its name. The peers remove this host when their daemons next run.
-If a peer does not support that, its owner gets a message that asks for the removal.
+		Long: `Retire this host: fetch its mail from the relay, send its receipts, notify its peers, remove
+them, and end its enrolment, which frees its name. The peers remove this host when their daemons
+next run. If a peer does not support that, its owner gets a message that asks for the removal.
+Without --force, the command first waits up to 20 seconds for a pairing that is not confirmed yet.
 
 The plan counts the mail that is abandoned, and the sent mail that only the relay has.
 No file is deleted, and you can still read the mail that is here. The command lists what
@@ -54,7 +56,7 @@ and you can run it again.`,
 			}
 			if !f.DryRun {
 				var err error
-				if out.Departure, err = leave(ctx, h, *force); err != nil {
+				if out.Departure, err = leave(ctx, e, h, *force); err != nil {
 					return err
 				}
 			}
@@ -69,7 +71,27 @@ and you can run it again.`,
 	return cmd
 }
 
-func leave(ctx context.Context, h *host.Host, force bool) (host.Departure, error) {
+// pendingJoinWait covers an inviting host's daemon, which checks an older link every 10 seconds.
+const pendingJoinWait = 20 * time.Second
+
+// awaitPendingJoins gives the hosts whose links this one has used time to reply. One that accepted
+// the request a moment later would refuse the notice, and then keep this host as a peer. If such a
+// host is offline, the relay drops the request when this one leaves.
+func awaitPendingJoins(ctx context.Context, e cmdutil.Streams, h *host.Host) error {
+	flags := waitFlags{untilSent: true, timeout: pendingJoinWait}
+	err := h.WaitForJoins(ctx, *flags.start(e, func() (string, error) { return "the reply to a pairing request, before leaving", nil }))
+	if errors.Is(err, host.ErrNoMail) {
+		return nil
+	}
+	return err
+}
+
+func leave(ctx context.Context, e cmdutil.Streams, h *host.Host, force bool) (host.Departure, error) {
+	if !force {
+		if err := awaitPendingJoins(ctx, e, h); err != nil {
+			return host.Departure{}, fmt.Errorf("this host has not left: %w", err)
+		}
+	}
 	d, err := h.Leave(ctx, force)
 	if errors.Is(err, host.ErrCannotNotify) {
 		err = fmt.Errorf("%w; this host has not left: add --force if the relay is gone or has revoked it, and otherwise try again later", err)
