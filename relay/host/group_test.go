@@ -86,7 +86,7 @@ func TestLinkAlertsComeInBatches(t *testing.T) {
 	late.wantJoinError(link, ErrLinkRefused, "another host has used")
 	home.tick()
 	testkit.EqualSlices(t, "alerts", home.alerts("owner"),
-		[]string{"Pairing link: 1 joined, 0 refused", "Pairing link: 3 joined, 0 refused", "Pairing link: 0 joined, 1 refused"})
+		[]string{"Pairing link: 1 joined, 0 refused", "Pairing link: 4 joined, 0 refused", "Pairing link: 4 joined, 1 refused"})
 	testkit.Contains(t, "last alert", home.alertText("owner"), late.Key().Fingerprint())
 	testkit.Equal(t, "members", home.count("peers"), 4)
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/group"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
@@ -216,5 +217,31 @@ func (h *Host) applyLeave(t *tx, from *hostdb.Peer, notice wire.Envelope) error 
 	if badTime != nil || sent.UnixMilli() < origin.Since || notice.Sig.Key != from.Key.Fingerprint() {
 		return nil
 	}
+	if err := closeRoutineNotice(t, from, origin, notice); err != nil {
+		return err
+	}
 	return h.forgetPeer(t, from, hostdb.PeerLeft)
+}
+
+// briefMembership is the time within which a member's departure is routine, as a CI job's is.
+const briefMembership = 24 * time.Hour
+
+// closeRoutineNotice acks the notice of a host that was a peer only as a member of a group, and only
+// briefly. Mail that it had not confirmed causes its own alerts.
+func closeRoutineNotice(t *tx, from *hostdb.Peer, origin hostdb.Origin, notice wire.Envelope) error {
+	g, err := hostdb.LoadGroups(t)
+	if err != nil {
+		return err
+	}
+	_, isOwnMember := g.Own.Named(from.HostID)
+	isMember := isOwnMember || origin.Introducer != ""
+	isBrief := t.Now-from.PairedAt < briefMembership.Milliseconds()
+	if !isMember || !isBrief || g.JoinedVia(from.Name) != nil {
+		return nil
+	}
+	id, _, err := hostdb.LocalMessageID(t, notice.ID, from.HostID)
+	if err != nil {
+		return err
+	}
+	return hostdb.SetDeliveryState(t, id, "owner", StateAcked, "closed automatically: it was a member for less than a day", "")
 }

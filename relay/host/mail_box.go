@@ -254,6 +254,11 @@ func (h *Host) storeAlert(t *tx, mailbox, subject, body string) error {
 }
 
 func (h *Host) storeAlertInThread(t *tx, mailbox, thread, subject, body string) error {
+	_, err := h.storeAlertWithID(t, mailbox, thread, subject, body)
+	return err
+}
+
+func (h *Host) storeAlertWithID(t *tx, mailbox, thread, subject, body string) (id string, err error) {
 	e := wire.Envelope{
 		V: 3, ID: wire.NewID(time.UnixMilli(t.Now)), TS: wire.FormatTime(time.UnixMilli(t.Now)), From: h.alertAddress(),
 		To: []string{mailbox + "@" + h.Name()}, Kind: "alert", Subject: wire.TruncateUTF16(display.Line(subject), 200), Body: body,
@@ -261,9 +266,9 @@ func (h *Host) storeAlertInThread(t *tx, mailbox, thread, subject, body string) 
 	}
 	env, err := wire.Marshal(e)
 	if err != nil {
-		return err
+		return "", err
 	}
-	return h.storeMessage(t, e.ID, e, env, "", []string{mailbox}, false)
+	return e.ID, h.storeMessage(t, e.ID, e, env, "", []string{mailbox}, false)
 }
 
 func emptyMeta() wire.Meta {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
@@ -20,9 +19,6 @@ const (
 	// eagerPairing is how long a daemon asks about a new link at every tick. Afterwards it asks
 	// once per hostdb.SessionCheckInterval.
 	eagerPairing = 10 * time.Minute
-
-	// linkAlertInterval is the least time between two alerts while a link is open.
-	linkAlertInterval = time.Minute
 
 	// maxNameRetries is how often one use of a link is offered again after a name was taken.
 	maxNameRetries = 3
@@ -282,35 +278,9 @@ func (d linkDecision) accept(paired bool, replaced *hostdb.Peer) error {
 	if err != nil || o.IsPlain() { // after a plain link, scripts expect the owner's first mail to be the peer's
 		return err
 	}
-	return hostdb.AddLinkEvent(d.t, hostdb.LinkEvent{Text: describeHost(q.Host, q.HostKey) + event})
-}
-
-// reportLinkEvents stores one alert for all uses and refusals of links since the last one.
-func (h *Host) reportLinkEvents(ctx context.Context) error {
-	return h.db.WriteIf(ctx, func(t *tx) (bool, error) {
-		pending, err := hostdb.LoadLinkEvents(t)
-		if err != nil || len(pending.Events) == 0 {
-			return false, err
-		}
-		p, err := hostdb.LoadPairings(t)
-		if err != nil {
-			return false, err
-		}
-		return p.OpenOffers(t.Now) == 0 || h.now().Sub(time.UnixMilli(pending.AlertedAt)).Abs() >= linkAlertInterval, nil
-	}, func(t *tx) error {
-		events, err := hostdb.TakeLinkEvents(t)
-		if err != nil || len(events) == 0 {
-			return err
-		}
-		var body strings.Builder
-		refused := 0
-		for _, e := range events {
-			body.WriteString(e.Text + "\n")
-			if e.Refused {
-				refused++
-			}
-		}
-		body.WriteString("\nIf you do not know a host, run agentmbx pair --cancel, and agentmbx peers remove NAME if it joined.\n")
-		return h.storeAlert(t, "owner", fmt.Sprintf("Pairing link: %d joined, %d refused", len(events)-refused, refused), body.String())
-	})
+	e := hostdb.LinkEvent{Text: describeHost(q.Host, q.HostKey) + event}
+	if o.IsForNewMember() {
+		e.Serial = o.MemberSerial()
+	}
+	return hostdb.AddLinkEvent(d.t, e)
 }

@@ -141,7 +141,7 @@ const (
 	discardedFact = "discarded "
 	// newlyRevokedFact is followed by a host ID, and holds that ID until the owner is alerted.
 	newlyRevokedFact = "newly revoked "
-	// linkEventsFact is a LinkEvents.
+	// linkEventsFact is a LinkEvents. 0.11.0 added "last" and "serial".
 	linkEventsFact = "link events"
 	// RefusedNameFact is the name under which a link was refused as taken, until one is accepted.
 	RefusedNameFact = "refused name"

@@ -25,12 +25,21 @@ func MarkLinkUsed(t *Tx, digest string) (id string, err error) {
 type LinkEvent struct {
 	Text    string `json:"text"`
 	Refused bool   `json:"refused,omitzero"`
+	Serial  int64  `json:"serial,omitzero"` // of the new member, if the host joined this host's group
+}
+
+// LinkAlert is the content of an alert about links.
+type LinkAlert struct {
+	ID     string      `json:"id"`
+	Events []LinkEvent `json:"events"`
+	Gone   int         `json:"gone,omitzero"` // former members that only the alerts which it replaced name
 }
 
 // LinkEvents holds the events since the last alert about them.
 type LinkEvents struct {
 	Events    []LinkEvent `json:"events,omitempty"`
 	AlertedAt int64       `json:"alerted_at"`
+	Last      LinkAlert   `json:"last,omitzero"`
 }
 
 // LoadLinkEvents returns the stored events.
@@ -46,11 +55,7 @@ func AddLinkEvent(t *Tx, e LinkEvent) error {
 	return saveJSON(t, linkEventsFact, l)
 }
 
-// TakeLinkEvents deletes and returns the events for an alert.
-func TakeLinkEvents(t *Tx) ([]LinkEvent, error) {
-	l, err := LoadLinkEvents(t)
-	if err != nil {
-		return nil, err
-	}
-	return l.Events, saveJSON(t, linkEventsFact, LinkEvents{AlertedAt: t.Now})
+// RecordLinkAlert records an alert that has all the stored events, and deletes them.
+func RecordLinkAlert(t *Tx, alert LinkAlert) error {
+	return saveJSON(t, linkEventsFact, LinkEvents{AlertedAt: t.Now, Last: alert})
 }
