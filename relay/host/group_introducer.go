@@ -62,6 +62,7 @@ func (h *Host) receiveReport(t *tx, g *group.State, from *hostdb.Peer, msg group
 		}
 	}
 	exchange := g.Members[m.Serial]
+	exchange.RecordReport(t.Now)
 	switch {
 	case !g.Own.Follows(theirs):
 		return h.recoverOwnList(t, g, theirs, signer == 0)
@@ -81,6 +82,7 @@ func (h *Host) receiveReport(t *tx, g *group.State, from *hostdb.Peer, msg group
 func (h *Host) recoverOwnList(t *tx, g *group.State, found group.List, byCurrentKey bool) error {
 	before := g.Own
 	g.Own, g.Peers = group.Merge(before, found), ""
+	g.EndHolds()
 	var changes []string
 	for _, m := range g.Own.Members {
 		excluded, err := hostdb.ExcludedAt(t, m)

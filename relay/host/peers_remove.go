@@ -74,7 +74,7 @@ func (h *Host) removeDeparted(ctx context.Context, name string) (r Removal, err 
 		former.Name = cmp.Or(former.Name, name)
 		r.FromGroup = former.WasMember && former.Serial != 0
 		if r.FromGroup {
-			g.Own.Expel(former.Serial)
+			g.Expel(former.Serial)
 			g.RemovedAt = t.Now
 			r.Links = cancelLinks(t, pairings, g, hostdb.PairLink.IsForNewMember)
 		}
@@ -142,7 +142,7 @@ func (h *Host) removePeer(t *tx, pairings *hostdb.Pairings, g *group.State, p *h
 	pairings.RemoveJoin(p.Name)
 	if member, found := g.Own.Named(p.HostID); found {
 		r.FromGroup = true
-		g.Own.Expel(member.Serial)
+		g.Expel(member.Serial)
 		r.Links = cancelLinks(t, pairings, g, hostdb.PairLink.IsForNewMember)
 	}
 	if err := (hostdb.FormerPeer{Name: p.Name, WasMember: r.FromGroup}).Save(t); err != nil {

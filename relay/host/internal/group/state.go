@@ -73,11 +73,25 @@ func (s *State) AnnounceOwn(now int64) {
 	}
 }
 
+// Expel is like [List.Expel] for this host's list, which then goes even to silent members at once.
+func (s *State) Expel(serials ...int64) {
+	s.Own.Expel(serials...)
+	s.EndHolds()
+}
+
+// EndHolds lets the next list go to silent members at once.
+func (s *State) EndHolds() {
+	for _, e := range s.Members {
+		e.HoldUntil = 0
+	}
+}
+
 // RequestAll arranges for every list to be compared with its partners'.
 func (s *State) RequestAll(now int64) {
 	if len(s.Own.Members) > 0 {
 		s.Own.Number = max(s.Own.Number+1, now) // a response to an earlier list must not count
 	}
+	s.EndHolds()
 	for _, m := range s.Joined {
 		m.Exchange.Request(now)
 	}
@@ -116,14 +130,25 @@ func (s *State) Due(now int64) []Partner {
 // restore that neither has noticed.
 const CheckInterval = 24 * time.Hour
 
+// maxUnanswered is the number of requests without a response after which a partner counts as silent.
+const maxUnanswered = 5
+
 // Exchange schedules the messages to one partner. A request is repeated until the two hosts have
 // the same list. A response requests nothing, so two hosts that disagree cannot loop.
+//
+// An introducer stops repeating a list to a silent member, and sends it new lists at growing
+// intervals, so that they do not fill its queue. A member never stops: when it returns, its own
+// request gets it the current list.
 type Exchange struct {
 	Version int64 `json:"version"`          // rises when there is something new to send
 	Since   int64 `json:"since,omitzero"`   // since when a response is awaited
 	NextAt  int64 `json:"next_at,omitzero"` // when to send a request; 0 for never
 	Repeats int   `json:"repeats,omitzero"` // requests that the relay has accepted
 	Respond bool  `json:"respond,omitzero"` // a response is due
+
+	// Only an introducer uses these.
+	Unanswered int   `json:"unanswered,omitzero"` // requests, for any list, since the member's last message
+	HoldUntil  int64 `json:"hold_until,omitzero"` // no request is sent earlier
 
 	Failures int    `json:"failures,omitzero"` // consecutive pushes that failed
 	RetryAt  int64  `json:"retry_at,omitzero"`
@@ -135,7 +160,9 @@ type Exchange struct {
 func hasCome(at, now int64) bool { return at <= now || at > now+CheckInterval.Milliseconds() }
 
 // IsRequestDue reports whether the next message is a request.
-func (e *Exchange) IsRequestDue(now int64) bool { return e.NextAt != 0 && hasCome(e.NextAt, now) }
+func (e *Exchange) IsRequestDue(now int64) bool {
+	return e.NextAt != 0 && hasCome(e.NextAt, now) && hasCome(e.HoldUntil, now)
+}
 
 func (e *Exchange) isDue(now int64) bool {
 	hasMessage := e.Respond || e.IsRequestDue(now)
@@ -154,7 +181,6 @@ func (e *Exchange) Request(now int64) {
 // RequestAtStart makes a request due, unless several have had no response. A daemon that keeps
 // restarting must not fill its partner's queue.
 func (e *Exchange) RequestAtStart(now int64) {
-	const maxUnanswered = 5
 	if e.Repeats < maxUnanswered {
 		e.NextAt, e.RetryAt = now, 0
 	}
@@ -171,9 +197,32 @@ func (e *Exchange) Agree(nextAt int64) {
 	*e = Exchange{Version: e.Version + 1, NextAt: nextAt, Respond: e.Respond}
 }
 
+// RecordReport records a message from a member, which is therefore not silent.
+func (e *Exchange) RecordReport(now int64) {
+	e.Unanswered, e.HoldUntil = 0, 0
+	if e.Since != 0 && e.NextAt == 0 {
+		e.NextAt = now
+	}
+}
+
 // RecordSent records that the relay has accepted a message.
-func (e *Exchange) RecordSent(wasRequest bool, now int64) {
-	*e = Exchange{Version: e.Version, Since: e.Since, NextAt: e.NextAt, Repeats: e.Repeats}
+func (p Partner) RecordSent(wasRequest bool, now int64) {
+	p.recordSent(wasRequest, now)
+	if !wasRequest || p.Group != nil {
+		return
+	}
+	p.Unanswered++
+	if p.Unanswered < maxUnanswered {
+		return
+	}
+	p.HoldUntil = now + backoff.Double(time.Minute, CheckInterval, p.Unanswered-maxUnanswered).Milliseconds()
+	if p.Repeats >= maxUnanswered {
+		p.NextAt = 0
+	}
+}
+
+func (e *Exchange) recordSent(wasRequest bool, now int64) {
+	*e = Exchange{Version: e.Version, Since: e.Since, NextAt: e.NextAt, Repeats: e.Repeats, Unanswered: e.Unanswered, HoldUntil: e.HoldUntil}
 	if !wasRequest {
 		return
 	}
