@@ -93,7 +93,10 @@ func (h *Host) applyExpulsions(t *tx, introducer string, list group.List) error 
 		return err
 	}
 	for _, former := range departed {
-		expelled := former.Serial != 0 && former.Introducer == introducer && slices.Contains(list.Expelled, former.Serial)
+		expelled, err := isExpelled(t, former, introducer, list)
+		if err != nil {
+			return err
+		}
 		if !expelled && !former.Malformed {
 			continue
 		}
@@ -102,6 +105,22 @@ func (h *Host) applyExpulsions(t *tx, introducer string, list group.List) error 
 		}
 	}
 	return nil
+}
+
+// isExpelled reports whether a list removes a former peer that had left by itself.
+func isExpelled(t *tx, former hostdb.FormerPeer, introducer string, list group.List) (bool, error) {
+	hostID := wire.FoldName(former.Name)
+	if !list.HasExpelled(hostID, former.Serial) {
+		return false, nil
+	}
+	if former.Serial != 0 {
+		return former.Introducer == introducer, nil
+	}
+	logged, err := hostdb.FindDeparture(t, hostID)
+	if introducer == "" {
+		return logged.Left && former.WasMember, err
+	}
+	return logged.Left && logged.MayBeIntroducedBy(introducer), err
 }
 
 func (h *Host) isAdmittedBy(list group.List, join hostdb.PairJoin) bool {

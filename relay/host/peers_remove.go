@@ -72,11 +72,15 @@ func (h *Host) removeDeparted(ctx context.Context, name string) (r Removal, err 
 			return err
 		}
 		former.Name = cmp.Or(former.Name, name)
-		r.FromGroup = former.WasMember && former.Serial != 0
+		logged, err := hostdb.FindDeparture(t, wire.FoldName(name))
+		if err != nil {
+			return err
+		}
+		r.FromGroup = former.WasMember && (former.Serial != 0 || logged.Left)
 		if r.FromGroup {
-			g.Expel(former.Serial)
-			g.RemovedAt = t.Now
 			r.Links = cancelLinks(t, pairings, g, hostdb.PairLink.IsForNewMember)
+			g.ExpelDeparted(wire.FoldName(name), former.Serial)
+			g.RemovedAt = t.Now
 		}
 		if r.Withheld, err = h.expelDeparted(t, former); err != nil {
 			return err

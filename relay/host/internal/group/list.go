@@ -23,6 +23,8 @@ const (
 	MaxFormer  = 4   // former keys of one member
 	maxRemoved = 1000
 
+	maxExpelledNames = 100
+
 	// maxAhead is how far a list's number may be ahead of the clock. The limit rises with time, so
 	// a thief cannot sign a number that the introducer is unable to exceed.
 	maxAhead = 100 * 365 * 24 * time.Hour
@@ -52,9 +54,19 @@ type List struct {
 	Removed []int64  `json:"removed,omitempty"` // ascending
 	Horizon int64    `json:"horizon,omitzero"`  // every serial up to this is removed, unless it is in Members
 
-	// Expelled has the serials in Removed whose hosts the owner removed, in ascending order. It
+	// Expelled has the removed serials whose hosts the owner removed, in ascending order. It
 	// matters to a member that has seen such a host leave, as a thief may do to keep its mail open.
 	Expelled []int64 `json:"expelled,omitempty"`
+
+	// ExpelledNames has the hosts that the owner removed after they had left, ordered by serial.
+	// Version 0.9.0 stored only the name of a host that left.
+	ExpelledNames []ExpelledName `json:"expelled_names,omitempty"`
+}
+
+// ExpelledName stands for the former members with a host ID and any serial up to Through.
+type ExpelledName struct {
+	HostID  string `json:"name"`
+	Through int64  `json:"through"`
 }
 
 // Find returns the member with a serial.
@@ -144,8 +156,36 @@ func (l *List) Expel(serials ...int64) {
 }
 
 func (l *List) markExpelled(expelled []int64) {
-	l.Expelled = slices.DeleteFunc(slices.Clone(l.Removed), func(serial int64) bool { return !slices.Contains(expelled, serial) })
+	slices.Sort(expelled)
+	expelled = slices.DeleteFunc(slices.Compact(expelled), func(serial int64) bool { return !l.HasRemoved(serial) })
+	l.Expelled = lastOf(expelled, maxRemoved)
 }
+
+// ExpelName records that the owner has removed a host that had left. serial is 0 if it is not known.
+func (l *List) ExpelName(hostID string, serial int64) {
+	l.Number++
+	through := l.Number
+	if successor, found := l.Named(hostID); found {
+		through = successor.Serial - 1
+	}
+	l.addExpelledNames([]ExpelledName{{hostID, cmp.Or(serial, through)}})
+}
+
+func (l *List) addExpelledNames(names []ExpelledName) {
+	all := slices.Concat(l.ExpelledNames, names)
+	slices.SortFunc(all, func(a, b ExpelledName) int {
+		return cmp.Or(cmp.Compare(a.Through, b.Through), cmp.Compare(a.HostID, b.HostID))
+	})
+	l.ExpelledNames = lastOf(slices.Compact(all), maxExpelledNames)
+}
+
+// HasExpelled reports whether the owner has removed a former member. serial is 0 if it is not known.
+func (l List) HasExpelled(hostID string, serial int64) bool {
+	byName := slices.ContainsFunc(l.ExpelledNames, func(e ExpelledName) bool { return e.HostID == hostID && serial <= e.Through })
+	return byName || slices.Contains(l.Expelled, serial)
+}
+
+func lastOf[T any](list []T, n int) []T { return list[max(len(list)-n, 0):] }
 
 // Merge returns a list that follows both a and b. If they gave one serial to two hosts, neither
 // stays. If they gave one name to two hosts, the one with the newer link stays.
@@ -169,6 +209,7 @@ func Merge(a, b List) List {
 	}
 	merged.Remove(removed...)
 	merged.markExpelled(slices.Concat(a.Expelled, b.Expelled))
+	merged.addExpelledNames(slices.Concat(a.ExpelledNames, b.ExpelledNames))
 	return merged
 }
 
@@ -208,7 +249,7 @@ func (s Signed) Parse(now time.Time) (List, error) {
 	if r.Number <= 0 || r.Number > now.Add(maxAhead).UnixMilli() || r.Horizon < 0 || r.Horizon > r.Number {
 		return List{}, errors.New("the list's number is out of range")
 	}
-	if r.Space() < 0 || len(r.Removed) > maxRemoved || len(r.Expelled) > maxRemoved {
+	if r.Space() < 0 || len(r.Removed) > maxRemoved || len(r.Expelled) > maxRemoved || len(r.ExpelledNames) > maxExpelledNames {
 		return List{}, errors.New("the list is too long")
 	}
 	return r.List, cmp.Or(r.checkMembers(), r.checkRemoved())

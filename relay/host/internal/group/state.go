@@ -79,6 +79,15 @@ func (s *State) Expel(serials ...int64) {
 	s.EndHolds()
 }
 
+// ExpelDeparted is like Expel for a host that has left. serial is 0 if it is not known.
+func (s *State) ExpelDeparted(hostID string, serial int64) {
+	if serial != 0 {
+		s.Own.Expel(serial)
+	}
+	s.Own.ExpelName(hostID, serial)
+	s.EndHolds()
+}
+
 // EndHolds lets the next list go to silent members at once.
 func (s *State) EndHolds() {
 	for _, e := range s.Members {

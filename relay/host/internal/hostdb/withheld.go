@@ -1,6 +1,9 @@
 package hostdb
 
-import "math"
+import (
+	"math"
+	"strings"
+)
 
 // A message is withheld from workers if it was open when its host was removed. The mark is on the
 // message, so it does not depend on who has the host's name or keys later.
@@ -82,4 +85,28 @@ func MarkRemovalsApplied(t *Tx) error {
 		return err
 	}
 	return SetFact(t, appliedRemovalsFact, last)
+}
+
+// Departure is what the audit log has about a former peer, for which version 0.9.0 stored no membership.
+type Departure struct {
+	Left    bool   // it left by itself and was not removed since, or the log no longer says why it is gone
+	pairing string // the detail of the last entry about its pairing before that, or ""
+}
+
+// FindDeparture returns how the last former peer with an ID ended.
+func FindDeparture(t *Tx, hostID string) (d Departure, err error) {
+	const aboutHost = " AND lower(substr(detail, 1, instr(detail || ' ', ' ') - 1)) = ?1 ORDER BY id DESC LIMIT 1"
+	var id int64
+	found, err := t.Get("SELECT id, event IN ('peer.left', 'peer.unpaired') FROM audit WHERE (event IN ('peer.left', 'peer.unpaired', 'peer.removed_after_leaving') OR "+
+		isRemoval+")"+aboutHost, []any{hostID}, &id, &d.Left)
+	if err != nil || !found {
+		return Departure{Left: true}, err
+	}
+	d.pairing, err = Value[string](t, "SELECT detail FROM audit WHERE event IN ('peer.paired', 'peer.introduced') AND id < ?2"+aboutHost, hostID, id)
+	return d, err
+}
+
+// MayBeIntroducedBy reports false if the log shows that the host became a peer in another way.
+func (d Departure) MayBeIntroducedBy(introducer string) bool {
+	return d.pairing == "" || strings.HasSuffix(d.pairing, " by "+introducer)
 }
