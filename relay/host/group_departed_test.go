@@ -1,9 +1,11 @@
 package host
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/group"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -85,4 +87,23 @@ func (h *testHost) skipSerials(n int) {
 			return nil
 		})
 	}))
+}
+
+func TestFormerPeersAreBounded(t *testing.T) {
+	home, ann, bob := newGroup(t)
+	task := bob.assign(ann)
+	bob.wantLeave(false, EnrolmentEnded)
+	runRounds(home, ann)
+	testkit.NoError(t, ann.db.Write(t.Context(), func(tx *tx) error {
+		for i := range int64(hostdb.MaxDeparted + 5) {
+			testkit.NoError(t, hostdb.FormerPeer{Name: fmt.Sprint("job-", i), Introducer: "home", Serial: 1 + i, LeftAt: tx.Now + i}.Save(tx))
+		}
+		return hostdb.FormerPeer{Name: "removed"}.Save(tx)
+	}))
+	runJob("last", home.linkWith(LinkOptions{GroupUses: 1}), home, ann)
+	const others = 2 // bob, which has open mail, and the host that was removed
+	testkit.Equal(t, "records", len(testkit.Must(hostdb.ReadValue(t.Context(), ann.db, hostdb.FormerPeers))), hostdb.MaxDeparted+others)
+	home.remove(bob)
+	runRounds(home, ann)
+	ann.wantWithheld(task)
 }

@@ -103,7 +103,7 @@ func (h *Host) expelDeparted(t *tx, former hostdb.FormerPeer) (withheld int64, e
 	if successor != nil {
 		removed.Until = successor.PairedAt
 	}
-	former.Introducer, former.Serial = "", 0
+	former.Introducer, former.Serial, former.LeftAt = "", 0, 0
 	if err := errors.Join(former.Save(t), hostdb.Audit(t, "peer.removed_after_leaving", former.Name)); err != nil {
 		return 0, err
 	}
@@ -176,7 +176,10 @@ func (h *Host) forgetPeer(t *tx, p *hostdb.Peer, event string) error {
 		if member, found := g.Own.Named(p.HostID); found {
 			former = hostdb.FormerPeer{Name: p.Name, WasMember: true, Serial: member.Serial}
 		}
-		if err := former.Save(t); err != nil {
+		if former.Serial != 0 {
+			former.LeftAt = t.Now
+		}
+		if err := errors.Join(former.Save(t), hostdb.ForgetOldDepartures(t)); err != nil {
 			return err
 		}
 		if origin.Malformed { // a later removal from its group could not be matched with it

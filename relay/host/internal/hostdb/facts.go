@@ -64,7 +64,8 @@ const (
 	// the key from every list. After a restore, the owner must repeat later removals.
 	excludedFact = "excluded "
 	// formerPeerFact is followed by a host ID, and is a FormerPeer. 0.10.0 added "introducer" and
-	// "serial". If it is malformed, the next list withholds the host's mail.
+	// "serial", and 0.11.0 "left_at", by which ForgetOldDepartures deletes it. If it is malformed, the
+	// next list withholds the host's mail.
 	formerPeerFact = "former peer "
 	// revokedFact is followed by a host ID, and is the time of the pairing that a relay has revoked. A
 	// malformed one applies to any pairing. After a restore, the next lookup sets it again.

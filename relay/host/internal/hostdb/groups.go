@@ -150,6 +150,7 @@ type FormerPeer struct {
 	// These fields describe the membership of a host that left by itself, until it is also removed.
 	Introducer string `json:"introducer,omitempty"` // empty in this host's group
 	Serial     int64  `json:"serial,omitzero"`
+	LeftAt     int64  `json:"left_at,omitzero"`
 
 	Malformed bool `json:"-"` // Name is the host ID, and the other fields are unknown
 }
@@ -180,3 +181,15 @@ func FormerPeers(t *Tx) ([]FormerPeer, error) {
 
 // Save stores f.
 func (f FormerPeer) Save(t *Tx) error { return saveJSON(t, formerPeerFact+wire.FoldName(f.Name), f) }
+
+// MaxDeparted is how many members that left by themselves a host remembers. Each CI job is one.
+const MaxDeparted = 1000
+
+// ForgetOldDepartures deletes the records of all but the last MaxDeparted members that left by
+// themselves. It keeps a record while the host has open mail here, which a removal must withhold.
+func ForgetOldDepartures(t *Tx) error {
+	const leftAt = "iif(json_valid(value), json_extract(value, '$.left_at'), NULL)"
+	return t.Exec(`DELETE FROM facts WHERE name IN (
+		SELECT name FROM facts WHERE name GLOB '`+formerPeerFact+`*' AND `+leftAt+` > 0 ORDER BY `+leftAt+` DESC LIMIT -1 OFFSET ?)
+		AND name NOT IN (SELECT '`+formerPeerFact+`' || m.origin`+fromOpenMail+`)`, MaxDeparted)
+}
