@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func TestEarlyLeaveLeavesNoDeadMember(t *testing.T) {
@@ -34,4 +35,21 @@ func TestEarlyLeaveLeavesNoDeadMember(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A relay that has lost a member's sender list lets the notice through.
+func TestNoticeBeforeTheListLeavesNoDeadMember(t *testing.T) {
+	home, ann, bob := newGroup(t)
+	job := home.newPendingJob()
+	notice := job.newLeaveNotice(Peer{Name: "ann"}).envelope
+	sealed := testkit.Must(wire.Seal(notice, ann.self.Keyring().Enc.Public(), job.self.Keyring().Key, "job"))
+	home.w.relay.plant(ann, wire.KindEnvelope, notice.ID, job.Key(), sealed)
+	home.tick()
+	job.wantLeave(false, EnrolmentEnded)
+	runRounds(ann)
+	ann.wantPeers(home, bob, job)
+	runRounds(home, ann, bob)
+	wantGroup(home, ann, bob)
+	testkit.Equal(t, "quarantined", ann.count("quarantine"), 0)
+	testkit.EqualSlices(t, "alerts", ann.openAlerts(), nil)
 }

@@ -165,10 +165,31 @@ func (g *groupSim) replace(m *simMachine) {
 
 func (g *groupSim) leave(m *simMachine) {
 	if g.home.peers[m] {
-		_, err := m.Leave(g.t.Context(), true)
-		testkit.NoError(g.t, err)
-		m.left = true
+		g.retire(m)
 	}
+}
+
+// runJobs has several machines join and leave at once, some before the introducer has replied.
+// The lists that they cause make a member that is away count as silent.
+func (g *groupSim) runJobs() {
+	for range 3 {
+		before := len(g.machines)
+		if g.addMember(); len(g.machines) == before {
+			return
+		}
+		job := g.machines[before]
+		if g.rand.IntN(3) > 0 {
+			g.tick(g.home)
+		}
+		g.retire(job)
+		g.tick(g.home)
+	}
+}
+
+func (g *groupSim) retire(m *simMachine) {
+	_, err := m.Leave(g.t.Context(), true)
+	testkit.NoError(g.t, err)
+	m.left = true
 }
 
 func (g *groupSim) removeOnMember(m *simMachine) {
@@ -203,6 +224,7 @@ func (g *groupSim) event(m *simMachine) {
 		{4, "is removed", func() { g.remove(m) }},
 		{4, "is replaced", func() { g.replace(m) }},
 		{1, "leaves", func() { g.leave(m) }},
+		{2, "sees CI jobs come and go", g.runJobs},
 		{2, "removes a member itself", func() { g.removeOnMember(m) }},
 		{5, "rotates its key", func() {
 			testkit.Must(m.RotateKey(g.t.Context()))
