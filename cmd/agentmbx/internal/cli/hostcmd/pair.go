@@ -26,6 +26,8 @@ const (
 	expiryLayout = "2 Jan 15:04"
 	// optionalLinkTimeout limits each wait for a relay that would delay a token for the LAN.
 	optionalLinkTimeout = 5 * time.Second
+	// defaultInviteLife is all that pair knows of an invite's terms, which only the relay stores.
+	defaultInviteLife = 24 * time.Hour
 )
 
 // pairOutput is what `pair --json` prints. Without a token for the LAN, Token, Expires and
@@ -225,6 +227,9 @@ func (c *pairCommand) linkAdvice() string {
 		where, times = "each machine", fmt.Sprint(c.out.Uses, " times")
 	}
 	text := fmt.Sprintf("On %s, run agentmbx join and paste the link. It works %s, until %s.", where, times, c.out.LinkExpires.Local().Format(expiryLayout))
+	if c.invite.Invite != nil && c.ttl > defaultInviteLife {
+		text += "\nIt stops working earlier if its invite expires or is used up. An invite lasts a day and works once, unless it was created with --expires and --uses."
+	}
 	if !c.out.Daemon {
 		text += "\nRun agentmbx daemon here before then, to complete the pairing."
 	}
