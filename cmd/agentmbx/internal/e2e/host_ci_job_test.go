@@ -1,0 +1,210 @@
+package e2e
+
+import (
+	"database/sql"
+	"fmt"
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/host"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+const (
+	ciJobsAtOnce = 5
+	ciRoundTrip  = 100 * time.Millisecond
+)
+
+// The manual's CI job gets its answer, and leaves nothing behind on any member.
+func TestCIRecipe(t *testing.T) {
+	t.Parallel()
+	for _, introducer := range []string{"studio", "desk"} { // the worker is on studio
+		t.Run("a link from "+introducer, func(t *testing.T) {
+			t.Parallel()
+			g := newCIGroup(t, introducer)
+			g.members["sleeper"].daemon.Stop()
+			jobs := envInt(t, "MBX_TEST_CI_JOBS", 3)
+			for first := 0; first < jobs; first += wire.MaxLinkUses {
+				g.runJobs(first, min(jobs-first, wire.MaxLinkUses))
+			}
+			t.Logf("lists that the offline member has not answered: %v",
+				column[int](g.introducer, "SELECT max(coalesce(e.value ->> 'unanswered', 0)) FROM facts f, json_each(f.value, '$.members') e WHERE f.name = 'groups'"))
+			g.members["sleeper"].start("--no-lan")
+			g.wantClean(jobs)
+		})
+	}
+}
+
+func TestSendBeforeTheMemberListArrives(t *testing.T) {
+	t.Parallel()
+	home, job := newHome(t, "home"), newHome(t, "job")
+	home.run("relay", "set", serve(t, t.TempDir()).url)
+	job.run("join", home.run("pair", "--group"))
+	send := func(args ...string) commandResult {
+		return runToEnd(t, job.command(append([]string{"send", "role:review", "--subject", "s", "--body", "b"}, args...)...))
+	}
+	send("--wait-sent", "--timeout", "1s").want(t, cmdutil.CodeTimeout, "nothing was sent")
+	testkit.Equal(t, "stored messages", column[int](job, "SELECT count(*) FROM messages")[0], 0)
+	send().want(t, 0, "warning: no member list has arrived from home")
+
+	leave := launch(t, job.command("leave", "--yes"))
+	leave.WaitForText("waiting for the reply to a pairing request", 1)
+	home.start("--no-lan")
+	leave.WaitForText("has ended, and the name is free", 1)
+	testkit.WaitUntil(t, "the introducer has removed the job", func() bool {
+		return column[int](home, "SELECT count(*) FROM audit WHERE event = 'peer.left'")[0] == 1
+	})
+}
+
+// Without leave, only the command itself can confirm its answer.
+func TestWaitReplyWithoutADaemonSendsItsReceipt(t *testing.T) {
+	t.Parallel()
+	home, work := homesOnRelay(t, serve(t, t.TempDir()))
+	home.daemon.Stop()
+	startEchoWorker(work)
+	testkit.Equal(t, "the answer", home.run("send", "reviewer@work", "--subject", "s", "--body", "text", "--wait-sent", "--wait-reply", "--raw"), "text")
+	testkit.Equal(t, "queued receipts", column[int](home, "SELECT count(*) FROM receipts_out")[0], 0)
+	testkit.WaitUntil(t, "the worker's host has the ack", func() bool {
+		return column[int](work, "SELECT count(*) FROM confirmations WHERE state = 'acked'")[0] == 1
+	})
+}
+
+func startEchoWorker(h *homeDir) {
+	h.run("mailbox", "add", "reviewer")
+	launch(h.t, programIn(h.t, "", "work", "--home", h.dir, "--mailbox", "reviewer", "--", "cat"))
+}
+
+// ciGroup is a group with a worker, whose hosts are ciRoundTrip away from their relay.
+type ciGroup struct {
+	t          *testing.T
+	introducer *homeDir
+	members    map[string]*homeDir // including the introducer
+}
+
+func newCIGroup(t *testing.T, introducer string) *ciGroup {
+	// Only the enrolments have no limit, because all jobs share an address here.
+	relay := startRelay(t, plainProgram(t, []string{"MBX_RELAY_LIMIT_ENROL_PER_MINUTE=1000000"}, "relay", "serve", "--store-dir", t.TempDir(), "--port", "0"))
+	g := &ciGroup{t: t, introducer: newHome(t, introducer)}
+	g.members = map[string]*homeDir{introducer: g.introducer}
+	g.introducer.run("relay", "set", delayRequests(t, relay.awaitServing().url))
+	g.introducer.start("--no-lan")
+	link := g.introducer.run("pair", "--group", "--uses", "3")
+	for _, name := range []string{"studio", "desk", "laptop", "sleeper"} {
+		if name != introducer {
+			g.members[name] = newHome(t, name)
+			g.members[name].run("join", link)
+			g.members[name].start("--no-lan")
+		}
+	}
+	g.awaitAgreement()
+	startEchoWorker(g.members["studio"])
+	return g
+}
+
+// delayRequests returns the URL of a proxy that adds ciRoundTrip to each request.
+func delayRequests(t *testing.T, target string) string {
+	proxy := httputil.NewSingleHostReverseProxy(testkit.Must(url.Parse(target)))
+	proxy.FlushInterval, proxy.ErrorLog = -1, log.New(io.Discard, "", 0) // hosts end their long polls at any time
+	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
+	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if backoff.Sleep(r.Context(), ciRoundTrip) == nil {
+			proxy.ServeHTTP(w, r)
+		}
+	}))
+	t.Cleanup(front.Close)
+	return front.URL
+}
+
+// newAgedLink returns a link that the introducer takes to be an hour old, and so checks only now and then.
+func (g *ciGroup) newAgedLink(uses int) string {
+	link := g.introducer.run("pair", "--group", "--uses", fmt.Sprint(uses), "--ttl", "168h")
+	db := testkit.Must(sql.Open("sqlite", "file:"+filepath.Join(g.introducer.dir, "host.db")+"?_pragma=busy_timeout(10000)"))
+	defer db.Close()
+	const fact, saved = " WHERE name = 'pairings with terms'", "(value ->> '$.offers[#-1].saved')"
+	testkit.Must(db.Exec(`UPDATE facts SET value = replace(value, '"saved":' || `+saved+`, '"saved":' || (`+saved+` - ?))`+fact, time.Hour.Milliseconds()))
+	age := time.Since(time.UnixMilli(column[int64](g.introducer, "SELECT "+saved+" FROM facts"+fact)[0]))
+	testkit.Equal(g.t, "the link is aged", age >= time.Hour, true)
+	return strings.TrimSpace(link)
+}
+
+var ciRecipe = regexp.MustCompile("(?s)### Send from a CI job.*?```sh\n(.*?)```")
+
+// runJobs runs the manual's script n times with one link.
+func (g *ciGroup) runJobs(first, n int) {
+	t := g.t
+	recipe := ciRecipe.FindStringSubmatch(readFile(t, "../../../../docs/hosts/mail.md"))
+	if recipe == nil {
+		t.Fatal("docs/hosts/mail.md has no script for a CI job")
+	}
+	link, bin := g.newAgedLink(n), t.TempDir()
+	testkit.NoError(t, os.Symlink(testkit.Program(t), filepath.Join(bin, "agentmbx")))
+	var jobs errgroup.Group
+	jobs.SetLimit(ciJobsAtOnce)
+	for id := first; id < first+n; id++ {
+		dir, report := t.TempDir(), fmt.Sprintf("the report of job %d.", id)
+		writeFile(t, filepath.Join(dir, "report.txt"), report)
+		cmd := exec.CommandContext(t.Context(), "sh", "-c", recipe[1])
+		cmd.Dir, cmd.Env = dir, append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "TMPDIR="+dir, "LINK="+link, fmt.Sprint("JOB_ID=", id))
+		jobs.Go(func() error {
+			out, err := cmd.CombinedOutput()
+			text := string(out)
+			leftCleanly := strings.Contains(text, "the name is free") && !strings.Contains(text, "not notified")
+			if err != nil || strings.Count(text, "the report of job") != 1 || !strings.Contains(text, report) || !leftCleanly {
+				return fmt.Errorf("job %d: got %v and\n%s\nwant its answer once, and a clean departure", id, err, text)
+			}
+			return nil
+		})
+	}
+	testkit.NoError(t, jobs.Wait())
+}
+
+// awaitAgreement waits until the members are each other's only peers, and have confirmed the list.
+func (g *ciGroup) awaitAgreement() {
+	for name, h := range g.members {
+		testkit.WaitUntil(g.t, name+" has only the members as peers", func() bool {
+			return column[bool](h, "SELECT count(*) = ? AND NOT max(name GLOB 'job-*') FROM peers HAVING count(*) > 0 UNION ALL SELECT false", len(g.members)-1)[0]
+		})
+	}
+	testkit.WaitUntil(g.t, "the members have confirmed the list", func() bool {
+		return !strings.Contains(runToEnd(g.t, g.introducer.command("doctor")).out, "not confirmed yet")
+	})
+}
+
+func (g *ciGroup) wantClean(jobs int) {
+	t := g.t
+	g.awaitAgreement()
+	const open = "SELECT m.subject FROM deliveries d JOIN messages m ON m.id = d.msg WHERE d.state <> 'acked'"
+	joined := fmt.Sprintf("Pairing link: %d joined, 0 refused", len(g.members)-1+jobs)
+	testkit.WaitUntil(t, "the alert about the last job", func() bool { return len(column[string](g.introducer, open+" AND m.subject = ?", joined)) > 0 })
+	for name, h := range g.members {
+		var want []string
+		if h == g.introducer {
+			want = []string{joined}
+		}
+		testkit.EqualSlices(t, "open mail at "+name, column[string](h, open), want)
+		for _, c := range decode[host.Diagnosis](t, runToEnd(t, h.command("doctor", "--json"))).Checks {
+			if c.Level == host.LevelWarn || c.Level == host.LevelFail {
+				t.Errorf("doctor at %s: %+v", name, c)
+			}
+		}
+	}
+	studio := g.members["studio"]
+	testkit.Equal(t, "answers", column[int](studio, "SELECT count(*) FROM messages WHERE origin = '' AND kind = 'reply'")[0], jobs)
+	testkit.Equal(t, "acked answers", column[int](studio, "SELECT count(*) FROM confirmations WHERE state = 'acked'")[0], jobs)
+}
