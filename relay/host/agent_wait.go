@@ -77,6 +77,11 @@ func (a Agent) repeatUntilMail(ctx context.Context, w *Wait, find func() (found 
 	return ErrNoMail
 }
 
+// waitUntil is repeatUntilMail for a condition of the whole host.
+func (h *Host) waitUntil(ctx context.Context, w Wait, isDone func(*tx) (bool, error)) error {
+	return h.Agent("owner").repeatUntilMail(ctx, &w, func() (bool, error) { return hostdb.ReadValue(ctx, h.db, isDone) })
+}
+
 // ExplainNoMail returns what a worker should know when Next finds nothing in a thread, or in
 // the whole mailbox if thread is empty. It returns "" if mail has simply not arrived yet.
 func (a Agent) ExplainNoMail(ctx context.Context, thread string) (string, error) {

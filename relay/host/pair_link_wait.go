@@ -35,10 +35,6 @@ func (h *Host) WaitForJoins(ctx context.Context, w Wait) error {
 	})
 }
 
-func (h *Host) waitUntil(ctx context.Context, w Wait, isDone func(*tx) (bool, error)) error {
-	return h.Agent("owner").repeatUntilMail(ctx, &w, func() (bool, error) { return hostdb.ReadValue(ctx, h.db, isDone) })
-}
-
 // checkAdmitted returns ErrLinkRefused if a join with one of the introducers has ended without a membership.
 func checkAdmitted(t *tx, introducers []string) error {
 	p, errPairings := hostdb.LoadPairings(t)

@@ -94,9 +94,7 @@ func (h *Host) askPeers(ctx context.Context, queries []*peerQuery, w Wait) error
 		return err
 	}
 	h.requestTick()
-	errWait := h.Agent("owner").repeatUntilMail(ctx, &w, func() (bool, error) {
-		return hostdb.ReadValue(ctx, h.db, func(t *tx) (bool, error) { return reloadQueries(t, queries) })
-	})
+	errWait := h.waitUntil(ctx, w, func(t *tx) (bool, error) { return reloadQueries(t, queries) })
 	if errors.Is(errWait, ErrNoMail) {
 		errWait = nil
 	}

@@ -31,15 +31,13 @@ LAN or the relay; agentmbx sent shows its progress. If delivery fails, or no hos
 has the name, the sending mailbox gets an alert.
 
 With --wait-sent, the command succeeds only once the relay or the recipient's host
-has the message. It needs no daemon, so it suits a CI job.
+has the message. It needs no daemon, so it suits a CI job. On a host that is joining a
+group, it first waits for the member list if the recipients may depend on it.
 
 With --wait-reply, the command prints the first reply that is not a progress note
 (--kind status). It then acks the reply, unless that asks for an answer itself. It
 exits with 1 if the reply is marked as failed, or if nobody can answer any more. With
 both flags, it needs no daemon either.
-
-On a host that is joining a group, both first wait for the member list if the
-recipients may depend on it.
 
 Both exit with 6 after --timeout. A message that was stored is not withdrawn, and
 "agentmbx next --thread" gets a late reply.`,

@@ -12,14 +12,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host"
 )
 
-// awaitMembers completes a join on which the recipients depend, if the command waits. The time
-// that it takes counts towards --timeout.
+// awaitMembers completes a join on which the recipients depend, if the command has --wait-sent. The
+// time that it takes counts towards --timeout.
 func awaitMembers(ctx context.Context, e cmdutil.Streams, h *host.Host, to []string, flags *waitFlags) error {
 	const list = "the member list of the group that this host is joining"
-	wait := flags.start(e, func() (string, error) { return list, nil })
-	if wait == nil {
+	if !flags.untilSent { // an earlier peer can still answer --wait-reply while an introducer is offline
 		return nil
 	}
+	wait := flags.start(e, func() (string, error) { return list, nil })
 	began := time.Now()
 	err := h.WaitForMembers(ctx, to, *wait)
 	if errors.Is(err, host.ErrNoMail) {
