@@ -58,8 +58,9 @@ func checkInterop(t *testing.T, release build) {
 // checkUnansweredRequest checks that a host before 0.11.0 drops a request, and that its sender times out.
 func checkUnansweredRequest(t *testing.T, asking, old host, sync func()) {
 	eventually(t, func() error {
-		if code, output := asking.try("peers mailboxes --timeout 2s " + old.name); code != 6 || !strings.Contains(output, "too old") {
-			return fmt.Errorf("got exit code %d and %q; want 6, and that the host may be too old", code, output)
+		cmd := asking.command("peers mailboxes --timeout 2s", old.name)
+		if output, err := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != 6 || !strings.Contains(string(output), "too old") {
+			return fmt.Errorf("got %v and %q; want exit code 6, and that the host may be too old", err, output)
 		}
 		return nil
 	})
