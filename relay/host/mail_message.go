@@ -42,6 +42,18 @@ type Message struct {
 	SenderRemoved bool `json:"sender_removed,omitempty"`
 }
 
+// IsTask reports whether a worker answers m. Replies and notices get no answer unless they ask for one,
+// or two workers would reply to each other for ever.
+func (m Message) IsTask() bool {
+	switch m.Kind {
+	case "reply", "status", "alert":
+		return m.NeedsReply
+	case "message":
+		return m.NeedsReply || m.ReplyTo == ""
+	}
+	return true
+}
+
 // failedTag stores Message.Failed in a form that older hosts accept and show. The prefix keeps a
 // user's own tag "failed" from changing an exit code.
 const failedTag = "agentmbx:failed"

@@ -64,7 +64,11 @@ func (h *Host) storeReply(t *tx, mailbox, id, state string, d Draft) (Sent, erro
 		followsNote := earlier.IsNote && d.Kind != "status"
 		isRepeat := earlier.ID != "" && !followsNote
 		if err != nil || isRepeat {
-			return Sent{ID: earlier.ID, Local: earlier.Local, Hosts: earlier.Hosts, Repeated: true}, err
+			s := Sent{ID: earlier.ID, Local: earlier.Local, Hosts: earlier.Hosts, Repeated: true}
+			if m.Did == stoppedBySender {
+				s.Warnings = []string{"the sender has stopped this task, and needs no answer"}
+			}
+			return s, err
 		}
 	}
 	if state == StateAcked {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -26,6 +27,10 @@ const (
 
 	// responseLife is how long a host tries to send a response.
 	responseLife = 10 * time.Minute
+
+	// stopRequestLife is how long a request to stop tasks is kept without a response. By default, a
+	// relay keeps those tasks as long.
+	stopRequestLife = 14 * 24 * time.Hour
 
 	// maxResponses limits the responses that wait for one peer. Further requests get none.
 	maxResponses = 16
@@ -98,14 +103,26 @@ func (h *Host) askPeers(ctx context.Context, queries []*peerQuery, w Wait) error
 	if errors.Is(errWait, ErrNoMail) {
 		errWait = nil
 	}
-	return errors.Join(errWait, h.db.Write(context.WithoutCancel(ctx), func(t *tx) error {
+	daemonRuns, errDaemon := hostdir.DaemonRuns(h.opts.Home)
+	canReceive := daemonRuns || h.relayURL() != ""
+	return errors.Join(errWait, errDaemon, h.db.Write(context.WithoutCancel(ctx), func(t *tx) error {
 		_, err := reloadQueries(t, queries)
 		for _, q := range queries {
-			q.failure = q.readResponse()
-			err = errors.Join(err, q.stored.Delete(t))
+			q.failure = q.readResponse(canReceive)
+			err = errors.Join(err, q.endWait(t))
 		}
 		return err
 	}))
+}
+
+// endWait deletes the request, unless it is to stop tasks and is on its way. A restore of the relay
+// could bring such tasks back without it.
+func (q *peerQuery) endWait(t *tx) error {
+	if q.request.Type != queryStop || !q.stored.Sent || q.stored.Response != nil {
+		return q.stored.Delete(t)
+	}
+	q.stored.Unattended, q.stored.Until = true, t.Now+stopRequestLife.Milliseconds()
+	return q.stored.Save(t)
 }
 
 // reloadQueries updates the stored state of queries, and reports whether all have a response.
@@ -125,11 +142,13 @@ func reloadQueries(t *tx, queries []*peerQuery) (complete bool, err error) {
 }
 
 // readResponse sets q.response, or returns the reason why it cannot.
-func (q *peerQuery) readResponse() error {
+func (q *peerQuery) readResponse(canReceive bool) error {
 	name := q.peer.Name
 	switch {
+	case q.stored.Response == nil && q.stored.Sent && !canReceive:
+		return fmt.Errorf("%w from %s, because only a daemon can receive one on the LAN: run agentmbx daemon here, and try again", ErrNoResponse, name)
 	case q.stored.Response == nil && q.stored.Sent:
-		return fmt.Errorf("%w from %s: it may be offline, or too old for this request, which needs agentmbx 0.11.0", ErrNoResponse, name)
+		return fmt.Errorf("%w from %s: it may be offline, or too old for this request, which needs agentmbx 0.11.0%s", ErrNoResponse, name, q.laterEffect())
 	case q.stored.Response == nil:
 		return fmt.Errorf("%w from %s, because the request was not sent: %s", ErrNoResponse, name,
 			cmp.Or(q.stored.Problem, "check that this host's daemon is running, and is this version"))
@@ -141,6 +160,13 @@ func (q *peerQuery) readResponse() error {
 		return fmt.Errorf("%s has %w the request, which it does not support (%s)", name, ErrDeclined, display.Label(q.response.Refusal, 40, '?'))
 	}
 	return nil
+}
+
+func (q *peerQuery) laterEffect() string {
+	if q.request.Type == queryStop {
+		return "; if it is only offline, it stops the task when it returns"
+	}
+	return ""
 }
 
 func (q *peerQuery) malformed() error {
@@ -158,11 +184,14 @@ func queryID(body []byte) string {
 	return extractID(body)
 }
 
-// receiveResponse stores the response to a request for which a command is still waiting.
+// receiveResponse ends a request, and stores the response if a command is waiting for it.
 func receiveResponse(t *tx, from *hostdb.Peer, body []byte) error {
 	q, err := hostdb.Query{ID: queryID(body), HostID: from.HostID}.Reload(t)
 	if err != nil || q == nil || q.Response != nil || q.PairedAt != from.PairedAt {
 		return err
+	}
+	if q.Unattended {
+		return q.Delete(t)
 	}
 	q.Sent, q.Response, t.Delivered = true, body, true
 	return q.Save(t)

@@ -19,7 +19,7 @@ const (
 	// queryLANTimeout is short, because someone is waiting and the relay may work.
 	queryLANTimeout = 5 * time.Second
 
-	maxQueryBackoff = 15 * time.Second
+	maxQueryBackoff = time.Minute
 )
 
 // startQueries starts the job that sends requests and responses, if any are due. It is a job of its
@@ -182,10 +182,12 @@ func pushQueries(ctx context.Context, s *session, problem string, attempts []*ou
 // record stores the result of the attempt, unless the query has ended meanwhile.
 func (q *outgoingQuery) record(t *tx) error {
 	stored, err := q.Reload(t)
-	switch {
-	case err != nil, stored == nil:
+	if err != nil || stored == nil {
 		return err
-	case q.IsResponse && (q.sent || q.peer == nil):
+	}
+	isAwaited := !stored.IsResponse && !stored.Unattended
+	switch {
+	case stored.IsResponse && q.sent, q.peer == nil && !isAwaited:
 		return stored.Delete(t)
 	case q.sent:
 		stored.Sent = true

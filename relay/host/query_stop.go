@@ -27,6 +27,7 @@ const stoppedBySender = "stopped by its sender"
 // TaskStop is the result of stopping a task on one host.
 type TaskStop struct {
 	ID      string `json:"id"`
+	Subject string `json:"subject"`
 	Host    string `json:"host"`
 	Outcome string `json:"outcome,omitempty"` // empty in a plan
 	Problem string `json:"problem,omitempty"` // the cause of OutcomeUnknown
@@ -40,7 +41,7 @@ func (s *TaskStop) fail(err error) { s.Outcome, s.Problem, s.Err = OutcomeUnknow
 // StopTasks withdraws messages that the view has sent, wherever they are. It cancels the copies that
 // are still on their way, as [Host.Cancel] does, and asks each host that may have one to close it with
 // a failed reply. It returns a result for each message and host, in order, and is safe to repeat.
-// A w.Timeout of zero means 30 seconds. If an ID is unknown, nothing changes.
+// A w.Timeout of zero means 30 seconds. If an ID is unknown or is not that of a task, nothing changes.
 func (v View) StopTasks(ctx context.Context, ids []string, w Wait) ([]TaskStop, error) {
 	plan := &stopPlan{host: v.host, asked: map[*peerQuery][]int{}}
 	err := v.host.db.Write(ctx, func(t *tx) error {
@@ -70,10 +71,10 @@ func (v View) PlanStop(ctx context.Context, ids []string) (planned []TaskStop, e
 		tasks, err := v.loadTasks(t, ids)
 		for _, m := range tasks {
 			if len(m.Local) > 0 {
-				planned = append(planned, TaskStop{ID: m.ID, Host: v.host.Name()})
+				planned = append(planned, TaskStop{ID: m.ID, Subject: m.Subject, Host: v.host.Name()})
 			}
 			for _, r := range m.Routes {
-				planned = append(planned, TaskStop{ID: m.ID, Host: r.Host})
+				planned = append(planned, TaskStop{ID: m.ID, Subject: m.Subject, Host: r.Host})
 			}
 		}
 		return err
@@ -81,7 +82,7 @@ func (v View) PlanStop(ctx context.Context, ids []string) (planned []TaskStop, e
 	return planned, err
 }
 
-// loadTasks returns the destinations of sent messages, once for each message.
+// loadTasks returns sent tasks with their destinations, and without duplicates.
 func (v View) loadTasks(t *tx, ids []string) (tasks []SentMessage, err error) {
 	if len(ids) > MaxStoppedTasks {
 		return nil, fmt.Errorf("%w: stop at most %d tasks at once", ErrBadMail, MaxStoppedTasks)
@@ -91,9 +92,14 @@ func (v View) loadTasks(t *tx, ids []string) (tasks []SentMessage, err error) {
 		if err != nil {
 			return nil, err
 		}
-		m, err := v.host.loadDestinations(t, id)
-		if err != nil {
+		m, errDestinations := v.host.loadDestinations(t, id)
+		envelope, _, errEnvelope := hostdb.Envelope(t, id)
+		if err := errors.Join(errDestinations, errEnvelope); err != nil {
 			return nil, err
+		}
+		m.fillSummary(id, envelope)
+		if !m.IsTask() {
+			return nil, fmt.Errorf("%w: %s is a reply or a notice, and only a task can be stopped", ErrBadMail, id)
 		}
 		if !slices.ContainsFunc(tasks, func(earlier SentMessage) bool { return earlier.ID == id }) {
 			tasks = append(tasks, m)
@@ -117,7 +123,7 @@ func (p *stopPlan) add(t *tx, m SentMessage) error {
 		if err != nil {
 			return err
 		}
-		p.results = append(p.results, TaskStop{ID: m.ID, Host: p.host.Name(), Outcome: outcome})
+		p.results = append(p.results, TaskStop{ID: m.ID, Subject: m.Subject, Host: p.host.Name(), Outcome: outcome})
 	}
 	for _, r := range m.Routes {
 		if err := p.addRoute(t, m, r); err != nil {
@@ -129,7 +135,7 @@ func (p *stopPlan) add(t *tx, m SentMessage) error {
 
 func (p *stopPlan) addRoute(t *tx, m SentMessage, r Route) error {
 	hostID := wire.FoldName(r.Host)
-	result := TaskStop{ID: m.ID, Host: r.Host, Outcome: outcomeInReceipts(m, r)}
+	result := TaskStop{ID: m.ID, Subject: m.Subject, Host: r.Host, Outcome: outcomeInReceipts(m, r)}
 	lost, errLost := p.host.explainLostPeer(t, m.ID, r)
 	unreached, errCancel := cancelForStop(t, m.ID, r)
 	if err := errors.Join(errLost, errCancel); err != nil {
@@ -219,8 +225,6 @@ func stopFailure(q *peerQuery) error {
 		return outcome != OutcomeStopped && outcome != OutcomeFinished && outcome != OutcomeNotDelivered
 	}
 	switch {
-	case errors.Is(q.failure, ErrNoResponse) && q.stored.Sent:
-		return fmt.Errorf("%w; if it is only offline, it stops the task when it returns", q.failure)
 	case q.failure != nil:
 		return q.failure
 	case len(q.response.Outcomes) != len(q.request.Tasks), slices.ContainsFunc(q.response.Outcomes, isInvalid):
@@ -279,11 +283,11 @@ func (h *Host) stopTask(t *tx, id string) (outcome string, err error) {
 	return outcome, nil
 }
 
-// stopDelivery acks a message with a failed reply, unless the mailbox has finished it. It also
-// reports true for a message that it has stopped before.
+// stopDelivery acks a message with a failed reply, unless the mailbox has finished it or it is no
+// task. It also reports true for a message that it has stopped before.
 func (h *Host) stopDelivery(t *tx, mailbox, id string) (stopped bool, err error) {
 	m, origin, err := loadDelivery(t, mailbox, id)
-	if err != nil || m.State == StateAcked {
+	if err != nil || m.State == StateAcked || !m.IsTask() {
 		return m.Did == stoppedBySender, err
 	}
 	if answer, err := hostdb.AnswerTo(id, mailbox).Load(t); err != nil || answer.ID != "" {

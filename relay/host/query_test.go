@@ -101,6 +101,13 @@ func TestSilenceIsExplained(t *testing.T) {
 	_, err = alpha.View().PeerMailboxes(t.Context(), "beta", whileRunning(alpha))
 	testkit.Contains(t, "without the relay", fmt.Sprint(err), "was not sent: ")
 	testkit.Equal(t, "stored queries", alpha.queries()+beta.queries(), 0)
+
+	gamma, delta := w.host("gamma"), w.host("delta")
+	gamma.opts.RelayURL = ""
+	gamma.reopen()
+	pair(gamma, delta, true)
+	_, err = gamma.View().PeerMailboxes(t.Context(), "delta", whileRunning(gamma))
+	testkit.Contains(t, "on the LAN without a daemon", fmt.Sprint(err), "run agentmbx daemon here")
 }
 
 func TestRequestSurvivesRotations(t *testing.T) {
@@ -148,6 +155,32 @@ func TestOfflineHostStopsTheTaskWhenItReturns(t *testing.T) {
 	route := alpha.firstRoute(task)
 	testkit.Equal(t, "route", route.State+route.Stopped, "confirmed")
 	testkit.Equal(t, "later outcome", alpha.stop([]string{task}), "beta stopped")
+}
+
+func TestStopIsSentAgainIfARestoreBringsBackOnlyTheTask(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := relayOnlyPair(w)
+	task := alpha.send(beta, "task")
+	alpha.tick()
+	restore := w.relay.snapshot()
+	testkit.Equal(t, "outcome", alpha.stop([]string{task}), "beta unknown")
+	restore()
+	w.relay.newEpoch()
+	runRounds(alpha)
+	beta.tick()
+	testkit.Equal(t, "did", testkit.Must(beta.Read(t.Context(), "reviewer", task)).Did, stoppedBySender)
+	runRounds(alpha, beta)
+	testkit.Equal(t, "stored queries", alpha.queries()+beta.queries(), 0)
+}
+
+func TestReplyCannotBeStopped(t *testing.T) {
+	alpha, beta := relayOnlyPair(newWorld(t))
+	reply := testkit.Must(alpha.Send(t.Context(), Draft{To: []string{"reviewer@beta"}, Subject: "s", Kind: "reply"})).ID
+	runRounds(alpha, beta)
+	_, err := alpha.View().StopTasks(t.Context(), []string{reply}, Wait{})
+	testkit.ErrorIs(t, "on its sender's host", err, ErrBadMail)
+	beta.receiveControl("alpha", controlRequest, fmt.Sprintf(`{"id":%q,"type":"stop","tasks":[%[1]q]}`, reply))
+	testkit.Equal(t, "offered", nextID(t, beta.Agent("reviewer"), NextQuery{Thread: reply}), reply)
 }
 
 func TestTaskThatItsStopHasOvertakenIsNotDelivered(t *testing.T) {

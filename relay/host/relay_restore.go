@@ -21,7 +21,7 @@ func (rt *relayTransport) handleRelayChange(ctx context.Context) error {
 	}, func(t *tx) error {
 		changed, err := hostdb.HasRun(t)
 		if err == nil && changed {
-			err = errors.Join(hostdb.StartOver(t, url), hostdb.RetryOfflinePeers(t))
+			err = errors.Join(hostdb.StartOver(t, url), hostdb.RetryOfflinePeers(t), hostdb.ResendQueries(t))
 		}
 		if err != nil {
 			return err
@@ -86,7 +86,7 @@ func (s *session) recoverFromRestore(ctx context.Context, epoch, rewind string) 
 		if err := hostdb.SetEpoch(t, s.url, epoch); err != nil || r.Epoch == "" {
 			return err
 		}
-		if err := hostdb.StartOver(t, s.url); err != nil {
+		if err := errors.Join(hostdb.StartOver(t, s.url), hostdb.ResendQueries(t)); err != nil {
 			return err
 		}
 		n, err := hostdb.RequeueOtherEpochs(t, epoch, rewind != "")

@@ -27,6 +27,7 @@ const (
 // is safe for concurrent use.
 type LogWriter struct {
 	stream  io.Writer
+	wait    time.Duration // for a line to be written
 	dropped atomic.Int64
 
 	mu     sync.Mutex
@@ -38,10 +39,15 @@ type LogWriter struct {
 }
 
 // NewLogWriter returns a LogWriter for stream.
-func NewLogWriter(stream io.Writer) *LogWriter { return &LogWriter{stream: stream} }
+func NewLogWriter(stream io.Writer) *LogWriter { return NewWaitingLogWriter(stream, logWait) }
 
-// Write writes, queues or drops one line. It returns an error only if it knows that the
-// stream has failed.
+// NewWaitingLogWriter is like NewLogWriter for a caller that can wait longer than logWait.
+func NewWaitingLogWriter(stream io.Writer, wait time.Duration) *LogWriter {
+	return &LogWriter{stream: stream, wait: wait}
+}
+
+// Write writes, queues or drops one line. It returns an error only if it drops the line, or
+// knows that the stream has failed.
 func (w *LogWriter) Write(line []byte) (int, error) {
 	w.mu.Lock()
 	if len(w.recent) > 2*recentLog {
@@ -50,7 +56,8 @@ func (w *LogWriter) Write(line []byte) (int, error) {
 	}
 	w.recent = append(w.recent, line...)
 	stalled := w.idle != nil
-	if stalled && w.queued+len(line) > maxLogQueue {
+	drops := stalled && w.queued+len(line) > maxLogQueue
+	if drops {
 		w.dropped.Add(1)
 	} else {
 		w.queue, w.queued = append(w.queue, bytes.Clone(line)), w.queued+len(line)
@@ -60,10 +67,13 @@ func (w *LogWriter) Write(line []byte) (int, error) {
 		go w.writeQueue()
 	}
 	w.mu.Unlock()
+	if drops {
+		return len(line), errLogStalled
+	}
 	if stalled {
 		return len(line), nil
 	}
-	_, err := w.waitForQueue(logWait)
+	_, err := w.waitForQueue(w.wait)
 	return len(line), err
 }
 

@@ -18,7 +18,10 @@ func TestLogWriterDropsLinesForAStalledReader(t *testing.T) {
 		for i := range lines {
 			fmt.Fprintf(w, "%099d\n", i)
 		}
-		kept := lines - int(w.Dropped())
+		if _, err := fmt.Fprintf(w, "%099d\n", lines); !errors.Is(err, errLogStalled) {
+			t.Errorf("a line that is dropped: got %v; want a stall", err)
+		}
+		kept := lines + 1 - int(w.Dropped())
 		if err := w.Check(t.Context()); !errors.Is(err, errLogStalled) || kept != 1+maxLogQueue/100 {
 			t.Fatalf("got %v and %d lines kept; want a stall and a full queue", err, kept)
 		}

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
@@ -128,6 +129,9 @@ func TestCommandThatFailsItsOwnTaskGoesOn(t *testing.T) {
 	id := strings.Fields(h.run("send", "worker", "--subject", "third", "--body", "b"))[0]
 	testkit.WaitUntil(t, "status shows the task", func() bool { return strings.Contains(h.run("status"), id+" from owner@home") })
 	testkit.Contains(t, "status", h.run("status"), "busy with 3 of 3 jobs")
+	worker.Signal(syscall.SIGSTOP)
+	testkit.WaitUntil(t, "doctor warns", func() bool { return strings.Contains(runToEnd(t, h.command("doctor")).out, "is suspended") })
+	worker.Signal(syscall.SIGCONT)
 	h.run("reply", id, "--ack", "--failed", "--body", "outside")
 	worker.WaitForText("task stopped", 1)
 	testkit.NoError(t, os.WriteFile(filepath.Join(h.dir, "go"), nil, 0o600))

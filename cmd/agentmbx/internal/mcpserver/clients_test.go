@@ -246,7 +246,7 @@ func TestEveryResultFitsTheSmallestClient(t *testing.T) {
 	h, ctx := newHost(t), t.Context()
 	c := connect(t, h)
 	long := func(n int) string { return strings.Repeat("<", n) } // six bytes each in JSON
-	d := host.Draft{Subject: long(200), Thread: long(300), ReplyTo: long(200), Body: long(40_000), Tags: []string{long(190)}, To: []string{"*", "owner"}}
+	d := host.Draft{Subject: long(200), Thread: long(300), ReplyTo: long(200), Body: long(40_000), Tags: []string{long(190)}, To: []string{"*", "owner"}, Kind: "task"}
 	var roles []string
 	for i := range 250 {
 		roles = append(roles, fmt.Sprintf("%040d", i))

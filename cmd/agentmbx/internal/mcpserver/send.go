@@ -80,7 +80,7 @@ func (s *server) reply(ctx context.Context, a host.Agent, in replyArgs) (sendRes
 	}
 	s.handed.forget(id)
 	if sent.Repeated {
-		sent.Warnings = []string{"nothing was sent, because the message was already answered and acked: for a further reply, pass ack: false"}
+		sent.Warnings = append(sent.Warnings, "nothing was sent, because the message was already answered and acked: for a further reply, pass ack: false")
 		return newSendResult(sent), nil
 	}
 	return s.finishSend(ctx, a, d, sent)

@@ -73,7 +73,7 @@ func addTool[In, Out any](s *server, name string, e effect, call func(context.Co
 	s.inputs[name] = input
 	tool := &mcp.Tool{
 		Name: name, Description: description, InputSchema: input, OutputSchema: output,
-		Annotations: &mcp.ToolAnnotations{ReadOnlyHint: e == readsMail, DestructiveHint: new(e == stopsWork)},
+		Annotations: &mcp.ToolAnnotations{ReadOnlyHint: e == readsMail, DestructiveHint: new(e == stopsWork), IdempotentHint: e == stopsWork},
 	}
 	mcp.AddTool(s.mcp, tool, func(ctx context.Context, _ *mcp.CallToolRequest, in In) (_ *mcp.CallToolResult, out Out, err error) {
 		err = s.open(ctx, func(a host.Agent) (err error) {

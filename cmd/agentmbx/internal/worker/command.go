@@ -86,7 +86,7 @@ func (t *task) start(cmd *exec.Cmd) error {
 	}
 	err := cmd.Start()
 	if errors.Is(err, syscall.ENOEXEC) {
-		return fmt.Errorf("%w: a script needs a first line such as #!/bin/sh", err)
+		return fmt.Errorf("%w: a script needs a first line such as #!/bin/sh, with no byte order mark before it", err)
 	}
 	if err != nil {
 		return err

@@ -37,7 +37,7 @@ func checkInterpreter(command []string) error {
 			program = "./" + program
 		}
 		if _, err := findProgram(program); err != nil {
-			return fmt.Errorf("the first line of %s names an interpreter that cannot run (%w)%s", script, err, adviseOn(program))
+			return fmt.Errorf("the first line of %s names an interpreter that cannot run, %q%s", script, program, adviseOn(program))
 		}
 	}
 	return nil

@@ -24,6 +24,13 @@ func (s session) processes() (list []process, err error) {
 	return list, err
 }
 
+// isSuspended reports whether a signal such as that of Ctrl-Z has stopped a process.
+func isSuspended(pid int) bool {
+	const stopped = 4 // SSTOP in sys/proc.h
+	p, err := unix.SysctlKinfoProc("kern.proc.pid", pid)
+	return err == nil && p.Proc.P_stat == stopped
+}
+
 // hasVariable reports whether the process was started with a NAME=VALUE. It is false if that cannot be read.
 func (p process) hasVariable(variable string) bool {
 	argsAndEnvironment, err := unix.SysctlRaw("kern.procargs2", p.pid)

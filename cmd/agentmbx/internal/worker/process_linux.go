@@ -47,6 +47,12 @@ func isZombie(pid int) bool {
 	return err == nil && bytes.Contains(status, []byte("\nState:\tZ")) && bytes.Contains(status, []byte("\nThreads:\t1\n"))
 }
 
+// isSuspended reports whether a signal such as that of Ctrl-Z has stopped a process.
+func isSuspended(pid int) bool {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	return err == nil && bytes.Contains(status, []byte("\nState:\tT"))
+}
+
 // hasVariable reports whether the process was started with a NAME=VALUE. It is false if that cannot be read.
 func (p process) hasVariable(variable string) bool {
 	environment, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", p.pid))

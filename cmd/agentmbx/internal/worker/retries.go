@@ -14,8 +14,12 @@ func retryDelay(failures int) time.Duration {
 	return backoff.Step(failures, 2*time.Second, 10*time.Second, 30*time.Second, 2*time.Minute, 10*time.Minute, 30*time.Minute, time.Hour)
 }
 
-// maxPause limits how long a task that would succeed waits because of other tasks' failures.
-const maxPause = 5 * time.Minute
+// These limit how long a task that would succeed waits because of other tasks' failures. A retry that
+// fails is weak evidence of an outage, because its task may be the cause.
+const (
+	maxPause           = 5 * time.Minute
+	maxPauseAfterRetry = 10 * time.Second
+)
 
 // failureStreak pauses a worker whose commands keep failing. One task never causes a pause by
 // itself, because that task may be the cause.
@@ -30,20 +34,24 @@ type failureStreak struct {
 }
 
 // recordFailure counts a command that has failed, and starts a pause if that is due.
-func (f *failureStreak) recordFailure(id, failure string) {
+func (f *failureStreak) recordFailure(t *task, failure string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
 	case f.failures == 0:
-		f.onlyTask = id
-	case f.onlyTask != id:
+		f.onlyTask = t.ID
+	case f.onlyTask != t.ID:
 		f.onlyTask = ""
 	}
 	f.failures++
 	if f.onlyTask == "" && f.remaining() == 0 { // parallel jobs that fail together cause one pause
 		pause := min(retryDelay(f.pauses), maxPause)
+		if t.Failures == 0 {
+			f.pauses++
+		} else {
+			pause = min(pause, maxPauseAfterRetry)
+		}
 		f.until = f.worker.now().Add(pause)
-		f.pauses++
 		f.worker.Log.Warn("paused, because several tasks have failed in a row", "failures", f.failures, "duration", pause)
 	}
 	f.publish(failure)

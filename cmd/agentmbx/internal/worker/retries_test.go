@@ -2,6 +2,7 @@ package worker
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -58,22 +59,41 @@ func TestOutagePausesTheWorkerAndFailsNoTask(t *testing.T) {
 		tasks = append(tasks, r.send(host.Draft{}))
 	}
 	r.start()
-	for i, pause := range []time.Duration{2 * time.Second, 10 * time.Second, 30 * time.Second, 2 * time.Minute, maxPause, maxPause} {
-		r.awaitLog("will retry", i+2)
+	var pauses []time.Duration
+	for failures := 2; !slices.Contains(pauses, maxPause); failures++ {
+		r.awaitLog("will retry", failures)
 		s := r.awaitStatus("a pause", func(s Status) bool { return !s.PausedUntil.IsZero() })
-		testkit.Equal(t, "pause", s.PausedUntil.Sub(r.clock.Now()), pause)
-		testkit.Equal(t, "starts", strings.Count(r.log.String(), "task started"), i+2)
-		testkit.Contains(t, "problem", s.Problems()[0].Text, fmt.Sprintf("paused after %d failures", i+2))
-		if i == 5 {
-			r.release()
-			pause = time.Hour
+		testkit.Equal(t, "starts", strings.Count(r.log.String(), "task started"), failures)
+		testkit.Contains(t, "problem", s.Problems()[0].Text, fmt.Sprintf("paused after %d failures", failures))
+		pause := s.PausedUntil.Sub(r.clock.Now())
+		pauses = append(pauses, pause)
+		if pause < maxPause {
+			r.clock.Advance(pause)
 		}
-		r.clock.Advance(pause)
 	}
+	testkit.EqualSlices(t, "lengths of the pauses", slices.Compact(slices.Sorted(slices.Values(pauses))),
+		[]time.Duration{2 * time.Second, 10 * time.Second, 30 * time.Second, 2 * time.Minute, maxPause})
+	r.release()
+	r.clock.Advance(time.Hour)
 	for _, id := range tasks {
 		testkit.Equal(t, "failed", r.replyTo(id).Failed, false)
 	}
 	r.awaitStatus("no failures", func(s Status) bool { return s.Failures == 0 && len(s.Problems()) == 0 })
+}
+
+func TestHopelessTasksHardlyDelayOthers(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, "exit 1")
+	r.Retries = 12
+	r.send(host.Draft{})
+	r.send(host.Draft{})
+	r.start()
+	for failures := 2; failures < 10; failures++ {
+		r.awaitLog("will retry", failures)
+		s := r.awaitStatus("a pause", func(s Status) bool { return !s.PausedUntil.IsZero() })
+		testkit.Equal(t, "the pause is short", s.PausedUntil.Sub(r.clock.Now()) <= maxPauseAfterRetry, true)
+		r.clock.Advance(time.Hour)
+	}
 }
 
 func TestIdleJobTakesNoTaskDuringAPause(t *testing.T) {

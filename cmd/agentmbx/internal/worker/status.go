@@ -28,6 +28,7 @@ type Status struct {
 	Jobs      int           `json:"jobs,omitempty"`
 	Running   []RunningTask `json:"running"`
 
+	Suspended   bool      `json:"suspended,omitempty"` // set by List
 	PausedUntil time.Time `json:"paused_until,omitzero"`
 	Failures    int       `json:"failures,omitempty"`     // of commands, since the last one that succeeded
 	LastFailure string    `json:"last_failure,omitempty"` // the sentence for its sender
@@ -48,16 +49,22 @@ type Problem struct{ Text, Fix string }
 // Problems returns the worker's problems.
 func (s Status) Problems() (list []Problem) {
 	name := fmt.Sprintf("the worker of %s (process %d)", s.Mailbox, s.PID)
-	if !s.PausedUntil.IsZero() {
+	const manyFailures = 3
+	switch {
+	case s.Suspended:
+		list = append(list, Problem{name + " is suspended, and keeps its tasks", fmt.Sprintf("to resume it, run kill -CONT %d", s.PID)})
+	case !s.PausedUntil.IsZero():
 		list = append(list, Problem{
 			fmt.Sprintf("%s is paused after %s in a row", name, display.Plural(s.Failures, "failure")),
 			"see its log for the cause; it resumes by itself, or when you restart it",
 		})
+	case s.Failures >= manyFailures:
+		list = append(list, Problem{fmt.Sprintf("the last %d commands of %s have failed", s.Failures, name), "see its log for the cause"})
 	}
 	if s.LogProblem != "" {
 		list = append(list, Problem{
 			fmt.Sprintf("%s is working, but cannot write its log (%s)", name, s.LogProblem),
-			fmt.Sprintf("if its terminal was closed, run kill %d and start it again", s.PID),
+			fmt.Sprintf("free disk space for the log, or run kill %d and start the worker with another log", s.PID),
 		})
 	}
 	return list
@@ -102,6 +109,7 @@ func readStatus(home string, name lockName) (s Status, runs bool, err error) {
 		}
 		var s Status
 		if json.NewDecoder(bytes.NewReader(data)).Decode(&s) == nil {
+			s.Suspended = isSuspended(s.PID)
 			return s, true, nil
 		}
 	}

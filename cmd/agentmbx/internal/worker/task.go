@@ -33,7 +33,7 @@ var (
 func (t *task) handle(ctx context.Context) (err error) {
 	defer t.unlock()
 	switch {
-	case !isTask(t.Message):
+	case !t.IsTask():
 		t.log.Info("not a task, so it is acked without an answer", "kind", t.Kind, "subject", t.Subject)
 		err = t.ack(ctx, "")
 	case t.Claims > maxAttempts:
@@ -81,7 +81,7 @@ func (t *task) run(ctx context.Context) error {
 	if failure == "" || t.worker.Retries == 0 || out.cut != "" {
 		return t.sendOutput(ctx, failure, out)
 	}
-	t.worker.streak.recordFailure(t.ID, failure)
+	t.worker.streak.recordFailure(t, failure)
 	if t.Failures >= t.worker.Retries {
 		return t.sendOutput(ctx, fmt.Sprintf("%s That was the last of %d attempts.", failure, t.attempt()), out)
 	}

@@ -197,15 +197,3 @@ func (w *Worker) retry(ctx context.Context, action string, fn func(host.Agent) e
 func isPermanent(err error) bool {
 	return errkind.Of(err) != errkind.KindFailed || errors.Is(err, host.ErrNoDB) || errors.Is(err, host.ErrDamagedDB)
 }
-
-// isTask reports whether m gets a reply. Replies and notices get none unless they ask for one,
-// or two workers would reply to each other for ever.
-func isTask(m host.Message) bool {
-	switch m.Kind {
-	case "reply", "status", "alert":
-		return m.NeedsReply
-	case "message":
-		return m.NeedsReply || m.ReplyTo == ""
-	}
-	return true
-}

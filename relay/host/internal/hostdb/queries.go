@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// A Query is a request to a peer for which a command is waiting, or the response to a peer's request.
+// A Query is a request to a peer that has had no response, or the response to a peer's request.
 type Query struct {
 	ID         string          `json:"id"` // chosen by the host that asks
 	HostID     string          `json:"host"`
@@ -21,6 +21,9 @@ type Query struct {
 	NextAt   int64           `json:"next_at,omitzero"`
 	Problem  string          `json:"problem,omitempty"` // why it is not sent yet
 	Response json.RawMessage `json:"response,omitempty"`
+
+	// Unattended is set once no command waits for the response. The request is kept in case the relay loses it.
+	Unattended bool `json:"unattended,omitzero"`
 }
 
 // NewQuery returns a query for a peer that lasts for life.
@@ -69,6 +72,18 @@ func (q Query) Peer(t *Tx) (*Peer, error) {
 func Queries(t *Tx) (current []Query, anyExpired bool, err error) {
 	current, expired, err := splitQueries(t)
 	return current, len(expired) > 0, err
+}
+
+// ResendQueries makes each request that has had no response due again.
+func ResendQueries(t *Tx) error {
+	queries, _, err := splitQueries(t)
+	for _, q := range queries {
+		if q.Sent && q.Response == nil {
+			q.Sent, q.Failures, q.NextAt = false, 0, 0
+			err = errors.Join(err, q.Save(t))
+		}
+	}
+	return err
 }
 
 // DeleteExpiredQueries deletes the rows that Queries leaves out.

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // bindResponseWait adds --timeout to a command that asks a peer.
@@ -48,7 +49,8 @@ func newPeersMailboxes(e cmdutil.Streams) *cobra.Command {
 		Use:   "mailboxes NAME",
 		Short: "Ask a paired host for its mailboxes and roles",
 		Long: `Ask a paired host for its mailboxes and their roles. Unlike mail to *, this reaches no
-mailbox and starts no worker. The other host's daemon must be running.
+mailbox and starts no worker. The other host's daemon must be running, and so must this
+host's if it has no relay.
 
 The exit code is 3 if the host declines. It is 6 if no response arrives, because the host
 is offline or runs a version before 0.11.0.`,
@@ -58,6 +60,9 @@ is offline or runs a version before 0.11.0.`,
 	}
 	wait := bindResponseWait(cmd, "give up after this `duration`")
 	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, args []string) (*cmdutil.Result, error) {
+		if strings.Contains(args[0], "@") || wire.FoldName(args[0]) == wire.FoldName(h.Name()) {
+			return nil, errkind.Usage(errors.New("name another host, without a mailbox: see agentmbx peers, or agentmbx mailbox for this host"))
+		}
 		listing, err := h.View().PeerMailboxes(ctx, args[0], wait.awaitResponse(e, args[0]))
 		if err != nil {
 			return nil, explainInterrupt(err)
@@ -142,7 +147,7 @@ func (c *stopCommand) run(ctx context.Context, view host.View, ids []string, f *
 	}
 	var lines []string
 	for _, task := range planned {
-		lines = append(lines, f.Would("stop", "stop")+" "+task.ID+" on "+task.Host)
+		lines = append(lines, f.Would("stop", "stop")+" "+task.ID+" on "+task.Host+": "+task.Subject)
 	}
 	if f.DryRun {
 		return cmdutil.Lines(stopOutput{planned, true}, lines...), nil
@@ -155,14 +160,23 @@ func (c *stopCommand) run(ctx context.Context, view host.View, ids []string, f *
 		return nil, explainInterrupt(err)
 	}
 	lines = nil
-	var failure error
+	var unconfirmed []host.TaskStop
 	for _, task := range tasks {
 		lines = append(lines, task.ID+"  "+describeStop(task))
-		if failure == nil && task.Err != nil {
-			failure = fmt.Errorf("%s may still run: %w", task.ID, task.Err)
+		if task.Err != nil {
+			unconfirmed = append(unconfirmed, task)
 		}
 	}
-	return cmdutil.Lines(stopOutput{Tasks: tasks}, lines...).FailWith(errkind.FromHost(failure)), nil
+	result := cmdutil.Lines(stopOutput{Tasks: tasks}, lines...)
+	if len(unconfirmed) == 0 {
+		return result, nil
+	}
+	first := unconfirmed[0]
+	failure := fmt.Errorf("%s may still run on %s", first.ID, first.Host)
+	if len(unconfirmed) > 1 {
+		failure = fmt.Errorf("%w, and so may %d more: see above", failure, len(unconfirmed)-1)
+	}
+	return result.FailWith(errkind.With(errkind.Of(errkind.FromHost(first.Err)), failure)), nil
 }
 
 func describeStop(task host.TaskStop) string {

@@ -109,6 +109,8 @@ func describeWorker(w worker.Status) string {
 	}
 	state := "idle"
 	switch {
+	case w.Suspended:
+		state = "suspended"
 	case !w.PausedUntil.IsZero():
 		rest := max(time.Until(w.PausedUntil), time.Second).Round(time.Second)
 		state = "paused for another " + display.Duration(rest) + ". " + w.LastFailure

@@ -25,6 +25,9 @@ import (
 const (
 	maxJobs    = 256
 	maxRetries = 1000
+
+	// commandLogWait is how long a log's reader may hold up a command, before its standard error is dropped.
+	commandLogWait = 10 * time.Second
 )
 
 func NewWork(e cmdutil.Streams) *cobra.Command {
@@ -68,7 +71,7 @@ See docs/hosts/workers.md.`,
 		if err != nil {
 			return err
 		}
-		stderr := cmdutil.NewLogWriter(e.Err)
+		stderr := cmdutil.NewWaitingLogWriter(e.Err, commandLogWait)
 		defer stderr.Flush()
 		w.Command, w.Log, w.Stderr = command, cmdutil.NewLog(format, e.Err, e.Err), stderr
 		defer cmdutil.WarnOnHangup(w.Log, "SIGHUP ignored: stop the worker with SIGTERM")()
