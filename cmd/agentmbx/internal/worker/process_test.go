@@ -35,7 +35,7 @@ func TestOtherWorkerDoesNotStartARunningTaskAfterSleep(t *testing.T) {
 	idle.Lease = time.Hour
 	idle.start()
 	for i := range maxAttempts + 1 {
-		busy.clock.Advance(2 * busy.Lease)
+		busy.advance(2 * busy.Lease)
 		testkit.WaitUntil(t, fmt.Sprint("a new lease after sleep ", i), func() bool {
 			m := busy.state(first)
 			return !m.LeasedUntil.IsZero() && m.Claims == 1

@@ -35,7 +35,7 @@ func TestFailedTaskIsTriedAgainAfterGrowingDelays(t *testing.T) {
 			failures++
 			r.awaitLog("will retry", failures)
 			testkit.Equal(t, "delay", r.state(id).LeasedUntil.Sub(r.clock.Now().Truncate(time.Millisecond)), delay)
-			r.clock.Advance(delay)
+			r.advance(delay)
 		}
 	}
 	recovers := r.send(host.Draft{Body: "5"})
@@ -50,6 +50,7 @@ func TestFailedTaskIsTriedAgainAfterGrowingDelays(t *testing.T) {
 	testkit.Equal(t, "one task causes a pause", strings.Contains(r.log.String(), "paused"), false)
 }
 
+//test:slow gate
 func TestOutagePausesTheWorkerAndFailsNoTask(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, `[ -e "$MBX_HOME/go" ]`)
@@ -68,13 +69,13 @@ func TestOutagePausesTheWorkerAndFailsNoTask(t *testing.T) {
 		pause := s.PausedUntil.Sub(r.clock.Now())
 		pauses = append(pauses, pause)
 		if pause < maxPause {
-			r.clock.Advance(pause)
+			r.advance(pause)
 		}
 	}
 	testkit.EqualSlices(t, "lengths of the pauses", slices.Compact(slices.Sorted(slices.Values(pauses))),
 		[]time.Duration{2 * time.Second, 10 * time.Second, 30 * time.Second, 2 * time.Minute, maxPause})
 	r.release()
-	r.clock.Advance(time.Hour)
+	r.advance(time.Hour)
 	for _, id := range tasks {
 		testkit.Equal(t, "failed", r.replyTo(id).Failed, false)
 	}
@@ -92,7 +93,7 @@ func TestHopelessTasksHardlyDelayOthers(t *testing.T) {
 		r.awaitLog("will retry", failures)
 		s := r.awaitStatus("a pause", func(s Status) bool { return !s.PausedUntil.IsZero() })
 		testkit.Equal(t, "the pause is short", s.PausedUntil.Sub(r.clock.Now()) <= maxPauseAfterRetry, true)
-		r.clock.Advance(time.Hour)
+		r.advance(time.Hour)
 	}
 }
 

@@ -91,6 +91,12 @@ func (r *rig) replyTo(id string) host.Message {
 
 func (r *rig) state(id string) host.Message { return testkit.Must(r.agent.Read(r.t.Context(), id)) }
 
+// advance moves the clock, and wakes the workers, which would otherwise notice only after a second.
+func (r *rig) advance(d time.Duration) {
+	r.clock.Advance(d)
+	testkit.NoError(r.t, r.agent.Unclaim(r.t.Context()))
+}
+
 func (r *rig) awaitLog(text string, n int) {
 	r.t.Helper()
 	testkit.WaitUntil(r.t, text, func() bool { return strings.Count(r.log.String(), text) >= n })
