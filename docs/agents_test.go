@@ -81,7 +81,7 @@ printf '#!/bin/sh\npwd\n' | install -D /dev/stdin "my tools/runtime"; echo '#!/u
 	service.Dir, service.Env = settings["WorkingDirectory"], []string{"HOME=" + home, "PATH=" + settings["PATH"]}
 	worker := testkit.Start(t, service)
 	worker.WaitForText("ready", 1)
-	testkit.Contains(t, "the task's folder", shell(`"$0" send reviewer --subject s --body b --wait-reply --timeout 5m --raw`), "/work/reviewer\n")
+	testkit.Contains(t, "the task's folder", shell(`"$0" send reviewer --subject s --body b --wait-reply --timeout 5m --raw`), "/agents/reviewer\n")
 	testkit.Equal(t, "warnings", strings.Contains(worker.Output.String(), "WARN"), false)
 	shell(`"$0" mailbox remove reviewer`)
 	testkit.Equal(t, "exit code", fmt.Sprint(worker.Wait()), settings["RestartPreventExitStatus"])

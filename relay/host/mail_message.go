@@ -42,7 +42,7 @@ type Message struct {
 	SenderRemoved bool `json:"sender_removed,omitempty"`
 }
 
-// IsTask reports whether a worker answers m. Replies and notices get no answer unless they ask for one,
+// IsTask reports whether a worker replies to m. Replies and notices get no reply unless they ask for one,
 // or two workers would reply to each other for ever.
 func (m Message) IsTask() bool {
 	switch m.Kind {

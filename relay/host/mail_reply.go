@@ -48,7 +48,7 @@ func (h *Host) reply(ctx context.Context, mailbox, id, state string, d Draft) (S
 func isProgressNote(d Draft, state string) bool { return d.Kind == "status" && state != StateAcked }
 
 // storeReply sends a reply and raises the message to state. For StateAcked, it sends nothing if
-// the mailbox has already both answered and acked the message, or if the sender is no longer
+// the mailbox has already replied to the message and acked it, or if the sender is no longer
 // paired. A progress note does not count as the final reply.
 func (h *Host) storeReply(t *tx, mailbox, id, state string, d Draft) (Sent, error) {
 	m, changed, err := h.advanceDelivery(t, mailbox, id, state, "", "")

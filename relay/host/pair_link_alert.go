@@ -48,7 +48,7 @@ func (h *Host) reportLinkEvents(ctx context.Context) error {
 	})
 }
 
-// takeOverLinkAlert acks the last alert if nobody has taken or read it, so that alerts do not pile up,
+// takeOverLinkAlert acks the last alert if it is unread and unclaimed, so that alerts do not pile up,
 // and returns what the next one must repeat. Only hosts that are no longer members lose their lines.
 func takeOverLinkAlert(t *tx, last hostdb.LinkAlert) (next hostdb.LinkAlert, err error) {
 	d, found, err := hostdb.FindDelivery(t, last.ID, "owner")

@@ -76,7 +76,8 @@ func (h *Host) removeDeparted(ctx context.Context, name string) (r Removal, err 
 		if err != nil {
 			return err
 		}
-		r.FromGroup = former.WasMember && (former.Serial != 0 || logged.Left)
+		leftByItself := former.Serial != 0 || logged.Left
+		r.FromGroup = former.WasMember && leftByItself
 		if r.FromGroup {
 			r.Links = cancelLinks(t, pairings, g, hostdb.PairLink.IsForNewMember)
 			g.ExpelDeparted(wire.FoldName(name), former.Serial)

@@ -82,7 +82,10 @@ func (h *Host) sendQueries(ctx context.Context, due []hostdb.Query) error {
 	}
 	var overLAN sync.WaitGroup
 	for _, q := range attempts {
-		if q.peer != nil && q.peer.Addr != "" && (s == nil || h.lan.canReach(q.peer)) {
+		if q.peer == nil || q.peer.Addr == "" {
+			continue
+		}
+		if s == nil || h.lan.canReach(q.peer) {
 			overLAN.Go(func() { h.lan.sendQuery(ctx, q) })
 		}
 	}

@@ -16,7 +16,7 @@ const MaxStoppedTasks = 100
 // Values of TaskStop.Outcome. All but OutcomeUnknown are also values in a response.
 const (
 	OutcomeStopped      = "stopped"       // a mailbox had not finished it, and has sent a failed reply instead
-	OutcomeFinished     = "finished"      // every mailbox had answered or acked it
+	OutcomeFinished     = "finished"      // every mailbox had replied to it or acked it
 	OutcomeNotDelivered = "not-delivered" // it has reached no mailbox there, and will not
 	OutcomeUnknown      = "unknown"
 )

@@ -31,7 +31,7 @@ const (
 	ciRoundTrip  = 100 * time.Millisecond
 )
 
-// The manual's CI job gets its answer, and leaves nothing behind on any member.
+// The manual's CI job gets its reply, and leaves nothing behind on any member.
 func TestCIRecipe(t *testing.T) {
 	t.Parallel()
 	for _, introducer := range []string{"studio", "desk"} { // the worker is on studio
@@ -72,7 +72,7 @@ func TestSendBeforeTheMemberListArrives(t *testing.T) {
 	})
 }
 
-// Without leave, only the command itself can confirm its answer.
+// Without leave, only the command itself can send the receipt for the reply.
 func TestWaitReplyWithoutADaemonSendsItsReceipt(t *testing.T) {
 	t.Parallel()
 	home, work := homesOnRelay(t, serve(t, t.TempDir()))

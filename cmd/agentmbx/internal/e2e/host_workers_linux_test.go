@@ -30,16 +30,16 @@ echo working >&2 || echo "$MBX_TASK_ID could not log" >>"$MBX_HOME/faults"
 [ $((number % 5)) != 0 ] || [ "$MBX_TASK_ATTEMPT" != 1 ] || exit 75
 printf %s "$number"`
 
-// The troubles that a worker has in turn.
+// The faults that the test injects into workers, in rotation.
 const (
 	killed = iota
 	suspended
 	hungUp
-	troubles
+	faultKinds
 )
 
-// runWork runs agentmbx work on a terminal, and gives it some trouble after it has started a task.
-func (w *mortalWorker) runWork(ctx context.Context, trouble int) (hadTrouble bool) {
+// runWork runs agentmbx work on a terminal, and injects a fault after it has started a task.
+func (w *mortalWorker) runWork(ctx context.Context, fault int) (injected bool) {
 	const lease, afterwards = time.Second, 3 * time.Second
 	t := w.home.t
 	screen, terminal := openTerminal(t, 80, 24)
@@ -68,18 +68,18 @@ func (w *mortalWorker) runWork(ctx context.Context, trouble int) (hadTrouble boo
 	case <-started:
 	case <-ctx.Done():
 	}
-	hadTrouble = backoff.Sleep(ctx, time.Duration(w.rand.Int64N(int64(time.Millisecond<<w.rand.IntN(10))))) == nil
+	injected = backoff.Sleep(ctx, time.Duration(w.rand.Int64N(int64(time.Millisecond<<w.rand.IntN(10))))) == nil
 	var errs []error
 	last := syscall.SIGTERM
 	switch {
-	case !hadTrouble, trouble == killed:
+	case !injected, fault == killed:
 		last = syscall.SIGKILL
-	case trouble == suspended:
+	case fault == suspended:
 		errs = append(errs, cmd.Process.Signal(syscall.SIGSTOP))
 		_ = backoff.Sleep(ctx, 3*lease) // the test may end meanwhile
 		errs = append(errs, cmd.Process.Signal(syscall.SIGCONT))
 		_ = backoff.Sleep(ctx, afterwards)
-	case trouble == hungUp:
+	case fault == hungUp:
 		errs = append(errs, screen.Close())
 		_ = backoff.Sleep(ctx, afterwards)
 	}
@@ -88,9 +88,9 @@ func (w *mortalWorker) runWork(ctx context.Context, trouble int) (hadTrouble boo
 		errs = append(errs, err)
 	}
 	if err := errors.Join(errs...); err != nil {
-		t.Errorf("work with trouble %d: %v: %s", trouble, err, &log)
+		t.Errorf("work with fault %d: %v: %s", fault, err, &log)
 	}
-	return hadTrouble
+	return injected
 }
 
 // cancelTask stops a task from one of the two hosts, and returns the replies that it may have.
@@ -124,15 +124,15 @@ func TestKilledWorkersOfWorkGiveEachTaskOneOutcome(t *testing.T) {
 	r := newWorkerRig(t)
 	var mu sync.Mutex
 	var turns int
-	var counts [troubles]int
+	var counts [faultKinds]int
 	stop := r.startWorkers(func(ctx context.Context, w *mortalWorker) {
 		mu.Lock()
-		trouble := turns % troubles
+		fault := turns % faultKinds
 		turns++
 		mu.Unlock()
-		if w.runWork(ctx, trouble) {
+		if w.runWork(ctx, fault) {
 			mu.Lock()
-			counts[trouble]++
+			counts[fault]++
 			mu.Unlock()
 		}
 	})
@@ -147,6 +147,6 @@ func TestKilledWorkersOfWorkGiveEachTaskOneOutcome(t *testing.T) {
 	}
 	t.Logf("%d workers were killed, %d were suspended and %d lost their terminals", counts[killed], counts[suspended], counts[hungUp])
 	if min(counts[killed], counts[suspended], counts[hungUp]) == 0 {
-		t.Error("some kind of trouble did not occur")
+		t.Error("some kind of fault did not occur")
 	}
 }

@@ -180,7 +180,7 @@ func TestNextWaitNamesWhatADroppedWaitTook(t *testing.T) {
 	testkit.EqualSlices(t, "unfinished after a read and an ack", c.call("mbx_wait", noWait).Unfinished, nil)
 }
 
-// The answer comes after the 3 seconds at which version 0.10.0 reported a timeout.
+// The reply arrives after the 3 seconds at which version 0.10.0 reported a timeout.
 //
 //test:slow
 func TestWaitGoesOnAfterAnOpenProgressNote(t *testing.T) {

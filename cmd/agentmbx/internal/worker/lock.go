@@ -43,7 +43,8 @@ func listLocks(home, kind string) (names []lockName, err error) {
 	return names, err
 }
 
-// lockFile is a file that this process has locked.
+// lockFile is a file that this process has locked. Unlike gofrs/flock, it gives access to the locked
+// descriptor, which is needed to write the file and to notice its removal.
 type lockFile struct{ *os.File }
 
 var errLocked = errors.New("another worker has the lock")

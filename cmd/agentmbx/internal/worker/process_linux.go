@@ -41,7 +41,7 @@ func (s session) processes() (list []process, err error) {
 }
 
 // isZombie reports whether a process has exited, although its parent has not collected it. In a
-// container without an init process, nobody does.
+// container without an init process, it stays that way.
 func isZombie(pid int) bool {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	return err == nil && bytes.Contains(status, []byte("\nState:\tZ")) && bytes.Contains(status, []byte("\nThreads:\t1\n"))

@@ -108,7 +108,7 @@ func (t *task) abandon(ctx context.Context, commandErr, cause error) error {
 	return errRelease
 }
 
-// postpone offers a failed task again after a delay. It reports false if the task has been answered or acked.
+// postpone offers a failed task again after a delay. It reports false if the task has had a reply or is acked.
 func (t *task) postpone(ctx context.Context, failure string) (postponed bool, err error) {
 	isOpen := false
 	err = t.worker.retry(ctx, "postpone a task", func(a host.Agent) error {

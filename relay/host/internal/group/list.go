@@ -63,7 +63,7 @@ type List struct {
 	ExpelledNames []ExpelledName `json:"expelled_names,omitempty"`
 }
 
-// ExpelledName stands for the former members with a host ID and any serial up to Through.
+// ExpelledName identifies the former members with a host ID and any serial up to Through.
 type ExpelledName struct {
 	HostID  string `json:"name"`
 	Through int64  `json:"through"`

@@ -61,7 +61,7 @@ type Lease struct {
 	Client string `json:"client,omitempty"`
 
 	Failures int  `json:"failures,omitempty"` // how often the work on the message has failed and was postponed
-	IsDelay  bool `json:"is_delay,omitempty"` // nobody has the message, which waits for its next attempt
+	IsDelay  bool `json:"is_delay,omitempty"` // no worker has the message, which waits for its next attempt
 }
 
 // Holds reports whether the lease applies at the time now.

@@ -26,7 +26,7 @@ func (s Scope) Thread(t *Tx, thread, after string, limit int) ([]Delivery, error
 		s.args(thread, after, limit)...)
 }
 
-// isProgressNote is true of a reply m that neither answers nor asks anything.
+// isProgressNote is true of a reply m that has the kind status and asks for no reply.
 const isProgressNote = "(m.kind = 'status' AND json_extract(" + envelopeJSON + ", '$.needs_reply') IS NOT TRUE)"
 
 // FirstReply returns the ID of a mailbox's first reply to its message msg, or "". It ignores

@@ -132,7 +132,8 @@ func bindStop(e cmdutil.Streams, cmd *cobra.Command) *stopCommand {
 	requireWith(cmd, "timeout", "stop", &c.on)
 	cmdutil.Check(cmd, func(ids []string) error {
 		selectsOthers := cmd.Flags().Changed("to") || cmd.Flags().Changed("all")
-		if c.on && (selectsOthers || len(ids) == 0 || len(ids) > host.MaxStoppedTasks) {
+		isValid := !selectsOthers && len(ids) > 0 && len(ids) <= host.MaxStoppedTasks
+		if c.on && !isValid {
 			return errkind.Usage(fmt.Errorf("--stop takes 1 to %d message IDs, without --to or --all: see agentmbx sent", host.MaxStoppedTasks))
 		}
 		return nil

@@ -16,7 +16,7 @@ import (
 // time that it takes counts towards --timeout.
 func awaitMembers(ctx context.Context, e cmdutil.Streams, h *host.Host, to []string, flags *waitFlags) error {
 	const list = "the member list of the group that this host is joining"
-	if !flags.untilSent { // an earlier peer can still answer --wait-reply while an introducer is offline
+	if !flags.untilSent { // an earlier peer can still reply while an introducer is offline
 		return nil
 	}
 	wait := flags.start(e, func() (string, error) { return list, nil })

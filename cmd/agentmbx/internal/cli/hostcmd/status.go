@@ -91,9 +91,9 @@ func printStatus(e cmdutil.Streams, s statusOutput) error {
 	if s.Quarantined > 0 {
 		line("quarantine", display.Plural(s.Quarantined, "item")+": see agentmbx relay quarantine")
 	}
-	for _, worker := range s.Workers {
-		line("worker", describeWorker(worker))
-		for _, task := range worker.Running {
+	for _, running := range s.Workers {
+		line("worker", describeWorker(running))
+		for _, task := range running.Running {
 			line("  running", fmt.Sprintf("%s from %s, started %s: %s", task.ID, task.From, timeAgo(task.StartedAt), task.Subject))
 		}
 	}
