@@ -23,7 +23,7 @@ func TestAgentAuthorsPath(t *testing.T) {
 	const name = "docs/start/agents.md"
 	s := newSession(t)
 	port := s.rewrite.Replace("7374")
-	s.rewrite = strings.NewReplacer("127.0.0.1:7374", startDelayingProxy(t, port), "--timeout 1m", "--timeout 5m")
+	s.rewrite = strings.NewReplacer("127.0.0.1:7374", testkit.DelayingProxy(t, "127.0.0.1:"+port), "--timeout 1m", "--timeout 5m")
 	s.afterwards = `
 [ "$(agentmbx send reviewer@laptop --home "$HOME/studio" --subject Shout --body far --wait-reply --timeout 5m --raw)" = FAR ]
 if grep -E 'enrol-failed|rejected' daemon.log; then exit 1; fi`

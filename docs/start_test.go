@@ -1,17 +1,15 @@
 package docs_test
 
 import (
-	"log"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
 	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // The README runs from top to bottom without a scene, and leaves nothing behind that would stop
@@ -41,26 +39,6 @@ unset MBX_HOME
 until [[ $(agentmbx status --json) == *'"daemon_runs": true'* ]]; do sleep 0.1; done`},
 	{"Reply", "the reader has copied the ID", `ID=$(newest '[0-9A-Z]{26}$' "$DOCS_ROOT"/out/command-*)`},
 }}
-
-// startDelayingProxy returns the address of a proxy that adds 100 ms to each request to a local
-// port. Loopback alone is so fast that it hides races between a command and the daemon.
-func startDelayingProxy(t *testing.T, port string) string {
-	const oneWay = 50 * time.Millisecond
-	proxy := httptest.NewServer(&httputil.ReverseProxy{
-		Rewrite: func(r *httputil.ProxyRequest) {
-			time.Sleep(oneWay)
-			r.Out.URL.Scheme, r.Out.URL.Host = "http", "127.0.0.1:"+port
-			r.Out.Header = r.In.Header.Clone() // with those that Caddy has added
-		},
-		ModifyResponse: func(*http.Response) error {
-			time.Sleep(oneWay)
-			return nil
-		},
-		ErrorLog: log.New(t.Output(), "", 0),
-	})
-	t.Cleanup(proxy.Close)
-	return proxy.Listener.Addr().String()
-}
 
 // operatorsPath follows the guides in docs/start on one relay.
 var operatorsPath = []procedure{
@@ -114,7 +92,7 @@ func TestOperatorsPath(t *testing.T) {
 	s := newSession(t)
 	proxy := "127.0.0.1:" + freePorts(t, 1)[0]
 	port := s.rewrite.Replace("7374")
-	s.rewrite = strings.NewReplacer("relay.example", proxy, "reverse_proxy 127.0.0.1:7374", "reverse_proxy "+startDelayingProxy(t, port), "7374", port,
+	s.rewrite = strings.NewReplacer("relay.example", proxy, "reverse_proxy 127.0.0.1:7374", "reverse_proxy "+testkit.DelayingProxy(t, "127.0.0.1:"+port), "7374", port,
 		"my-bucket", s3test.Bucket, "https://s3.example.com", s3test.Start(t).URL)
 	s.env = append(s.env, "DOCS_PROXY="+proxy, "DOCS_ALERT_URL="+countRequests(t, &alerts), "DOCS_HEARTBEAT_URL="+countRequests(t, &heartbeats))
 	s.afterwards = `git -C "$DOCS_ROOT/origin" rev-parse HEAD | cmp - "$DOCS_STATE/installed.deb"`

@@ -3,12 +3,6 @@ package e2e
 import (
 	"database/sql"
 	"fmt"
-	"io"
-	"log"
-	"net/http"
-	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,16 +14,12 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-const (
-	ciJobsAtOnce = 5
-	ciRoundTrip  = 100 * time.Millisecond
-)
+const ciJobsAtOnce = 5
 
 // The manual's CI job gets its reply, and leaves nothing behind on any member.
 func TestCIRecipe(t *testing.T) {
@@ -90,7 +80,7 @@ func startEchoWorker(h *homeDir) {
 	launch(h.t, programIn(h.t, "", "work", "--home", h.dir, "--mailbox", "reviewer", "--", "cat"))
 }
 
-// ciGroup is a group with a worker, whose hosts are ciRoundTrip away from their relay.
+// ciGroup is a group with a worker, whose hosts are 100 ms away from their relay.
 type ciGroup struct {
 	t          *testing.T
 	introducer *homeDir
@@ -102,7 +92,7 @@ func newCIGroup(t *testing.T, introducer string) *ciGroup {
 	relay := startRelay(t, plainProgram(t, []string{"MBX_RELAY_LIMIT_ENROL_PER_MINUTE=1000000"}, "relay", "serve", "--store-dir", t.TempDir(), "--port", "0"))
 	g := &ciGroup{t: t, introducer: newHome(t, introducer)}
 	g.members = map[string]*homeDir{introducer: g.introducer}
-	g.introducer.run("relay", "set", delayRequests(t, relay.awaitServing().url))
+	g.introducer.run("relay", "set", "http://"+testkit.DelayingProxy(t, strings.TrimPrefix(relay.awaitServing().url, "http://")))
 	g.introducer.start("--no-lan")
 	link := g.introducer.run("pair", "--group", "--uses", "3")
 	for _, name := range []string{"studio", "desk", "laptop", "sleeper"} {
@@ -115,20 +105,6 @@ func newCIGroup(t *testing.T, introducer string) *ciGroup {
 	g.awaitAgreement()
 	startEchoWorker(g.members["studio"])
 	return g
-}
-
-// delayRequests returns the URL of a proxy that adds ciRoundTrip to each request.
-func delayRequests(t *testing.T, target string) string {
-	proxy := httputil.NewSingleHostReverseProxy(testkit.Must(url.Parse(target)))
-	proxy.FlushInterval, proxy.ErrorLog = -1, log.New(io.Discard, "", 0) // hosts end their long polls at any time
-	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
-	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if backoff.Sleep(r.Context(), ciRoundTrip) == nil {
-			proxy.ServeHTTP(w, r)
-		}
-	}))
-	t.Cleanup(front.Close)
-	return front.URL
 }
 
 // newAgedLink returns a link that the introducer takes to be an hour old, and so checks only now and then.
