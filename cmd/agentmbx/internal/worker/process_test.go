@@ -160,9 +160,9 @@ func TestFailingLogFailsNoTask(t *testing.T) {
 	testkit.Equal(t, "failed", reply.Failed, false)
 	testkit.Equal(t, "the background process delayed the reply", strings.Contains(r.log.String(), "left a process"), false)
 	testkit.NoError(t, syscall.Kill(testkit.Must(strconv.Atoi(strings.TrimSpace(reply.Body))), syscall.SIGKILL))
-	testkit.Contains(t, "problem", testkit.Must(List(r.Home))[0].Problems()[0].Text, "cannot write its log")
+	testkit.Contains(t, "problem", testkit.Must(List(r.Home, r.clock.Now()))[0].Problems()[0].Text, "cannot write its log")
 	stop()
-	testkit.Equal(t, "workers", len(testkit.Must(List(r.Home))), 0)
+	testkit.Equal(t, "workers", len(testkit.Must(List(r.Home, r.clock.Now()))), 0)
 }
 
 func TestStatusLeavesOutDeadWorkers(t *testing.T) {
@@ -170,7 +170,7 @@ func TestStatusLeavesOutDeadWorkers(t *testing.T) {
 	home := t.TempDir()
 	testkit.NoError(t, os.WriteFile(lockName{workerLocks, "dead", "A"}.pathIn(home), []byte(`{"mailbox":"dead","pid":7}`), 0o600))
 	onFullDisk := testkit.Must(tryLock(lockName{workerLocks, "silent", "B"}.pathIn(home)))
-	list := testkit.Must(List(home))
+	list := testkit.Must(List(home, time.Now()))
 	testkit.Equal(t, "workers", fmt.Sprint(len(list), " ", list[0].Mailbox, " ", list[0].PID), "1 silent 0")
 	testkit.NoError(t, cleanUpLocks(home, "dead"), cleanUpLocks(home, "silent"))
 	testkit.EqualSlices(t, "locks", testkit.Must(listLocks(home, workerLocks)), []lockName{{workerLocks, "silent", "B"}})

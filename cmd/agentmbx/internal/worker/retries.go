@@ -21,8 +21,8 @@ const (
 	maxPauseAfterRetry = 10 * time.Second
 )
 
-// failureStreak pauses a worker whose commands keep failing. One task never causes a pause by
-// itself, because that task may be the cause.
+// failureStreak counts the commands that have failed in a row, and pauses a worker that has retries.
+// One task never causes a pause by itself, because that task may be the cause.
 type failureStreak struct {
 	worker *Worker
 
@@ -44,7 +44,8 @@ func (f *failureStreak) recordFailure(t *task, failure string) {
 		f.onlyTask = ""
 	}
 	f.failures++
-	if f.onlyTask == "" && f.remaining() == 0 { // parallel jobs that fail together cause one pause
+	mayPause := f.worker.Retries > 0 && f.onlyTask == ""
+	if mayPause && f.remaining() == 0 { // parallel jobs that fail together cause one pause
 		pause := min(retryDelay(f.pauses), maxPause)
 		if t.Failures == 0 {
 			f.pauses++
@@ -84,11 +85,7 @@ func (f *failureStreak) remaining() time.Duration {
 func (f *failureStreak) isPaused() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !f.until.IsZero() && f.remaining() == 0 {
-		f.until = time.Time{}
-		f.worker.status.update(func(s *Status) { s.PausedUntil = time.Time{} })
-	}
-	return !f.until.IsZero()
+	return f.remaining() > 0
 }
 
 // awaitEndOfPause reads the clock repeatedly, because a timer does not advance while the machine sleeps.

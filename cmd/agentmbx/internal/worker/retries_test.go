@@ -15,7 +15,7 @@ import (
 func (r *rig) awaitStatus(what string, matches func(Status) bool) (s Status) {
 	r.t.Helper()
 	testkit.WaitUntil(r.t, what, func() bool {
-		list := testkit.Must(List(r.Home))
+		list := testkit.Must(List(r.Home, r.clock.Now()))
 		if len(list) == 1 {
 			s = list[0]
 		}
@@ -95,6 +95,33 @@ func TestHopelessTasksHardlyDelayOthers(t *testing.T) {
 		testkit.Equal(t, "the pause is short", s.PausedUntil.Sub(r.clock.Now()) <= maxPauseAfterRetry, true)
 		r.advance(time.Hour)
 	}
+}
+
+func TestStatusReportsFailuresWithoutRetries(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, "exit 1")
+	r.start()
+	for range 3 {
+		testkit.Equal(t, "failed", r.replyTo(r.send(host.Draft{})).Failed, true)
+	}
+	testkit.Contains(t, "problem", testkit.Must(List(r.Home, r.clock.Now()))[0].Problems()[0].Text, "the last 3 commands")
+}
+
+func TestPauseEndsInTheStatusOfAWaitingWorker(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, waitForRelease+"exit 1")
+	r.Retries, r.Jobs = 1, 3
+	tasks := []string{r.send(host.Draft{}), r.send(host.Draft{})}
+	r.start()
+	r.awaitLog("running", 2) // the third job is now waiting for a task
+	r.release()
+	r.awaitLog("will retry", 2)
+	r.awaitStatus("a pause", func(s Status) bool { return !s.PausedUntil.IsZero() })
+	for _, id := range tasks {
+		testkit.Must(r.agent.Ack(t.Context(), id, "", ""))
+	}
+	r.advance(maxPause)
+	testkit.Equal(t, "problems", len(testkit.Must(List(r.Home, r.clock.Now()))[0].Problems()), 0)
 }
 
 func TestIdleJobTakesNoTaskDuringAPause(t *testing.T) {

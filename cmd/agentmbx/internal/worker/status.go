@@ -32,6 +32,7 @@ type Status struct {
 	PausedUntil time.Time `json:"paused_until,omitzero"`
 	Failures    int       `json:"failures,omitempty"`     // of commands, since the last one that succeeded
 	LastFailure string    `json:"last_failure,omitempty"` // the sentence for its sender
+	MailProblem string    `json:"mail_problem,omitempty"` // why it cannot take a task or store a result
 	LogProblem  string    `json:"log_problem,omitempty"`  // why the commands' standard error is being lost
 }
 
@@ -61,6 +62,9 @@ func (s Status) Problems() (list []Problem) {
 	case s.Failures >= manyFailures:
 		list = append(list, Problem{fmt.Sprintf("the last %d commands of %s have failed", s.Failures, name), "see its log for the cause"})
 	}
+	if s.MailProblem != "" {
+		list = append(list, Problem{name + " " + s.MailProblem, "check the free disk space and the permissions of the host's folder; the worker keeps trying"})
+	}
 	if s.LogProblem != "" {
 		list = append(list, Problem{
 			fmt.Sprintf("%s is working, but cannot write its log (%s)", name, s.LogProblem),
@@ -71,7 +75,7 @@ func (s Status) Problems() (list []Problem) {
 }
 
 // List returns the workers that are running on a host, ordered by mailbox and age.
-func List(home string) ([]Status, error) {
+func List(home string, now time.Time) ([]Status, error) {
 	names, err := listLocks(home, workerLocks)
 	if err != nil {
 		return nil, err
@@ -81,6 +85,9 @@ func List(home string) ([]Status, error) {
 		s, runs, err := readStatus(home, name)
 		if err != nil {
 			return nil, err
+		}
+		if !s.PausedUntil.After(now) {
+			s.PausedUntil = time.Time{}
 		}
 		if runs {
 			list = append(list, s)

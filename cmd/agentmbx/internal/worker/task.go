@@ -77,11 +77,12 @@ func (t *task) run(ctx context.Context) error {
 	}
 	if failure == "" {
 		t.worker.streak.recordSuccess()
-	}
-	if failure == "" || t.worker.Retries == 0 || out.cut != "" {
-		return t.sendOutput(ctx, failure, out)
+		return t.sendOutput(ctx, "", out)
 	}
 	t.worker.streak.recordFailure(t, failure)
+	if t.worker.Retries == 0 || out.cut != "" {
+		return t.sendOutput(ctx, failure, out)
+	}
 	if t.Failures >= t.worker.Retries {
 		return t.sendOutput(ctx, fmt.Sprintf("%s That was the last of %d attempts.", failure, t.attempt()), out)
 	}

@@ -156,8 +156,8 @@ func (w *Worker) lockTask(ctx context.Context, a host.Agent, m host.Message) (*t
 		return nil, errors.Join(err, lock.release())
 	}
 	// The lock's last holder may have finished or postponed the task since it was leased.
-	now, err := a.Read(ctx, m.ID)
-	if err == nil && now.Claims > 0 && now.Failures == m.Failures && !now.SenderRemoved {
+	current, err := a.Read(ctx, m.ID)
+	if err == nil && current.Claims > 0 && current.Failures == m.Failures && !current.SenderRemoved {
 		return t, nil
 	}
 	if errors.Is(err, host.ErrNoMessage) {
@@ -188,8 +188,10 @@ func (w *Worker) retry(ctx context.Context, action string, fn func(host.Agent) e
 		if err == nil || isPermanent(err) || ctx.Err() != nil {
 			return err
 		}
+		w.status.update(func(s *Status) { s.MailProblem = fmt.Sprintf("cannot %s: %v", action, err) })
 		w.Log.Error("cannot "+action+"; will retry", "err", err)
 		_ = backoff.Sleep(ctx, backoff.Double(time.Second, time.Minute, failures)) // the next attempt is then the last
+		w.status.update(func(s *Status) { s.MailProblem = "" })                    // an attempt that works may wait long for a task
 	}
 }
 

@@ -281,8 +281,10 @@ func TestAnswerWaitsForFreeDiskSpace(t *testing.T) {
 	r.diskFull.Store(true)
 	r.release()
 	r.awaitLog("cannot store a reply", 1)
+	r.awaitStatus("the problem", func(s Status) bool { return strings.Contains(s.MailProblem, "no space left") })
 	r.diskFull.Store(false)
 	testkit.Equal(t, "reply", r.replyTo(id).Body, "done\n")
+	r.awaitStatus("no problem", func(s Status) bool { return len(s.Problems()) == 0 })
 	testkit.Equal(t, "starts", strings.Count(r.log.String(), "running"), 1)
 }
 

@@ -2,6 +2,7 @@ package hostcmd
 
 import (
 	"errors"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -60,7 +61,7 @@ again after it lost its identity at the relay.`,
 
 // checkWorkers returns a warning for each problem that a running worker reports.
 func checkWorkers(home string) (checks []host.Check) {
-	workers, err := worker.List(home)
+	workers, err := worker.List(home, time.Now())
 	if err != nil {
 		return []host.Check{{Level: host.LevelInfo, Name: "workers", Text: "not checked: " + err.Error()}}
 	}

@@ -49,7 +49,7 @@ the host's folder, and exits with 0 even if it shows a warning. To test the host
 		if err := h.Agent(cmp.Or(out.Agent, "owner")).CheckMailbox(ctx); err != nil {
 			out.Warnings = append(out.Warnings, "MBX_AGENT: "+err.Error())
 		}
-		if out.Workers, err = worker.List(homeDir); err != nil {
+		if out.Workers, err = worker.List(homeDir, time.Now()); err != nil {
 			out.Warnings = append(out.Warnings, "cannot list the workers: "+err.Error())
 		}
 		for _, w := range out.Workers {
