@@ -121,8 +121,7 @@ func (q *peerQuery) endWait(t *tx) error {
 	if q.request.Type != queryStop || !q.stored.Sent || q.stored.Response != nil {
 		return q.stored.Delete(t)
 	}
-	q.stored.Unattended, q.stored.Until = true, t.Now+stopRequestLife.Milliseconds()
-	return q.stored.Save(t)
+	return q.stored.Keep(t, t.Now+stopRequestLife.Milliseconds())
 }
 
 // reloadQueries updates the stored state of queries, and reports whether all have a response.
@@ -186,7 +185,13 @@ func queryID(body []byte) string {
 
 // receiveResponse ends a request, and stores the response if a command is waiting for it.
 func receiveResponse(t *tx, from *hostdb.Peer, body []byte) error {
-	q, err := hostdb.Query{ID: queryID(body), HostID: from.HostID}.Reload(t)
+	awaited := hostdb.Query{ID: queryID(body), HostID: from.HostID}
+	kept := awaited
+	kept.Unattended, kept.Sent = true, true
+	if err := kept.Delete(t); err != nil {
+		return err
+	}
+	q, err := awaited.Reload(t)
 	if err != nil || q == nil || q.Response != nil || q.PairedAt != from.PairedAt {
 		return err
 	}

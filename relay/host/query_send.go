@@ -192,6 +192,8 @@ func (q *outgoingQuery) record(t *tx) error {
 	switch {
 	case stored.IsResponse && q.sent, q.peer == nil && !isAwaited:
 		return stored.Delete(t)
+	case q.sent && stored.Unattended:
+		return stored.Keep(t, stored.Until)
 	case q.sent:
 		stored.Sent = true
 	default:

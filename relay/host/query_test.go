@@ -23,7 +23,7 @@ func whileRunning(hosts ...*testHost) Wait {
 }
 
 func (h *testHost) queries() int {
-	return queryValue[int](h, "SELECT count(*) FROM facts WHERE name GLOB 'query *'")
+	return queryValue[int](h, "SELECT count(*) FROM facts WHERE name GLOB '*query *'")
 }
 
 // stop stops tasks while the other hosts run, and returns the hosts and outcomes.
@@ -164,9 +164,11 @@ func TestStopIsSentAgainIfARestoreBringsBackOnlyTheTask(t *testing.T) {
 	alpha.tick()
 	restore := w.relay.snapshot()
 	testkit.Equal(t, "outcome", alpha.stop([]string{task}), "beta unknown")
+	testkit.Equal(t, "rows that each check reads", queryValue[int](alpha, "SELECT count(*) FROM facts WHERE name GLOB 'query *'"), 0)
 	restore()
 	w.relay.newEpoch()
 	runRounds(alpha)
+	testkit.Equal(t, "kept requests", alpha.queries(), 1)
 	beta.tick()
 	testkit.Equal(t, "did", testkit.Must(beta.Read(t.Context(), "reviewer", task)).Did, stoppedBySender)
 	runRounds(alpha, beta)

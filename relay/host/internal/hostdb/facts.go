@@ -41,6 +41,7 @@ var factKinds = []factKind{
 	{LANAddrFact, "0.6.0", notPurged, unchecked},
 
 	{queryFact + "*", "0.11.0", notPurged, restricts},
+	{keptQueryFact + "*", "0.11.0", notPurged, restricts},
 	{listingOffFact, "0.11.0", notPurged, restricts},
 
 	{discardedFact + "*", "0.8.0", notPurged, unchecked},
@@ -131,6 +132,9 @@ const (
 	// queryFact is followed by a host ID, "request" or "response" and an ID, and is a Query. The daemon
 	// deletes it when it expires. A malformed one counts as expired.
 	queryFact = "query "
+	// keptQueryFact is followed by a host ID and an ID, and is an unattended Query that has been sent.
+	// Storing another one deletes those that have expired. A malformed one counts as expired.
+	keptQueryFact = "kept query "
 	// listingOffFact is empty. With any value, this host declines to list its mailboxes. After a restore,
 	// the owner must repeat a later change.
 	listingOffFact = "listing off"

@@ -75,10 +75,13 @@ func TestMalformedFactsAreReadAsDeclared(t *testing.T) {
 				"former peer x":            func() bool { return testkit.Must(FormerPeers(tx))[0].Malformed },
 				"revoked x":                func() bool { return peer().Revoked },
 				"removals applied":         func() bool { return testkit.Must(AnyUnappliedRemovals(tx)) },
-				"listing off":              func() bool { return testkit.Must(IsListingOff(tx)) },
-				"query x request x":        func() bool { return testkit.Must(Query{ID: "x", HostID: "x"}.Reload(tx)) == nil },
-				"used link x":              func() bool { return testkit.Must(WasLinkUsed(tx, "x")) },
-				"mail x withheld":          func() bool { return testkit.Must(IsWithheld(tx, "x")) },
+				"kept query x x": func() bool {
+					return testkit.Must(Query{ID: "x", HostID: "x", Unattended: true, Sent: true}.Reload(tx)) == nil
+				},
+				"listing off":       func() bool { return testkit.Must(IsListingOff(tx)) },
+				"query x request x": func() bool { return testkit.Must(Query{ID: "x", HostID: "x"}.Reload(tx)) == nil },
+				"used link x":       func() bool { return testkit.Must(WasLinkUsed(tx, "x")) },
+				"mail x withheld":   func() bool { return testkit.Must(IsWithheld(tx, "x")) },
 			},
 		}
 		for _, k := range factKinds {

@@ -33,6 +33,9 @@ func NewQuery(t *Tx, p *Peer, id string, life time.Duration) Query {
 }
 
 func (q Query) name() string {
+	if q.Unattended && q.Sent { // these last long, so the daemon's regular check must not read them
+		return keptQueryFact + q.HostID + " " + q.ID
+	}
 	if q.IsResponse {
 		return queryFact + q.HostID + " response " + q.ID
 	}
@@ -68,44 +71,59 @@ func (q Query) Peer(t *Tx) (*Peer, error) {
 	return p, nil
 }
 
-// Queries returns the queries that have not expired, and reports whether there are other rows.
+// Keep replaces a request that has been sent with an unattended one, which lasts until the time until.
+func (q Query) Keep(t *Tx, until int64) error {
+	if err := errors.Join(q.Delete(t), deleteExpiredQueries(t, keptQueryFact)); err != nil {
+		return err
+	}
+	q.Unattended, q.Sent, q.Until = true, true, until
+	return q.Save(t)
+}
+
+// Queries returns the queries that have not expired, apart from those that Keep has stored, and
+// reports whether any have expired.
 func Queries(t *Tx) (current []Query, anyExpired bool, err error) {
-	current, expired, err := splitQueries(t)
+	current, expired, err := splitQueries(t, queryFact)
 	return current, len(expired) > 0, err
 }
 
 // ResendQueries makes each request that has had no response due again.
 func ResendQueries(t *Tx) error {
-	queries, _, err := splitQueries(t)
-	for _, q := range queries {
+	awaited, _, errAwaited := splitQueries(t, queryFact)
+	kept, _, errKept := splitQueries(t, keptQueryFact)
+	err := errors.Join(errAwaited, errKept)
+	for _, q := range append(awaited, kept...) {
 		if q.Sent && q.Response == nil {
-			q.Sent, q.Failures, q.NextAt = false, 0, 0
-			err = errors.Join(err, q.Save(t))
+			due := q
+			due.Sent, due.Failures, due.NextAt = false, 0, 0
+			err = errors.Join(err, q.Delete(t), due.Save(t))
 		}
 	}
 	return err
 }
 
-// DeleteExpiredQueries deletes the rows that Queries leaves out.
-func DeleteExpiredQueries(t *Tx) error {
-	_, expired, err := splitQueries(t)
+// DeleteExpiredQueries deletes the expired rows that Queries reports.
+func DeleteExpiredQueries(t *Tx) error { return deleteExpiredQueries(t, queryFact) }
+
+func deleteExpiredQueries(t *Tx, prefix string) error {
+	_, expired, err := splitQueries(t, prefix)
 	for _, name := range expired {
 		err = errors.Join(err, deleteFact(t, name))
 	}
 	return err
 }
 
-func splitQueries(t *Tx) (current []Query, expired []string, err error) {
-	suffixes, err := factSuffixes(t, queryFact)
+func splitQueries(t *Tx, prefix string) (current []Query, expired []string, err error) {
+	suffixes, err := factSuffixes(t, prefix)
 	if err != nil {
 		return nil, nil, err
 	}
 	for _, suffix := range suffixes {
-		switch q, err := loadQuery(t, queryFact+suffix); {
+		switch q, err := loadQuery(t, prefix+suffix); {
 		case err != nil:
 			return nil, nil, err
 		case q == nil, t.Now < q.From, t.Now >= q.Until:
-			expired = append(expired, queryFact+suffix)
+			expired = append(expired, prefix+suffix)
 		default:
 			current = append(current, *q)
 		}
