@@ -107,7 +107,7 @@ restore, press 'R' on the newest row whose status is 'replaced'.
 
 If the backup is encrypted and the relay has no age identity, the TUI first asks for your
 identity file or key. If the store is damaged, the plan says so, and the restore is forced.
-Replicas and relays before 0.10.0 cannot restore while they run; 't' shows their steps.
+Replicas cannot restore while they run; 't' shows their steps.
 See also [Restore a relay](../operate/restore.md).
 
 ## Mark rows
