@@ -47,6 +47,23 @@ func attachValues(root *cobra.Command, line []string) []string {
 	return line
 }
 
+// checkRequiredFlags is cmd.ValidateRequiredFlags, with a plainer error.
+func checkRequiredFlags(cmd *cobra.Command) error {
+	var missing []string
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if _, required := f.Annotations[cobra.BashCompOneRequiredFlag]; required && !f.Changed {
+			missing = append(missing, "--"+f.Name)
+		}
+	})
+	switch len(missing) {
+	case 0:
+		return nil
+	case 1:
+		return fmt.Errorf("%s is required", missing[0])
+	}
+	return fmt.Errorf("%s are required", strings.Join(missing, " and "))
+}
+
 // exclusiveFlags is the annotation in which cobra records mutually exclusive flags.
 const exclusiveFlags = "cobra_annotation_mutually_exclusive"
 
@@ -74,5 +91,11 @@ func (e flagError) Unwrap() error { return e.error }
 
 // explainFlagError returns the usage error for an error from parsing cmd's flags.
 func explainFlagError(cmd *cobra.Command, err error) error {
+	// After an unknown subcommand, the flags are those of the command that was meant.
+	if words := cmd.Flags().Args(); cmd.HasAvailableSubCommands() && len(words) > 0 {
+		if unknown := cmd.ValidateArgs(words); unknown != nil {
+			return errkind.Usage(flagError{unknown})
+		}
+	}
 	return errkind.Usage(flagError{fmt.Errorf("%w: see %s -h", err, cmd.CommandPath())})
 }

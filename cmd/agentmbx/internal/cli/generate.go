@@ -29,7 +29,7 @@ func newGenerate(e cmdutil.Streams) *cobra.Command {
 			Use:     "cli FOLDER",
 			Short:   "Write a Markdown page for each command",
 			Example: `  agentmbx generate cli docs/reference/cli`,
-			Args:    cobra.ExactArgs(1),
+			Args:    cmdutil.NArgs(1, 1, "the folder to write to"),
 			RunE: func(cmd *cobra.Command, args []string) error {
 				return clidoc.Write(args[0], cliPages())
 			},
@@ -38,7 +38,7 @@ func newGenerate(e cmdutil.Streams) *cobra.Command {
 			Use:     "man FOLDER",
 			Short:   "Write a section 1 man page for each command",
 			Example: `  agentmbx generate man ./man1`,
-			Args:    cobra.ExactArgs(1),
+			Args:    cmdutil.NArgs(1, 1, "the folder to write to"),
 			RunE: func(cmd *cobra.Command, args []string) error {
 				return clidoc.Write(args[0], manPages())
 			},
@@ -47,7 +47,7 @@ func newGenerate(e cmdutil.Streams) *cobra.Command {
 			Use:     "settings FILE",
 			Short:   "Write the reference page for the relay's settings",
 			Example: `  agentmbx generate settings docs/reference/settings.md`,
-			Args:    cobra.ExactArgs(1),
+			Args:    cmdutil.NArgs(1, 1, "the file to write"),
 			RunE: func(cmd *cobra.Command, args []string) error {
 				return os.WriteFile(args[0], config.Page(), 0o644)
 			},

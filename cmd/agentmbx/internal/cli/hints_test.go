@@ -122,10 +122,10 @@ func checkHint(words []string) error {
 	case cmd.HasSubCommands() && len(args) > 0:
 		return errors.New(cmd.CommandPath() + " has no command " + args[0])
 	}
-	return errors.Join(cmd.ValidateArgs(args), checkRequiredFlags(cmd, given))
+	return errors.Join(cmd.ValidateArgs(args), checkHintedFlags(cmd, given))
 }
 
-func checkRequiredFlags(cmd *cobra.Command, given []string) (err error) {
+func checkHintedFlags(cmd *cobra.Command, given []string) (err error) {
 	cmd.Flags().VisitAll(func(flag *pflag.Flag) {
 		if _, required := flag.Annotations[cobra.BashCompOneRequiredFlag]; required && !slices.Contains(given, flag.Name) {
 			err = errors.Join(err, errors.New("it requires --"+flag.Name))

@@ -42,7 +42,9 @@ and docs/reference/cli, also lists the tools for testing and integration.
 		Example: `  agentmbx relay init
   agentmbx join LINK
   agentmbx send reviewer@studio --subject "Ready" --body "The branch is pushed."
-  agentmbx next --wait`,
+  agentmbx next --wait
+  agentmbx relay admin     # operate a relay in the TUI
+  agentmbx relay backup    # take a backup now and verify it`,
 	})
 	cmdutil.AddGroup(root, "mail", "Send and read mail, as an agent:",
 		hostcmd.NewSend(e), hostcmd.NewWork(e), hostcmd.NewNext(e), hostcmd.NewReply(e), hostcmd.NewAck(e), hostcmd.NewInbox(e), hostcmd.NewRead(e),
@@ -142,7 +144,7 @@ func finishCommand(cmd *cobra.Command) {
 		if err := cmdutil.CheckFlags(cmd); err != nil {
 			return err
 		}
-		err := errors.Join(cmd.ValidateRequiredFlags(), checkFlagGroups(cmd))
+		err := errors.Join(checkRequiredFlags(cmd), checkFlagGroups(cmd))
 		if err == nil && pre != nil {
 			return pre(cmd, a)
 		}

@@ -117,6 +117,16 @@ func NArgs(minArgs, maxArgs int, what string) cobra.PositionalArgs {
 	}
 }
 
+// ExactArgs requires one argument for each name. The error names the first that is missing.
+func ExactArgs(names ...string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if n := len(args); n > 0 && n < len(names) {
+			return fmt.Errorf("%s is missing after %q: see %s -h", names[n], args[n-1], cmd.CommandPath())
+		}
+		return NArgs(len(names), len(names), names[0])(cmd, args)
+	}
+}
+
 // NoArgs is like cobra.NoArgs, but does not report a surplus argument as an unknown command.
 func NoArgs(cmd *cobra.Command, args []string) error {
 	return NArgs(0, 0, "")(cmd, args)

@@ -44,7 +44,7 @@ func TestHostUsage(t *testing.T) {
 		{args: "inbox|--home|", want: "--home is empty: expected a folder"},
 
 		{args: "send|--subject|x", want: "a recipient is missing: see agentmbx send -h"},
-		{args: "send|owner|--body|x", want: `"subject" not set: see agentmbx send -h`},
+		{args: "send|owner|--body|x", want: `--subject is required: see agentmbx send -h`},
 		{args: "send|owner|--subject|x|--body|y|--body-file|z", want: "--body cannot be combined with --body-file"},
 		{args: "send|owner|--subject|x|--body|y|--kind|letter", want: `--kind is "letter": expected one of message, request, reply, status, decision, alert, task`},
 		{args: "send|owner|--subject|x|--body|y|--from|Not A Name", want: "invalid name"},
@@ -100,13 +100,13 @@ func TestHostUsage(t *testing.T) {
 		{args: "daemon|--no-lan|--lan-bind|::1", want: "--no-lan cannot be combined with --lan-bind"},
 		{args: "daemon|--json", want: "--json requires --once"},
 
-		{args: "prune", want: `"older-than" not set: see agentmbx prune -h`},
+		{args: "prune", want: `--older-than is required: see agentmbx prune -h`},
 		{args: "prune|--older-than|soon", want: `--older-than is "soon": expected a duration such as 90m, 12h or 14d`},
 		{args: "prune|--older-than|-1h", want: "--older-than"},
 
 		{args: "relay|set", want: "missing the relay's URL: run agentmbx relay set URL, or sign in first with agentmbx login"},
 		{args: "relay|set|https://a.example|https://b.example", want: "unexpected argument"},
-		{args: "login", want: `"base-url" not set: see agentmbx login -h`},
+		{args: "login", want: `--base-url is required: see agentmbx login -h`},
 		{args: "login|--base-url|accounts.example", want: "--base-url is not a valid issuer URL: use https://HOST"},
 		{args: "login|--base-url|http://accounts.example", want: "http:// is allowed only on loopback"},
 		{args: "login|--base-url|https://me:hunter2@accounts.example", want: "--base-url is not a valid issuer URL"},

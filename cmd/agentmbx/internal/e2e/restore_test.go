@@ -114,7 +114,7 @@ func TestRestoreCommand(t *testing.T) {
 		{"missing", nil, []string{filepath.Join(dir, "none.db")}, cmdutil.CodeNotFound, "no backup at"},
 		{"a folder", nil, []string{dir}, cmdutil.CodeUnhealthy, "it is a folder"},
 		{"junk", nil, []string{junk}, cmdutil.CodeUnhealthy, "not a good backup"},
-		{"no argument", nil, nil, cmdutil.CodeUsage, "the backup to restore is missing: see agentmbx relay restore -h"},
+		{"no argument", nil, nil, cmdutil.CodeUsage, "the backup to restore is missing: name a backup, or latest; see agentmbx relay restore -h"},
 		{"an empty argument", nil, []string{""}, cmdutil.CodeUsage, "FILE is empty"},
 		{"a key that is none", []string{"MBX_RELAY_KEY=verysecretjunk"}, []string{file}, cmdutil.CodeUsage, "MBX_RELAY_KEY: not a relay key"},
 		{"encrypted, no identity", nil, []string{sealed}, cmdutil.CodeUsage, "with --identity FILE"},

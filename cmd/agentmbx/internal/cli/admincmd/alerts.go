@@ -36,7 +36,10 @@ func newAdminDeliveries(e cmdutil.Streams) *cobra.Command {
 		Short:   "List and resolve alert deliveries, or test a channel",
 		Long: `List alert deliveries, newest first. An alert that is known not to have been sent is
 retried for a day and then fails. One that may have arrived needs review: it is not
-sent again until you check the channel and run "resolve".`,
+sent again until you check the channel and run "resolve".
+
+To add a channel, list it under alerts.channels in agentmbx.yaml and run "agentmbx relay
+config reload", or set MBX_ALERTS and restart the relay. See docs/operate/alerts.md.`,
 		Example: `  agentmbx relay admin alerts --since 12h
   agentmbx relay admin alerts --state needs-review
   agentmbx relay admin alerts resolve 01JH0K3V5M8Q2R7T9W4X6Y1Z0A --as delivered --yes

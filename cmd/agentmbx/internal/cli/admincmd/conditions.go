@@ -54,7 +54,7 @@ An alert stays open until what failed has succeeded, even after a restart. If th
 happen, give the ID of its condition to resolve it, or alert-unconfirmed to resolve all that
 this notice lists.`,
 		Example: `  agentmbx relay admin conditions acknowledge recovery-degraded --reason "revocations checked" --yes`,
-		Args:    cobra.ExactArgs(1),
+		Args:    cmdutil.NArgs(1, 1, "the ID of a condition"),
 	}
 	f := cmdutil.BindAction(cmd, false)
 	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {

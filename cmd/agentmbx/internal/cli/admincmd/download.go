@@ -29,12 +29,7 @@ To take a new backup, download it and verify it, use agentmbx relay backup FILE.
 Over TCP this requires the full token. The download is recorded in the relay log.`,
 		Example: `  agentmbx relay admin backups download relay-20261130T031700Z-000017.db.age . \
     --url https://relay.example:7375 --token-file admin.token`,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) != 2 {
-				return fmt.Errorf("expected the name of a backup and the file to write, got %q: see %s -h", args, cmd.CommandPath())
-			}
-			return nil
-		},
+		Args: cmdutil.ExactArgs("the name of a backup", "the file to write"),
 	}
 	cmdutil.Takes(cmd, cmdutil.Suggest(admin.LatestBackup), cmdutil.File)
 	e = cmdutil.BindQuiet(e, cmd)

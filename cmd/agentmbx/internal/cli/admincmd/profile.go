@@ -38,7 +38,7 @@ contain function names but no mail. An existing file is never overwritten.`,
 			if len(args) > 0 && !slices.Contains(api.ProfileKinds, args[0]) {
 				return fmt.Errorf("unknown profile kind %.40q: use one of %s", args[0], strings.Join(api.ProfileKinds, ", "))
 			}
-			return cmdutil.NArgs(2, 2, "KIND or FILE")(cmd, args)
+			return cmdutil.ExactArgs("the kind of profile", "the file to write")(cmd, args)
 		},
 	}
 	cmdutil.Takes(cmd, cmdutil.Suggest(api.ProfileKinds...), cmdutil.File)

@@ -222,3 +222,13 @@ func printPruneOutput(e cmdutil.Streams, p pruneOutput) error {
 	fmt.Fprintf(w, sum, p.Removed, p.Kept)
 	return w.Flush()
 }
+
+// backupArg requires one argument, the backup to which the command applies verb.
+func backupArg(verb string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 {
+			return fmt.Errorf("the backup to %s is missing: name a backup, or latest; see %s -h", verb, cmd.CommandPath())
+		}
+		return cmdutil.NArgs(1, 1, "")(cmd, args)
+	}
+}

@@ -49,7 +49,7 @@ fails. For a remote relay, FILE is the name of one of its backups or a path on i
 		Example: `  agentmbx relay drill --store-dir ./data
   agentmbx relay drill data/backups/relay-20261130T031700Z-000017.db --json
   agentmbx relay drill FILE.db.age --identity ~/relay-backup.key`,
-		Args: cmdutil.NArgs(0, 1, "the backup to drill; see agentmbx relay backups"),
+		Args: cmdutil.NArgs(0, 1, ""),
 	}
 	return BindDrill(e, cmd)
 }

@@ -85,7 +85,7 @@ backup and for a copy of the replaced store.`,
   agentmbx relay restore ./data/backups/FILE.db --store-dir ./data
   agentmbx relay restore s3://BUCKET/PREFIX --store-dir ./data --identity backup.key
   agentmbx relay restore s3://BUCKET/PREFIX/OLD_FINGERPRINT --store-dir ./data --key-lost`,
-		Args: cmdutil.NArgs(1, 1, "the backup to restore"),
+		Args: backupArg("restore"),
 	}
 	cmdutil.Takes(cmd, cmdutil.Backup)
 	c := &restoreCommand{e: e, cmd: cmd, target: connect.Bind(cmd), flags: cmdutil.BindAction(cmd, false)}

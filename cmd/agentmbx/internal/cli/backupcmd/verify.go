@@ -50,7 +50,7 @@ The exit code is 5 for a bad file, 4 for a missing one, 2 for an encrypted one
 without its identity, and 1 if an error kept it from being checked.`,
 		Example: `  agentmbx relay verify /mnt/usb/relay.db --store-dir ./data
   agentmbx relay verify backups/relay-20261130T031700Z-000017.db.age --identity key.txt`,
-		Args: cmdutil.NArgs(1, 1, "the backup to verify; see agentmbx relay backups"),
+		Args: backupArg("verify"),
 	}
 	cmdutil.Takes(cmd, cmdutil.Backup)
 	return BindVerify(e, cmd, false)

@@ -44,7 +44,7 @@ Both exit with 6 after --timeout. A message that was stored is not withdrawn, an
 		Example: `  agentmbx send reviewer@studio --subject "Ready" --body "The branch is pushed."
   git diff | agentmbx send role:reviewer --subject "Please review" --kind request --wait-reply
   agentmbx send owner@laptop --subject "Build passed" --body-file report.txt --wait-sent --timeout 1m`,
-		Args: cmdutil.NArgs(1, -1, "a recipient"),
+		Args: recipientArgs,
 	}
 	cmdutil.Takes(cmd, cmdutil.Mailbox)
 	f := cmd.Flags()
@@ -69,6 +69,22 @@ Both exit with 6 after --timeout. A message that was stored is not withdrawn, an
 	})
 }
 
+// recipientArgs requires a recipient. Several words without --subject probably include the text.
+func recipientArgs(cmd *cobra.Command, args []string) error {
+	if len(args) > 1 && !cmd.Flags().Changed("subject") {
+		return errors.New("--subject is required, and every argument is a recipient: pass the text with --subject and --body")
+	}
+	return cmdutil.NArgs(1, -1, "a recipient")(cmd, args)
+}
+
+// replyArgs requires the ID of a message. A further word is probably the text.
+func replyArgs(cmd *cobra.Command, args []string) error {
+	if len(args) > 1 {
+		return errors.New("reply takes one argument, the ID of a message: pass the text with --body")
+	}
+	return cmdutil.NArgs(1, 1, "the ID of a message")(cmd, args)
+}
+
 func NewReply(e cmdutil.Streams) *cobra.Command {
 	var d host.Draft
 	cmd := &cobra.Command{
@@ -83,7 +99,7 @@ message and warns that nothing was sent. Without --ack, the message is marked as
 and stays in the inbox.`,
 		Example: `  agentmbx reply 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB --ack --body "Merged."
   go test ./... | agentmbx reply 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB --mailbox reviewer`,
-		Args: cmdutil.NArgs(1, 1, "the ID of a message"),
+		Args: replyArgs,
 	}
 	cmdutil.Takes(cmd, cmdutil.ID)
 	cmd.Flags().StringVar(&d.Subject, "subject", "", `subject, up to 200 characters (default "Re: " and the message's subject)`)

@@ -71,12 +71,7 @@ epoch, which shows that it was restored. The exit code is 5 if the wait times ou
 the key has changed.`,
 		Example: `  agentmbx railway compare before.json https://relay.example
   agentmbx railway compare before.json https://relay.example --wait 0 --json`,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) != 2 {
-				return fmt.Errorf("expected a snapshot file and the relay's URL, got %q: see %s -h", args, cmd.CommandPath())
-			}
-			return nil
-		},
+		Args: cmdutil.ExactArgs("the snapshot file", "the relay's URL"),
 	}
 	cmdutil.Takes(cmd, cmdutil.File, cmdutil.Word)
 	cmd.Flags().DurationVar(&wait, "wait", 10*time.Minute, "how long to poll; 0 checks once")

@@ -24,8 +24,11 @@ import (
 // NewConfig returns "relay config".
 func NewConfig(e cmdutil.Streams) *cobra.Command {
 	return cmdutil.NewGroup(&cobra.Command{
-		Use:     "config",
-		Short:   "Show, check or reload the relay's settings",
+		Use:   "config",
+		Short: "Show, check or reload the relay's settings",
+		Long: `Show, check or reload the relay's settings. To change one, edit agentmbx.yaml in the
+store's folder and run "reload", or set its variable and restart the relay.
+docs/reference/settings.md lists them all.`,
 		Example: `  agentmbx relay config check --store-dir ./data`,
 	}, newConfigShow(e), newConfigCheck(e), newConfigReload(e))
 }
