@@ -29,7 +29,7 @@
 // kept until the receipt arrives, because a restored relay may have lost its copy.
 // The sender enforces the deadline, since a relay cannot report mail that it lost.
 //
-// docs/hosts/delivery.md lists when mail is sent again, and relay_restore.go and
+// docs/reference/delivery.md lists when mail is sent again, and relay_restore.go and
 // internal/hostdb/resend.go implement those rules. TestSimulation checks them against random
 // faults, one round at a time. TestSimulationOfDaemons does the same with running daemons and
 // slow requests. Set MBX_SIM_SEED to repeat a failing run.

@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Mail from one host to another arrives in the order in which it was sent; docs/hosts/delivery.md
+// Mail from one host to another arrives in the order in which it was sent; docs/reference/delivery.md
 // lists the exceptions. IDs ascend. The LAN takes a message together with the earlier ones in the
 // outbox, except those that the relay has accepted. The relay takes only rows that are due, so a
 // message waits for the backoff of an earlier one. The receiver drops any duplicates, and

@@ -61,7 +61,7 @@ func (s *sim) checkArrivals() {
 }
 
 // checkOrder fails if the message that has just arrived was overtaken, unless an exception in
-// docs/hosts/delivery.md applies to it.
+// docs/reference/delivery.md applies to it.
 func (s *sim) checkOrder(id string) {
 	i := slices.IndexFunc(s.mail, func(m *simMail) bool { return m.id == id })
 	m := s.mail[i]
