@@ -10,12 +10,14 @@ import (
 	"net/netip"
 	"net/url"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
+	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -36,6 +38,12 @@ type authenticator struct {
 	log                *slog.Logger
 	now                func() time.Time
 	failures, logLimit *ratelimit.Limiter
+
+	trust server.TrustMode
+	// Behind a proxy, an address that has failed too often may still present a valid token. Its
+	// requests take turns to read the store, unless their token has been valid before.
+	turn       chan struct{} // a lock
+	seenTokens sync.Map      // the TokenHash of every token that has been accepted
 }
 
 // authFailure is the reason why a request is not authenticated.
@@ -57,32 +65,25 @@ var (
 )
 
 func (auth *authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	addr, token := addressKey(r.RemoteAddr), bearerToken(r.Header["Authorization"])
-	switch {
-	case auth.failures.Exhausted(addr, auth.now()):
-		w.Header().Set("Retry-After", "60")
-		auth.refuseRequest(w, addr, lockedOut)
-		return
-	case hasTokenInURL(r):
-		auth.refuseRequest(w, addr, tokenInURL)
-		return
-	}
-	grant, failure := auth.checkToken(r.Context(), token)
+	w.Header().Set("Cache-Control", "no-store")
+	client, token := auth.clientAddress(r), bearerToken(r.Header["Authorization"])
+	grant, failure := auth.authenticate(r, addressKey(client), token)
 	if failure != nil {
-		auth.refuseRequest(w, addr, failure)
+		markConn(r, connSuspect)
+		auth.refuseRequest(w, addressKey(client), failure)
 		return
 	}
-	markAuthenticated(r)
+	markConn(r, connAuthenticated)
 	h := *auth.full
 	if grant.ReadOnly {
 		h = *auth.readOnly
 	}
-	h.actorPrefix = actorPrefix(r)
+	h.actorPrefix = "tcp:" + client + " " // the actor that the client supplies is unverified
 	if grant.Name != "" {
 		h.actorPrefix = grant.ActorPrefix() + h.actorPrefix
 	}
 	h.serveWhileAllowed(w, r, func(ctx context.Context) error {
-		current, failure := auth.checkToken(ctx, token)
+		current, failure := auth.checkToken(ctx, token, auth.verify)
 		if failure == nil && current.ReadOnly != grant.ReadOnly {
 			failure = wrongToken
 		}
@@ -91,6 +92,58 @@ func (auth *authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		return nil
 	})
+}
+
+// clientAddress returns the IP address of a request's client.
+func (auth *authenticator) clientAddress(r *http.Request) string {
+	if a, ok := auth.trust.ClientIP(r); ok {
+		return a.String()
+	}
+	return r.RemoteAddr
+}
+
+// authenticate returns what a new request from addr may do.
+func (auth *authenticator) authenticate(r *http.Request, addr, token string) (grant relay.TokenGrant, failure *authFailure) {
+	limited := auth.failures.Exhausted(addr, auth.now())
+	if limited && auth.trust == server.TrustNone {
+		return grant, lockedOut
+	}
+	hash := TokenHash(sha256.Sum256([]byte(token)))
+	_, seen := auth.seenTokens.Load(hash)
+	switch {
+	case hasTokenInURL(r):
+		failure = tokenInURL
+	case limited && !seen:
+		markConn(r, connSuspect)
+		grant, failure = auth.checkToken(r.Context(), token, auth.verifyInTurn)
+	default:
+		grant, failure = auth.checkToken(r.Context(), token, auth.verify)
+	}
+	switch {
+	case failure == nil && !seen:
+		auth.seenTokens.Store(hash, true)
+	case failure != nil && limited && failure.counted:
+		failure = lockedOut
+	}
+	return grant, failure
+}
+
+// verify reads a named token from the store.
+func (auth *authenticator) verify(ctx context.Context, token string) (relay.AdminToken, error) {
+	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
+	defer cancel()
+	return auth.named(ctx, token)
+}
+
+// verifyInTurn is like verify, but for one caller at a time.
+func (auth *authenticator) verifyInTurn(ctx context.Context, token string) (relay.AdminToken, error) {
+	select {
+	case auth.turn <- struct{}{}:
+		defer func() { <-auth.turn }()
+		return auth.verify(ctx, token)
+	case <-ctx.Done():
+		return relay.AdminToken{}, ctx.Err()
+	}
 }
 
 // refuseRequest counts, logs and responds to a failed attempt. It never logs any part of the token.
@@ -106,8 +159,11 @@ func (auth *authenticator) refuseRequest(w http.ResponseWriter, addr string, fai
 	w.Header().Set("Connection", "close")
 	end, conn := time.Now().Add(auth.full.timeouts.refused), http.NewResponseController(w)
 	_, _ = conn.SetReadDeadline(end), conn.SetWriteDeadline(end) // only test writers lack deadlines
-	if failure.status == http.StatusUnauthorized {
+	switch failure.status {
+	case http.StatusUnauthorized:
 		w.Header().Set("WWW-Authenticate", "Bearer")
+	case http.StatusTooManyRequests:
+		w.Header().Set("Retry-After", "60")
 	}
 	writeJSON(w, failure.status, failure.errorResponse)
 }
@@ -126,7 +182,7 @@ func bearerToken(lines []string) string {
 
 // checkToken returns what a token allows. A configured token has no name, and works without
 // the store. Both configured hashes are always compared, so that timing reveals nothing.
-func (auth *authenticator) checkToken(ctx context.Context, token string) (grant relay.TokenGrant, _ *authFailure) {
+func (auth *authenticator) checkToken(ctx context.Context, token string, verify TokenVerifier) (grant relay.TokenGrant, _ *authFailure) {
 	sum, configured := sha256.Sum256([]byte(token)), auth.tokens()
 	full := subtle.ConstantTimeCompare(sum[:], configured.full[:])
 	reading := subtle.ConstantTimeCompare(sum[:], configured.readOnly[:])
@@ -138,9 +194,7 @@ func (auth *authenticator) checkToken(ctx context.Context, token string) (grant 
 	case auth.named == nil || !tokenPattern().MatchString(token):
 		return grant, wrongToken
 	}
-	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
-	defer cancel()
-	named, err := auth.named(ctx, token)
+	named, err := verify(ctx, token)
 	switch {
 	case errors.Is(err, store.ErrNotFound):
 		return grant, wrongToken
@@ -186,24 +240,17 @@ func hasTokenInURL(r *http.Request) bool {
 // addressKey returns the key under which failed attempts are counted. It is the IPv4
 // address or the IPv6 /64 prefix, because one IPv6 client usually controls at least a /64.
 func addressKey(remote string) string {
-	p, err := netip.ParseAddrPort(remote)
+	a, err := netip.ParseAddr(remote)
+	if p, portErr := netip.ParseAddrPort(remote); portErr == nil {
+		a, err = p.Addr(), nil
+	}
 	if err != nil {
 		return remote
 	}
-	a := p.Addr().Unmap().WithZone("")
+	a = a.Unmap().WithZone("")
 	if a.Is4() {
 		return a.String()
 	}
 	prefix, _ := a.Prefix(64) // 64 is always valid for IPv6
 	return prefix.String()
-}
-
-// actorPrefix returns the client's address as a prefix for the actor. The actor that the
-// client supplies is unverified.
-func actorPrefix(r *http.Request) string {
-	addr := r.RemoteAddr
-	if p, err := netip.ParseAddrPort(addr); err == nil {
-		addr = p.Addr().Unmap().String()
-	}
-	return "tcp:" + addr + " "
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 )
 
@@ -17,18 +18,21 @@ const (
 )
 
 // connLimiter closes new connections that exceed a limit or come from a blocked address.
+//
+// Behind a proxy, all clients have the proxy's address, so only the total limit applies. At that
+// limit, a new connection replaces an unauthenticated one.
 type connLimiter struct {
 	net.Listener
 	maxTotal, maxAnonymous int
 	blocked                func(addr string) bool // reports whether an address is blocked
+	behindProxy            bool
 
-	mu        sync.Mutex
-	open      int
-	anonymous map[string]int // unauthenticated connections by address
+	mu   sync.Mutex
+	open []*limitedConn // oldest first
 }
 
 func newConnLimiter(l net.Listener, maxTotal, maxAnonymous int, blocked func(addr string) bool) *connLimiter {
-	return &connLimiter{Listener: l, maxTotal: maxTotal, maxAnonymous: maxAnonymous, blocked: blocked, anonymous: map[string]int{}}
+	return &connLimiter{Listener: l, maxTotal: maxTotal, maxAnonymous: maxAnonymous, blocked: blocked}
 }
 
 func (l *connLimiter) Accept() (net.Conn, error) {
@@ -37,59 +41,79 @@ func (l *connLimiter) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		addr := addressKey(c.RemoteAddr().String())
-		if !l.blocked(addr) && l.acquireSlot(addr) {
-			return &limitedConn{Conn: c, limiter: l, address: addr}, nil
+		limited := &limitedConn{Conn: c, limiter: l, address: addressKey(c.RemoteAddr().String())}
+		if l.acquireSlot(limited) {
+			return limited, nil
 		}
 		_ = c.Close()
 	}
 }
 
-func (l *connLimiter) acquireSlot(addr string) bool {
+func (l *connLimiter) acquireSlot(c *limitedConn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.open >= l.maxTotal || l.anonymous[addr] >= l.maxAnonymous {
+	if l.behindProxy {
+		l.freeSlot()
+	} else if l.blocked(c.address) || l.countAnonymous(c.address) >= l.maxAnonymous {
 		return false
 	}
-	l.open++
-	l.anonymous[addr]++
+	if len(l.open) >= l.maxTotal {
+		return false
+	}
+	l.open = append(l.open, c)
 	return true
 }
+
+func (l *connLimiter) countAnonymous(addr string) (n int) {
+	for _, c := range l.open {
+		if c.address == addr && c.state != connAuthenticated {
+			n++
+		}
+	}
+	return n
+}
+
+// freeSlot closes a connection if no slot is free: the oldest suspect one, or else the oldest new one.
+func (l *connLimiter) freeSlot() {
+	if len(l.open) < l.maxTotal {
+		return
+	}
+	for _, state := range []connState{connSuspect, connNew} {
+		if i := slices.IndexFunc(l.open, func(c *limitedConn) bool { return c.state == state }); i >= 0 {
+			_ = l.open[i].Conn.Close()
+			l.open = slices.Delete(l.open, i, i+1)
+			return
+		}
+	}
+}
+
+// connState is the result of a connection's latest request. A proxy reuses a connection for
+// different clients.
+type connState int
+
+const (
+	connNew           connState = iota // no token has been checked
+	connSuspect                        // the request was refused, or its client has failed too often
+	connAuthenticated                  // the token was valid
+)
 
 // limitedConn holds a slot in its connLimiter until it is closed.
 type limitedConn struct {
 	net.Conn
-	limiter       *connLimiter
-	address       string
-	authenticated bool // it has presented a valid token
-	closed        bool
+	limiter *connLimiter
+	address string
+	state   connState // guarded by limiter.mu
 }
 
-// markAuthenticated stops counting the connection against its address's limit of
-// unauthenticated connections.
-func (c *limitedConn) markAuthenticated() {
+func (c *limitedConn) setState(state connState) {
 	c.limiter.mu.Lock()
 	defer c.limiter.mu.Unlock()
-	c.releaseAnonymousSlot()
-}
-
-func (c *limitedConn) releaseAnonymousSlot() {
-	if c.authenticated {
-		return
-	}
-	c.authenticated = true
-	if c.limiter.anonymous[c.address]--; c.limiter.anonymous[c.address] == 0 {
-		delete(c.limiter.anonymous, c.address)
-	}
+	c.state = state
 }
 
 func (c *limitedConn) Close() error {
 	c.limiter.mu.Lock()
-	c.releaseAnonymousSlot()
-	if !c.closed {
-		c.closed = true
-		c.limiter.open--
-	}
+	c.limiter.open = slices.DeleteFunc(c.limiter.open, func(other *limitedConn) bool { return other == c })
 	c.limiter.mu.Unlock()
 	return c.Conn.Close()
 }
@@ -106,9 +130,9 @@ func withConn(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, c)
 }
 
-// markAuthenticated records that the request's connection has presented a valid token.
-func markAuthenticated(r *http.Request) {
+// markConn sets the state of the request's connection.
+func markConn(r *http.Request, state connState) {
 	if c, ok := r.Context().Value(connKey{}).(*limitedConn); ok {
-		c.markAuthenticated()
+		c.setState(state)
 	}
 }

@@ -100,8 +100,8 @@ func TestConnLimiter(t *testing.T) {
 	want("192.0.2.1:3", false)
 	want("[::ffff:192.0.2.1]:4", false)
 	want("198.51.100.1:1", false)
-	first.markAuthenticated()
-	first.markAuthenticated()
+	first.setState(connAuthenticated)
+	first.setState(connAuthenticated)
 	want("192.0.2.1:5", true)
 	want("192.0.2.1:6", false)
 	for range 2 {

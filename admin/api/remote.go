@@ -56,7 +56,7 @@ func RemoteWithRoots(rawURL, token string, roots *x509.CertPool) (*Client, error
 		Transport: outbound.Transport(&http.Transport{
 			TLSClientConfig:     &tls.Config{RootCAs: roots},
 			TLSHandshakeTimeout: 10 * time.Second,
-			IdleConnTimeout:     time.Minute,
+			IdleConnTimeout:     30 * time.Second, // shorter than a proxy's, which could close a connection under a new request
 			DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 				c, err := d.DialContext(ctx, network, address)
 				if err != nil && ctx.Err() == nil {

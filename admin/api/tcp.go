@@ -18,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/certfile"
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
+	"github.com/agentmbx/agentmbx/relay/server"
 )
 
 // TCPServer serves the admin API over TCP. Every request requires a token.
@@ -28,12 +29,17 @@ type TCPServer struct {
 	Token, ReadOnlyToken TokenHash
 	// NamedTokens, if not nil, checks all other tokens. Both hashes may then be zero.
 	NamedTokens TokenVerifier
-	// CertFile and KeyFile are the PEM files for TLS. Without them, Address must be a
-	// loopback address.
+	// CertFile and KeyFile are the PEM files for TLS. Without them or TrustProxy, Address
+	// must be a loopback address.
 	CertFile, KeyFile string
-	Metrics           http.Handler // serves scrapes; may be nil
-	Log               *slog.Logger
-	Now               func() time.Time // nil means time.Now
+	// TrustProxy, if set, means that clients connect through a proxy that provides TLS and
+	// reports their addresses in that header. A valid token then works from any address,
+	// however often others have failed there.
+	TrustProxy server.TrustMode
+
+	Metrics http.Handler // serves scrapes; may be nil
+	Log     *slog.Logger
+	Now     func() time.Time // nil means time.Now
 
 	timeouts       timeouts
 	failures       *ratelimit.Limiter // failed authentication attempts by address
@@ -101,6 +107,8 @@ func (srv *TCPServer) loadConfig() (addr *net.TCPAddr, c *certfile.Pair, err err
 		err = errors.New("MBX_ADMIN_TOKEN_SHA256 and MBX_ADMIN_READONLY_TOKEN_SHA256 are the same: create a separate token for read-only access")
 	case (srv.CertFile == "") != (srv.KeyFile == ""):
 		err = errors.New("set both MBX_ADMIN_TLS_CERT and MBX_ADMIN_TLS_KEY, or neither")
+	case !slices.Contains([]server.TrustMode{server.TrustNone, server.TrustXFF, server.TrustCloudflare, server.TrustRealIP}, srv.TrustProxy):
+		err = errors.New("MBX_ADMIN_TRUST_PROXY must be xff, cloudflare or real-ip")
 	}
 	if err != nil {
 		return nil, nil, err
@@ -110,8 +118,8 @@ func (srv *TCPServer) loadConfig() (addr *net.TCPAddr, c *certfile.Pair, err err
 	}
 	if srv.CertFile != "" {
 		c, err = certfile.Load(srv.CertFile, srv.KeyFile, srv.Log, srv.now)
-	} else if !addr.IP.IsLoopback() {
-		err = errors.New("a non-loopback address requires TLS to protect the token: set MBX_ADMIN_TLS_CERT and MBX_ADMIN_TLS_KEY, or listen on 127.0.0.1")
+	} else if !addr.IP.IsLoopback() && srv.TrustProxy == server.TrustNone {
+		err = errors.New("a non-loopback address requires TLS to protect the token: set MBX_ADMIN_TLS_CERT and MBX_ADMIN_TLS_KEY, or listen on 127.0.0.1; behind a proxy that provides TLS, set MBX_ADMIN_TRUST_PROXY")
 	}
 	return addr, c, err
 }
@@ -132,11 +140,12 @@ func (srv *TCPServer) Listen() (net.Listener, error) {
 	}
 	srv.failures = ratelimit.New(maxFailures, maxAddresses)
 	blocked := func(addr string) bool { return srv.failures.Exhausted(addr, srv.now()) }
-	var bounded net.Listener = newConnLimiter(l, maxConns, maxAnonymousConns, blocked)
+	limiter := newConnLimiter(l, maxConns, maxAnonymousConns, blocked)
+	limiter.behindProxy = srv.TrustProxy != server.TrustNone
 	if c != nil {
-		bounded = tls.NewListener(bounded, c.Config())
+		return tls.NewListener(limiter, c.Config()), nil
 	}
-	return bounded, nil
+	return limiter, nil
 }
 
 // Serve serves the admin API on l, which must come from srv.Listen, until ctx is done. It closes l.
@@ -150,6 +159,7 @@ func (srv *TCPServer) Serve(ctx context.Context, l net.Listener) error {
 	auth := &authenticator{
 		full: handlerFor(srv.Service), readOnly: handlerFor(admin.ReadOnly(srv.Service)),
 		tokens: srv.currentTokens, named: srv.NamedTokens, log: srv.Log, now: srv.now, failures: srv.failures, logLimit: ratelimit.New(maxLogLines, 1),
+		trust: srv.TrustProxy, turn: make(chan struct{}, 1),
 	}
 	return serve(ctx, l, auth, srv.Log, slog.LevelDebug, t)
 }

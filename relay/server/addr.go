@@ -19,9 +19,17 @@ const (
 )
 
 // clientAddr returns the address that a request is rate-limited under: an IPv4 address or
-// an IPv6 /64, the smallest block that one client is assigned. It uses the socket's peer
-// address if the trusted header is missing, malformed or wrongly repeated.
+// an IPv6 /64, the smallest block that one client is assigned.
 func clientAddr(r *http.Request, trust TrustMode) string {
+	if a, ok := trust.ClientIP(r); ok {
+		return rateKey(a)
+	}
+	return r.RemoteAddr // not an IP address, as on a Unix socket
+}
+
+// ClientIP returns the address of a request's client. It uses the socket's peer address if the
+// trusted header is missing, malformed or wrongly repeated. ok is false if that is no IP address.
+func (trust TrustMode) ClientIP(r *http.Request) (a netip.Addr, ok bool) {
 	var claimed string
 	switch trust {
 	case TrustXFF:
@@ -36,12 +44,9 @@ func clientAddr(r *http.Request, trust TrustMode) string {
 		claimed = singleHeader(r.Header["X-Real-Ip"])
 	}
 	if a, ok := parseAddr(claimed); ok {
-		return rateKey(a)
+		return a, true
 	}
-	if a, ok := parseAddr(r.RemoteAddr); ok {
-		return rateKey(a)
-	}
-	return r.RemoteAddr // not an IP address, as on a Unix socket
+	return parseAddr(r.RemoteAddr)
 }
 
 func singleHeader(lines []string) string {

@@ -80,6 +80,7 @@ type AdminSettings struct {
 	Listen               string // "" is off
 	Token, ReadOnlyToken api.TokenHash
 	TLSCert, TLSKey      string
+	TrustProxy           string // "" if clients connect directly
 }
 
 // UnusedVariables returns the variables that are set but have no effect without Listen.

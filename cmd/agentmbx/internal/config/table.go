@@ -146,9 +146,11 @@ func (s *Settings) Table() []Setting {
 		{Key: "admin.readonly_token_sha256", Env: []string{"MBX_ADMIN_READONLY_TOKEN_SHA256"}, value: tokenHash(&s.Admin.ReadOnlyToken), secret: true, reloadable: true,
 			doc: "hash of the read-only admin token"},
 		{Key: "admin.tls_cert", Env: []string{"MBX_ADMIN_TLS_CERT"}, value: optionalPath(&s.Admin.TLSCert),
-			doc: "PEM certificate, read again when it changes; required unless the address is loopback"},
+			doc: "PEM certificate, read again when it changes; required unless the address is loopback or admin.trust_proxy is set"},
 		{Key: "admin.tls_key", Env: []string{"MBX_ADMIN_TLS_KEY"}, value: optionalPath(&s.Admin.TLSKey),
 			doc: "PEM key of the certificate"},
+		{Key: "admin.trust_proxy", Env: []string{"MBX_ADMIN_TRUST_PROXY"}, value: proxyMode(&s.Admin.TrustProxy),
+			doc: "serve the admin API behind a proxy that provides TLS, and read the client's address from that proxy's header"},
 
 		{Key: "metrics.serve", Env: []string{"MBX_METRICS"}, value: choice(&s.Metrics.Serve, MetricsOpen, metricsAdmin, MetricsOff), def: MetricsOpen,
 			doc: "open: serve GET /metrics on the relay's port and the admin API; admin: on the admin API only"},

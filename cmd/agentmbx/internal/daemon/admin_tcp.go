@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -43,7 +44,10 @@ func newTCPServer(s config.Settings, log *slog.Logger) (*api.TCPServer, error) {
 	if a.Listen == "" {
 		return nil, nil
 	}
-	tcp := &api.TCPServer{Address: a.Listen, Token: a.Token, ReadOnlyToken: a.ReadOnlyToken, CertFile: a.TLSCert, KeyFile: a.TLSKey, Log: log}
+	tcp := &api.TCPServer{
+		Address: a.Listen, Token: a.Token, ReadOnlyToken: a.ReadOnlyToken,
+		CertFile: a.TLSCert, KeyFile: a.TLSKey, TrustProxy: server.TrustMode(a.TrustProxy), Log: log,
+	}
 	tcp.NamedTokens = func(context.Context, string) (relay.AdminToken, error) { // until listen has the relay
 		return relay.AdminToken{}, store.ErrUnavailable
 	}
@@ -151,6 +155,9 @@ func (a *adminServer) addressText() string {
 		tokens += " and a full token"
 	case a.tcp.ReadOnlyToken != none:
 		tokens += " and a read-only token"
+	}
+	if a.tcp.TrustProxy != server.TrustNone {
+		tokens += ", behind a proxy"
 	}
 	return fmt.Sprintf("%s://%s (%s)", scheme, a.listener.Addr(), tokens)
 }
