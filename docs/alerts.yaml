@@ -54,6 +54,7 @@ groups:
           summary: The disk of the relay at {{ $labels.instance }} is nearly full, so new mail is refused.
           do: Free disk space or enlarge the disk. Hosts can still pull and ack queued mail.
 
+      # 15% is ahead of the point where mail is refused.
       - alert: AgentmbxDiskFilling
         expr: agentmbx_disk_free_bytes / agentmbx_disk_size_bytes < 0.15
         for: 15m
@@ -62,6 +63,7 @@ groups:
           summary: The disk of the relay at {{ $labels.instance }} has only {{ $value | humanizePercentage }} free. New mail is refused when it fills up.
           do: Check what is growing with agentmbx relay admin queues and agentmbx relay backups, then free space or enlarge the disk.
 
+      # With the default retention, 80% leaves almost three days.
       - alert: AgentmbxMailNearExpiry
         expr: time() - agentmbx_oldest_item_timestamp_seconds > 0.8 * agentmbx_retention_seconds
         for: 1h
@@ -89,6 +91,7 @@ groups:
           summary: The relay at {{ $labels.instance }} cannot write to its store, so requests are failing.
           do: Check the relay's log and its disk.
 
+      # Healthy disks take milliseconds.
       - alert: AgentmbxCommitSlow
         expr: histogram_quantile(0.99, sum by (instance, job, le) (rate(agentmbx_commit_sync_seconds_bucket[10m]))) > 0.5
         for: 10m
@@ -97,6 +100,7 @@ groups:
           summary: Commits at {{ $labels.instance }} are slow (p99 is {{ $value | humanizeDuration }}), which delays mail.
           do: Commit time depends on the disk. Check what else is writing to it.
 
+      # The relay normally truncates the log at 16 MiB.
       - alert: AgentmbxWALLarge
         expr: agentmbx_store_wal_bytes > 64 * 1024 * 1024
         for: 15m
@@ -107,6 +111,7 @@ groups:
 
       # Backups
 
+      # 26 hours are a daily schedule plus two hours to run.
       - alert: AgentmbxBackupOld
         expr: >-
           (time() - (agentmbx_backup_newest_timestamp_seconds or agentmbx_store_created_timestamp_seconds) > 26 * 3600)
@@ -131,6 +136,7 @@ groups:
           summary: The bucket of {{ $labels.instance }} is not up to date, so revocations could be lost with the volume.
           do: Run agentmbx relay status to see the cause.
 
+      # Eight days are a weekly schedule plus a day.
       - alert: AgentmbxDrillOld
         expr: >-
           (time() - (agentmbx_job_last_success_timestamp_seconds{job_name="drill"}
@@ -143,6 +149,7 @@ groups:
 
       # Alerts that the relay itself sends
 
+      # The delay gives you time to resolve the alert delivery first.
       - alert: AgentmbxAlertsWait
         expr: sum by (instance, job) (agentmbx_deliveries{state=~"needs-review|failed"}) > 0
         for: 15m
@@ -177,6 +184,7 @@ groups:
           summary: The relay at {{ $labels.instance }} is refusing new hosts because it has no recent keys from the accounts issuer.
           do: Run agentmbx relay status to see the error, and check that the relay can reach the issuer.
 
+      # Cached issuer keys last twice as long as this.
       - alert: AgentmbxKeysStale
         expr: time() - agentmbx_jwks_fetched_timestamp_seconds > 1800
         labels: {severity: warning}
@@ -184,6 +192,7 @@ groups:
           summary: The relay at {{ $labels.instance }} last fetched the accounts issuer's keys {{ $value | humanizeDuration }} ago. After an hour, it refuses new hosts.
           do: Run agentmbx relay status to see the error, and check that the relay can reach the issuer.
 
+      # The relay fetches the list once a minute.
       - alert: AgentmbxDenyListFailing
         expr: agentmbx_job_last_failed{job_name="deny"} == 1
         for: 15m
