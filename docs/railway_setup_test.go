@@ -10,10 +10,12 @@ import (
 func TestRailwaySetupTakesAtMost13Commands(t *testing.T) {
 	t.Parallel()
 	var commands []string
-	separators := strings.NewReplacer("\\\n", " ", "&&", "\n", ";", "\n")
+	separators := strings.NewReplacer("\\\n", " ", ";", "\n", "&&\n", "\n", "&&", "\n")
 	for _, b := range read(t, "docs/deploy/railway.md").blocks {
 		if b.section == "Deploy a relay" {
-			commands = append(commands, strings.Split(strings.TrimSpace(separators.Replace(b.text)), "\n")...)
+			for line := range strings.Lines(separators.Replace(b.text)) {
+				commands = append(commands, strings.TrimSpace(line))
+			}
 		}
 	}
 	if len(commands) > 13 {
@@ -27,5 +29,18 @@ func TestRailwaySetupTakesAtMost13Commands(t *testing.T) {
 			t.Fatalf("got the remaining commands %q; want %q among them", commands, want)
 		}
 		commands = commands[i+1:]
+	}
+}
+
+// A pasted block must not go on after a command has failed.
+func TestRailwayBlocksStopAtTheFirstFailure(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"docs/deploy/railway.md", "docs/deploy/railway-recovery.md", "docs/reference/railway.md"} {
+		for _, b := range read(t, name).blocks {
+			joined := strings.NewReplacer("\\\n", " ", "&&\n", " ").Replace(strings.TrimSpace(b.text))
+			if b.lang == "sh" && strings.Contains(joined, "\n") {
+				t.Errorf("%s: join the commands under %q with &&", name, b.section)
+			}
+		}
 	}
 }
