@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
@@ -134,7 +135,7 @@ func (r *Runner) StatesOf(ctx context.Context, names ...string) ([]State, error)
 				return err
 			}
 		}
-		return nil
+		return r.omitRestoredRuns(rd, list, found, wall)
 	})
 	if err != nil {
 		return nil, err
@@ -178,6 +179,46 @@ func (r *Runner) readRows(rd store.Reader, job string) (found stateRows, err err
 	}
 	found.request, err = readRequest(rd, job)
 	return found, err
+}
+
+// omitRestoredRuns removes from found the runs of interval jobs that precede the last restore. They
+// describe another store, and often another machine, so such a job has no result until its next run.
+// In a shared store, the leader repeats an overdue run at once.
+func (r *Runner) omitRestoredRuns(rd store.Reader, list []*job, found []stateRows, wall time.Time) error {
+	if r.shared {
+		return nil
+	}
+	lastRestore := sync.OnceValues(func() (time.Time, error) { return readLastRestore(rd) })
+	for i, j := range list {
+		for _, row := range []*store.Run{&found[i].last, &found[i].ok} {
+			if j.Every == 0 || row.ID == 0 || row.Holder == r.holder {
+				continue
+			}
+			restored, err := lastRestore()
+			if err != nil {
+				return err
+			}
+			if row.StartedAt.Before(restored) && !restored.After(wall) {
+				*row = store.Run{}
+			}
+		}
+	}
+	return nil
+}
+
+// readLastRestore returns when the store last went back in time, or the zero time. The operator
+// rotates the epoch after restoring a snapshot.
+func readLastRestore(rd store.Reader) (at time.Time, err error) {
+	for _, op := range []string{"restore", "rotate-epoch"} {
+		entries, err := rd.Log(op, 0, 1)
+		if err != nil {
+			return at, err
+		}
+		if len(entries) > 0 && entries[0].At.After(at) {
+			at = entries[0].At
+		}
+	}
+	return at, nil
 }
 
 // finishedRunView is like runView for the row of a run that has ended, and returns nil for a
