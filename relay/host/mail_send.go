@@ -229,7 +229,7 @@ func (h *Host) planRoutes(t *tx, d Draft) (routePlan, error) {
 	if err != nil {
 		return plan, fmt.Errorf("%w: %s; %s", err, missing, advice)
 	}
-	plan.warnings = []string{missing + ", so this message does not go to the group's other members; " + advice}
+	plan.warnings = append(plan.warnings, missing+", so this message does not go to the group's other members; "+advice)
 	return plan, nil
 }
 
@@ -283,10 +283,12 @@ func (h *Host) resolveRecipients(t *tx, d Draft) (routePlan, error) {
 				}
 			} else {
 				p.unmatched = append(p.unmatched, to)
-				err = everyPeer(to)
+				err = cmp.Or(everyPeer(to), h.warnOfHostName(t, &p, to))
 			}
 		default:
-			err = fmt.Errorf("%w: %q is not a recipient: use name@host, a name, role:NAME or *", ErrBadMail, display.Line(to))
+			hint, errHint := h.explainHostName(t, to)
+			hint = cmp.Or(hint, "use name@host, a name, role:NAME or *")
+			err = cmp.Or(errHint, fmt.Errorf("%w: %q is not a recipient: %s", ErrBadMail, display.Line(to), hint))
 		}
 		if err != nil {
 			return routePlan{}, err
@@ -296,6 +298,32 @@ func (h *Host) resolveRecipients(t *tx, d Draft) (routePlan, error) {
 		return routePlan{}, fmt.Errorf("no mailbox here matches %s, and this host is %w", display.Line(strings.Join(d.To, ", ")), ErrNoPeer)
 	}
 	return p, nil
+}
+
+// warnOfHostName adds a warning if a bare name is that of a host. The mail is still sent, because a
+// peer may have a mailbox with that name.
+func (h *Host) warnOfHostName(t *tx, p *routePlan, name string) error {
+	hint, err := h.explainHostName(t, name)
+	if hint != "" && !slices.Contains(p.warnings, hint) {
+		p.warnings = append(p.warnings, hint)
+	}
+	return err
+}
+
+// explainHostName suggests an address if name is that of this host or a peer. Otherwise it returns "".
+func (h *Host) explainHostName(t *tx, name string) (string, error) {
+	if !wire.ValidHostName(name) {
+		return "", nil
+	}
+	host := h.Name()
+	if wire.FoldName(name) != h.self.HostID() {
+		peer, err := hostdb.FindPeer(t, wire.FoldName(name))
+		if err != nil || peer == nil {
+			return "", err
+		}
+		host = peer.Name
+	}
+	return fmt.Sprintf("%s is a host: did you mean owner@%[1]s?", host), nil
 }
 
 func (h *Host) resolveAddress(t *tx, p *routePlan, to, name, host string) error {

@@ -272,3 +272,11 @@ func TestEveryResultFitsTheSmallestClient(t *testing.T) {
 	whole := c.call("mbx_read", `{"id":%q,"max_bytes":300000}`, id).text
 	testkit.Equal(t, "parts with max_bytes", strings.Contains(whole, "next_offset"), false)
 }
+
+func TestSendWarnsOfLikelyMistakes(t *testing.T) {
+	t.Parallel()
+	h := newHost(t)
+	got := connect(t, h).call("mbx_send", `{"to":["owner",%q],"subject":"s","body":""}`, h.Name())
+	testkit.Contains(t, "the result", got.text, "the body is empty")
+	testkit.Contains(t, "the result", got.text, "did you mean owner@"+h.Name()+"?")
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/agentmbx/agentmbx/relay/host"
 )
@@ -90,6 +91,9 @@ func (s *server) reply(ctx context.Context, a host.Agent, in replyArgs) (sendRes
 func (s *server) finishSend(ctx context.Context, a host.Agent, d host.Draft, sent host.Sent) (sendResult, error) {
 	if d.ReserveFor != "" && sent.ID != "" {
 		s.questions.add(sent.ID)
+	}
+	if strings.TrimSpace(d.Body) == "" && sent.ID != "" {
+		sent.Warnings = append(sent.Warnings, "the body is empty")
 	}
 	if len(sent.Hosts) == 0 {
 		return newSendResult(sent), nil

@@ -127,7 +127,7 @@ func printInbox(e cmdutil.Streams, page inboxPage) error {
 
 func inboxRow(m host.Message) []string {
 	if m.NeedsReply {
-		m.Kind += " (reply)"
+		m.Kind += " (needs reply)"
 	}
 	if m.Failed {
 		m.Kind += " (failed)"

@@ -79,7 +79,7 @@ has no eligible mail, nothing changes and the exit code is 4.`,
 		Args: cobra.ArbitraryArgs,
 	}
 	return outboxCommand{
-		verb: "resend", past: "queued", state: "eligible",
+		verb: "resend", past: "queued", state: "eligible", queuesMail: true,
 		list: host.View.FailedMail, apply: (*host.Host).Resend,
 		effect: func(w host.Waiting) string { return "sealed for the current key of " + w.Host },
 		result: func(mail []host.Waiting, tooLate int, dryRun bool, lines []string) *cmdutil.Result {
@@ -93,6 +93,7 @@ type outboxCommand struct {
 	verb, past  string
 	state       string // describes the mail that list returns
 	confirmsIDs bool   // it asks for confirmation even if each message is named
+	queuesMail  bool   // its result depends on the daemon
 
 	stop *stopCommand // nil unless the command has --stop
 
@@ -139,6 +140,9 @@ func (c outboxCommand) bind(e cmdutil.Streams, cmd *cobra.Command) *cobra.Comman
 			if mail, err = c.apply(h, ctx, mail, func(done int) { show("messages", int64(done), int64(planned)) }); err != nil {
 				return nil, fmt.Errorf("stopped after %d of %d messages: %w", len(mail), planned, err)
 			}
+		}
+		if c.queuesMail && len(mail) > 0 && !f.DryRun {
+			warnOfDelay(ctx, e, h)
 		}
 		tooLate := planned - len(mail)
 		if tooLate > 0 {

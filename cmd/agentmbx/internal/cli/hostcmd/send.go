@@ -28,7 +28,8 @@ The body comes from --body, --body-file or standard input.
 
 Exit code 0 means that the mail is stored. The daemon then delivers it over the
 LAN or the relay; agentmbx sent shows its progress. If delivery fails, or no host
-has the name, the sending mailbox gets an alert.
+has the name, the sending mailbox gets an alert. The command warns if the daemon is
+not running, if TO is the name of a host, or if the body is empty.
 
 With --wait-sent, the command succeeds only once the relay or the recipient's host
 has the message. It needs no daemon, so it suits a CI job. On a host that is joining a
@@ -159,6 +160,9 @@ func sendCommand(e cmdutil.Streams, cmd *cobra.Command, d *host.Draft, kind stri
 		for _, w := range s.Warnings {
 			fmt.Fprintln(e.Err, "warning:", cmdutil.Printable(w))
 		}
+		if isNew := !s.Repeated && !s.NotSent; isNew {
+			warnOfEmptyBody(e, *d)
+		}
 		if s.Repeated {
 			fmt.Fprintln(e.Err, "the message was already answered and acked: nothing was sent; for a further reply, omit --ack")
 		}
@@ -177,25 +181,11 @@ func sendCommand(e cmdutil.Streams, cmd *cobra.Command, d *host.Draft, kind stri
 			}
 			return cmdutil.Lines(s, s.ID+"  "+destinationText(s, "sent to")).Write(e, *format.json)
 		}
-		warnOfRefusal(ctx, e, a, s)
+		if len(s.Hosts) > 0 && !s.Repeated {
+			warnOfDelay(ctx, e, h)
+		}
 		return cmdutil.Lines(s, s.ID+"  "+destinationText(s, "queued for")).Write(e, *format.json)
 	})
-}
-
-// warnOfRefusal warns if Cloudflare or the account holds up a message. Unlike an outage, that lasts
-// until someone acts. It cannot fail, because the message is queued and must not be sent again.
-func warnOfRefusal(ctx context.Context, e cmdutil.Streams, a host.Agent, s host.Sent) {
-	if len(s.Hosts) == 0 {
-		return
-	}
-	switch daemon, err := a.DaemonStatus(ctx); {
-	case err != nil:
-		fmt.Fprintln(e.Err, "warning: cannot check the daemon:", cmdutil.OneLine(err))
-	case daemon.Cloudflare != "":
-		fmt.Fprintln(e.Err, "warning:", daemon.Cloudflare)
-	case daemon.Account != "":
-		fmt.Fprintln(e.Err, "warning:", daemon.Account)
-	}
 }
 
 // destinationText lists the hosts and local mailboxes that a message was sent to.

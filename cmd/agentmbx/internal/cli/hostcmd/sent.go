@@ -51,9 +51,17 @@ nobody has read the message yet. Check the name for a typing mistake.`,
 		}
 		if len(args) == 1 {
 			m, err := view.SentMail(ctx, args[0])
+			if err != nil {
+				return nil, err
+			}
+			err = explainStoppedDaemon(ctx, h, m)
 			return cmdutil.Render(m, printSentMail), err
 		}
 		page, err := view.Sent(ctx, *after, *limit)
+		if err != nil {
+			return nil, err
+		}
+		err = explainStoppedDaemon(ctx, h, page.Messages...)
 		return cmdutil.Render(sentList(page), printSentList), err
 	})
 }
