@@ -43,6 +43,7 @@ agentmbx relay admin --once                         print the seven tabs as text
 - The header shows 'healthy' only while the relay responds. Otherwise it shows
   'DISCONNECTED', 'NO RESPONSE' or 'REQUEST FAILED', and the last data stays on screen.
   It also shows hosts that wait for approval, 'MAINTENANCE', and 'read-only'.
+- The log, messages, runs and drills follow new rows while the first row is selected.
 - 'enter' opens the selected row and 'esc' returns. Switching tabs closes what you opened.
 - The frame of a list shows its count, filter and order. From 130 columns, or from 100×34, a
   preview shows what 'enter' would open.
@@ -57,9 +58,9 @@ agentmbx relay admin --once                         print the seven tabs as text
 
 ## Filter a list
 
-'/' filters a list by any ID, fingerprint or name. Every word must match. Type '…', '...' or
-'~' for the omitted part of a shortened name. While you type, the title of the list shows
-which of these fields it accepts:
+'/' filters a list as you type, by any ID, fingerprint or name. 'enter' keeps the filter, and
+'esc' undoes it. Every word must match. Type '…', '...' or '~' for the omitted part of a shortened
+name. While you type, the title of the list shows which of these fields it accepts:
 
 | field | other spelling | selects |
 |---|---|---|

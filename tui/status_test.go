@@ -71,7 +71,7 @@ func TestDisconnectDuringWrite(t *testing.T) {
 	}
 }
 
-// A filter applies on enter and is limited to kit.MaxFilterBytes. An empty result names the
+// A filter applies while it is typed and is limited to kit.MaxFilterBytes. An empty result names the
 // filter, and a rejected filter is undone.
 func TestFilters(t *testing.T) {
 	t.Parallel()
@@ -94,14 +94,12 @@ func TestFilters(t *testing.T) {
 		{"log", atLog, nil, "rotate", "no-such", "", ""},
 	} {
 		s := newDriver(t, newFullService()).showTab(tt.at).press(tt.open...)
-		before := strings.Split(s.view(), "\n")
-		s.press("/").types(tt.good)
-		for i, l := range strings.Split(s.view(), "\n")[6:19] { // the filter line moves the rows down by one
-			if len(before) > i+5 && strings.TrimSpace(before[i+5]) != strings.TrimSpace(l) {
-				t.Errorf("%s: got %q while the filter is typed; want %q", tt.name, l, before[i+5])
-				break
-			}
+		before := s.view()
+		s.press("/").types(tt.none).sees("nothing found for " + tt.none)
+		if got := s.press("esc").view(); got != before {
+			t.Errorf("%s: got\n%s\nafter esc; want\n%s", tt.name, got, before)
 		}
+		s.press("/").types(tt.good).lacks("nothing found")
 		s.press("enter").sees("filter: " + tt.good).lacks("nothing found")
 		if tt.bad != "" {
 			s.press("/", "ctrl+u").types(tt.bad).press("enter").sees(tt.why, "filter: "+tt.good).lacks("could not be loaded").lacks("nothing found")

@@ -18,13 +18,8 @@ type filter struct {
 	previous string // the text before editing began
 }
 
-// appliedText returns the text that applies now. Edits apply only after enter.
-func (f filter) appliedText() string {
-	if f.open {
-		return f.previous
-	}
-	return f.Text
-}
+// appliedText returns the text that applies now. Edits apply as they are typed.
+func (f filter) appliedText() string { return strings.TrimSpace(f.Text) }
 
 func newFilter(text string) filter { return filter{LineInput: widget.LineInput{Text: text}} }
 
@@ -54,26 +49,14 @@ func (f filter) startEditing() filter {
 	return f
 }
 
-// handleKey handles a key while the filter is open: enter applies the edit and esc discards
-// it. changed reports whether the list must be reloaded.
-func (f filter) handleKey(msg tea.KeyMsg) (next filter, changed bool) {
-	switch msg.Type {
-	case tea.KeyEnter:
-		f.open, f.Text = false, strings.TrimSpace(f.Text)
-		return f, f.Text != f.previous
-	case tea.KeyEsc:
-		return f.undoEdit(), false
+// handleKey handles a key while the filter is open. enter closes it.
+func (f filter) handleKey(msg tea.KeyMsg) filter {
+	if msg.Type == tea.KeyEnter {
+		f.open, f.Text = false, f.appliedText()
+	} else {
+		f.LineInput = f.Edit(msg, MaxFilterBytes)
 	}
-	f.LineInput = f.Edit(msg, MaxFilterBytes)
-	return f, false
-}
-
-// goBack closes an open filter or clears an applied one. It reports whether there was either.
-func (f filter) goBack() (next filter, closed bool) {
-	if f.open {
-		return f.undoEdit(), true
-	}
-	return filter{}, f.Text != ""
+	return f
 }
 
 // inputLine returns the line on which the filter is edited, or "" if it is not open.

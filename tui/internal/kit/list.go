@@ -25,6 +25,10 @@ type ListSpec[T any] struct {
 	Row      func(Env, T) widget.Row
 	Order    func(a, b T) int // nil keeps the order of the admin API
 
+	// Follows keeps a selection on the first row there when newer rows arrive. It is only for a
+	// list whose actions change nothing, because the selection moves without a key.
+	Follows bool
+
 	// Fetch applies the fields of the query. The list applies its terms to each row's ID,
 	// cells and Texts, unless SearchesTerms says that Fetch does.
 	Fetch         func(Env, Query) Fetch[T]
@@ -77,6 +81,7 @@ func NewList[T any](spec ListSpec[T], filter string) List[T] {
 func (m List[T]) withSpec(spec ListSpec[T]) List[T] {
 	m.spec, m.below, m.list.order = &spec, companion{screen: spec.Below}, spec.Order
 	m.list.table.Columns, m.list.table.WrapLast = spec.Columns, spec.WrapLast
+	m.list.follows = spec.Follows
 	m.list, _ = m.list.restart()
 	return m
 }
@@ -97,6 +102,9 @@ func (m List[T]) Title() string  { return m.spec.Title }
 func (m List[T]) IsTyping() bool { return m.list.filter.open }
 
 func (m List[T]) Back() (_ Screen, cleared bool) {
+	if m.list.filter.open {
+		m.version = "" // the restored rows may be older
+	}
 	m.list, cleared = m.list.goBack()
 	return m, cleared
 }
@@ -108,6 +116,8 @@ type listMsg[T any] struct {
 	below     companion
 	version   string
 	unchanged bool
+	// incomplete replaces the error for a filter that is invalid while it is being typed.
+	incomplete bool
 }
 
 func (m listMsg[T]) ResponseErr() error { return m.err }
@@ -143,6 +153,11 @@ func (m List[T]) Load(e Env) tea.Cmd {
 			}
 		}
 		msg.pageMsg = m.list.load(ctx, m.fetch(e))
+		isBeingTyped := m.list.filter.open && m.list.filter.appliedText() != ""
+		if isBeingTyped && !m.list.loaded && IsFilterError(msg.err) {
+			msg.err, msg.incomplete = nil, true
+			return msg, nil
+		}
 		if msg.err == nil && m.spec.Summary != nil {
 			msg.summary, err = m.spec.Summary(ctx, e)
 		}
@@ -190,6 +205,12 @@ func (m List[T]) Update(e Env, msg tea.Msg) (_ Screen, effect Effect) {
 }
 
 func (m List[T]) applyLoad(msg listMsg[T]) (_ List[T], effect Effect) {
+	if msg.incomplete {
+		if msg.generation == m.list.generation {
+			m.list = m.list.withIncompleteFilter()
+		}
+		return m, effect
+	}
 	if msg.err == nil && msg.generation == m.list.generation {
 		m.summary, m.below, m.version = msg.summary, msg.below, msg.version
 	}

@@ -18,6 +18,8 @@ type listRows[T any] struct {
 	pager[T]
 	table     widget.Table
 	filter    filter
+	edit      filterEdit[T]
+	follows   bool           // see ListSpec.Follows
 	marks     []*T           // in the order in which they were marked; loaded rows never change in place
 	markIndex map[string]int // position in marks, by ID
 	atEnd     endAction
@@ -34,6 +36,9 @@ func (l listRows[T]) applyPage(m pageMsg[T]) (listRows[T], Effect) {
 	}
 	var again bool
 	l.pager, again = l.pager.applyPage(m)
+	if l.follows && l.table.SelectedIndex() == 0 {
+		l.table.Selected = "" // selects the row that is first now
+	}
 	rows := make([]widget.Row, len(l.rows))
 	for i, id := range l.ids {
 		rows[i].ID = id
@@ -96,10 +101,7 @@ func (l listRows[T]) restart() (listRows[T], Effect) {
 // handleKey handles the keys common to all lists. page is the number of visible rows.
 func (l listRows[T]) handleKey(msg tea.KeyMsg, page int) (next listRows[T], effect Effect, handled bool) {
 	if l.filter.open {
-		var changed bool
-		if l.filter, changed = l.filter.handleKey(msg); changed {
-			l, effect = l.restart()
-		}
+		l, effect = l.editFilter(msg)
 		return l, effect, true
 	}
 	if l.atEnd == markAll { // an action must not apply to a part of what the operator marked
@@ -127,8 +129,7 @@ func (l listRows[T]) handleKey(msg tea.KeyMsg, page int) (next listRows[T], effe
 // marks, clear the filter. It reports whether any did.
 func (l listRows[T]) goBack() (next listRows[T], closed bool) {
 	if l.filter.open {
-		l.filter, _ = l.filter.goBack()
-		return l, true
+		return l.cancelEdit(), true
 	}
 	l.atEnd = noEndAction
 	if stopped, ok := l.stopSearch(); ok {
@@ -138,7 +139,8 @@ func (l listRows[T]) goBack() (next listRows[T], closed bool) {
 	if len(l.marks) > 0 {
 		return l.clearMarks(), true
 	}
-	if l.filter, closed = l.filter.goBack(); closed {
+	if closed = l.filter.Text != ""; closed {
+		l.filter = filter{}
 		l, _ = l.restart()
 	}
 	return l, closed
@@ -181,6 +183,9 @@ func (l listRows[T]) note() string {
 	}
 	if l.filter.label() != "" {
 		filtered = "esc clears the filter"
+	}
+	if l.edit.incomplete {
+		return "the filter is incomplete, so it does not apply yet"
 	}
 	return cmp.Or(Join(" · ", marked, l.progressText()), filtered)
 }

@@ -45,6 +45,7 @@ func (m List[T]) areas(e Env) (a listAreas) {
 }
 
 func (m List[T]) View(e Env) string {
+	m.list = m.list.toDraw()
 	a := m.areas(e)
 	lines := m.drawRows(a)
 	switch {

@@ -73,7 +73,7 @@ func parseDrill(b []byte) *drill.Receipt {
 // newDrills lists the drills with their recovery times. Enter opens one's report.
 func newDrills(history *drillHistory) kit.Screen {
 	return kit.NewList(kit.ListSpec[drillRow]{
-		Title: "Drills", Caption: "trial restores, newest first", Empty: "no drill yet: restores are untested", WrapLast: true,
+		Title: "Drills", Caption: "trial restores, newest first", Empty: "no drill yet: restores are untested", WrapLast: true, Follows: true,
 		Columns: []widget.Column{
 			{Title: "AGE", AlignRight: true},
 			{Title: "RESULT", Tone: stateTone},

@@ -38,7 +38,7 @@ func (r logRow) key() string { return fmt.Sprint(r.id, " ", r.at.UnixMilli(), " 
 func newLog() kit.Screen {
 	return kit.NewList(kit.ListSpec[logRow]{
 		Title: "Log", Caption: "newest first", Empty: "the log is empty", WrapLast: true, ID: logRow.key, Row: func(e kit.Env, r logRow) widget.Row { return r.tableRow(e) },
-		Open:    newLogEntry,
+		Open: newLogEntry, Follows: true,
 		Columns: []widget.Column{{Title: "TIME (UTC)"}, {Title: "KIND"}, {Title: "BY", Drop: 1, IsActor: true}, {Title: "SUMMARY", IsText: true}},
 		Grammar: kit.Grammar{Fields: []string{"since", "until", "actor", "host", "kind"}}, SearchesTerms: true,
 		KindOf: func(r logRow) string { return r.op },

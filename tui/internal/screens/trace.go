@@ -56,7 +56,7 @@ func traceLines(e kit.Env, d kit.Detail[admin.Trace]) []string {
 
 func newMessages(filter string) kit.Screen {
 	return kit.NewList(kit.ListSpec[admin.TracedItem]{
-		Title: "Messages", Caption: "accepted and rejected messages, newest first", Empty: "no messages",
+		Title: "Messages", Caption: "accepted and rejected messages, newest first", Empty: "no messages", Follows: true,
 		Columns: []widget.Column{{Title: "AGE", AlignRight: true}, {Title: "SENDER", IsName: true}, {Title: "TARGET", IsName: true}, {Title: "STATE", Tone: stateTone},
 			{Title: "ID", IsName: true, Min: 26, Drop: 1}},
 		ID: func(it admin.TracedItem) string {
