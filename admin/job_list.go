@@ -166,9 +166,9 @@ func (l *Local) runDiskCheck(ctx context.Context, _ *jobs.Task) (string, error) 
 	if err != nil {
 		return "", err
 	}
-	detail := fmt.Sprintf("%s free, %s of data, %s of write-ahead log", display.Size(size.Free), display.Size(size.Data), display.Size(size.Log))
+	detail := fmt.Sprintf("%s free, %s used", display.Size(size.Free), display.Size(size.Data+size.Log))
 	if size.Disk == 0 {
-		detail = display.Size(size.Data) + " of data; free space is unknown"
+		detail = display.Size(size.Data) + " used; free space is unknown"
 	}
 	if size.Low {
 		return "", fmt.Errorf("%w: the disk is nearly full: new mail is refused: %s", ErrUnhealthy, detail)

@@ -89,12 +89,7 @@ func (d Describer) Time(t time.Time) string {
 }
 
 // age returns "3 hours ago" or "in 13 days".
-func (d Describer) age(t time.Time) string {
-	if t.Sub(d.Now) >= time.Second {
-		return "in " + display.Approx(t.Sub(d.Now))
-	}
-	return display.Approx(max(d.Now.Sub(t), 0)) + " ago"
-}
+func (d Describer) age(t time.Time) string { return display.Relative(t, d.Now) }
 
 // timeIfSet is Time, but returns "" for the zero time, so that the fact is omitted.
 func (d Describer) timeIfSet(t time.Time) string {

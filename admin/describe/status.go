@@ -129,9 +129,9 @@ func (d Describer) addIssuer(list *Facts, st *relay.IssuerState) {
 
 func (list *Facts) addDisk(st admin.Status) {
 	s := st.Store
-	text := fmt.Sprintf("%s of data, %s of log, %s free", display.Size(s.Data), display.Size(s.Log), display.Size(s.Free))
+	text := fmt.Sprintf("%s used, %s free", display.Size(s.Data+s.Log), display.Size(s.Free))
 	if st.Backend == admin.BackendPostgreSQL {
-		text = display.Size(s.Data) + " of data; free space is unknown"
+		text = display.Size(s.Data) + " used; free space is unknown"
 	}
 	if s.Low {
 		text = "nearly full: " + text

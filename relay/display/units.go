@@ -55,6 +55,14 @@ func Ago(d time.Duration) string {
 	return d.String() + " ago"
 }
 
+// Relative formats t roughly, as seen from now: "3 hours ago" or "in 13 days".
+func Relative(t, now time.Time) string {
+	if t.Sub(now) >= time.Second {
+		return "in " + Approx(t.Sub(now))
+	}
+	return Approx(max(now.Sub(t), 0)) + " ago"
+}
+
 // Time formats t in UTC to the second, or returns "-" for the zero time. The result is one
 // word, so that it can be passed to a flag such as --since.
 func Time(t time.Time) string {

@@ -20,6 +20,7 @@ import (
 // Listing holds the paging and format flags of a list.
 type Listing struct {
 	Limit       int
+	MaxLimit    int // the highest --limit
 	All         bool
 	Cursor      string // name of the cursor flag: "after" or "before"
 	startCursor string
@@ -30,7 +31,7 @@ type Listing struct {
 
 // BindListing adds the paging and format flags of an admin list to a command.
 func BindListing(cmd *cobra.Command, cursor string) *Listing {
-	l := &Listing{Cursor: cursor}
+	l := &Listing{Cursor: cursor, MaxLimit: admin.MaxPage}
 	cmd.Flags().IntVar(&l.Limit, "limit", 50, "maximum `number` of rows")
 	cmd.Flags().BoolVar(&l.All, "all", false, "list every row")
 	Word.FlagVar(cmd, &l.startCursor, cursor, "", "continue from the `cursor` that the previous page printed")
@@ -43,8 +44,8 @@ func BindListing(cmd *cobra.Command, cursor string) *Listing {
 }
 
 func (l *Listing) checkLimit() error {
-	if l.Limit < 1 || l.Limit > admin.MaxPage {
-		return errkind.Usage(fmt.Errorf("--limit is %d: must be from 1 to %d, or use --all", l.Limit, admin.MaxPage))
+	if l.Limit < 1 || l.Limit > l.MaxLimit {
+		return errkind.Usage(fmt.Errorf("--limit is %d: must be from 1 to %d, or use --all", l.Limit, l.MaxLimit))
 	}
 	return nil
 }
@@ -255,12 +256,29 @@ func (r *Rows[T]) countText() string {
 // TimeOrDash formats a time for display, or returns "-" for the zero time.
 func TimeOrDash(t time.Time) string { return display.Time(t) }
 
+// AgeOnTerminal returns the age of t, such as "2 minutes ago", if out is a terminal. For a pipe, and
+// for the zero time, it returns format(t).
+func AgeOnTerminal(out io.Writer, t time.Time, format func(time.Time) string) string {
+	if t.IsZero() || !IsTerminal(out) {
+		return format(t)
+	}
+	return display.Relative(t, time.Now())
+}
+
+// AgeOrTime is [AgeOnTerminal] with [TimeOrDash].
+func AgeOrTime(out io.Writer, t time.Time) string { return AgeOnTerminal(out, t, TimeOrDash) }
+
 // Describer describes a result as of now, with the age of each time.
 func Describer() describe.Describer { return describe.Describer{Now: time.Now()} }
 
 // RowDescriber is like [Describer] for a row of a table, where a time is one word.
 func RowDescriber() describe.Describer {
 	return describe.Describer{Now: time.Now(), TimeFormat: display.Time}
+}
+
+// AgeDescriber is like [RowDescriber], but gives ages if out is a terminal.
+func AgeDescriber(out io.Writer) describe.Describer {
+	return describe.Describer{Now: time.Now(), TimeFormat: func(t time.Time) string { return AgeOrTime(out, t) }}
 }
 
 // PageByID returns a page of a list that is ordered by ID, newest first. The cursor is the

@@ -249,7 +249,7 @@ func (r *twinRelay) changesOf(t *testing.T, do func()) (changes []string) {
 
 var (
 	// movingValue matches what changes by itself: ages, run times and the use of the disk.
-	movingValue = regexp.MustCompile(`\d+ (second|minute|hour|day)s?|run \d+ ok in \S+|\S+ \S+ of data.* free`)
+	movingValue = regexp.MustCompile(`\d+ (second|minute|hour|day)s?|run \d+ ok in \S+|\S+ \S+ used[,;].* free`)
 	// borders matches the sides of a dialog with the screen behind it, and the sides of a panel.
 	borders = regexp.MustCompile(`(?m)^[^┃\n]*┃|┃[^┃\n]*$|│`)
 )

@@ -37,7 +37,7 @@ func listAccounts(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			One: "account", Many: "accounts",
 			Heading: "ACCOUNT\tSTATE\tHOSTS\tITEMS\tBYTES\tLAST SEEN",
 			Cells: func(a admin.Account) []string {
-				return []string{a.Name, a.State, fmt.Sprint(a.Hosts), fmt.Sprint(a.Items), display.Size(a.Bytes), cmdutil.TimeOrDash(a.LastSeen)}
+				return []string{a.Name, a.State, fmt.Sprint(a.Hosts), fmt.Sprint(a.Items), display.Size(a.Bytes), cmdutil.AgeOrTime(e.Out, a.LastSeen)}
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.Account], error) {
 				f.Paging = p
@@ -71,7 +71,7 @@ To list its hosts, run "agentmbx relay admin hosts --account ACCOUNT".`,
 }
 
 func printAccount(e cmdutil.Streams, a admin.Account) error {
-	if err := cmdutil.PrintFields(e.Out, a.Facts(cmdutil.TimeOrDash)...); err != nil {
+	if err := cmdutil.PrintFields(e.Out, a.Facts(cmdutil.AgeDescriber(e.Out).Time)...); err != nil {
 		return err
 	}
 	return cmdutil.PrintLines(e.Out, a.Remains.Lines()...)

@@ -19,7 +19,7 @@ import (
 func addCommands(e cmdutil.Streams, cmd *cobra.Command) {
 	cmdutil.AddGroup(cmd, "health", "Check health:", cmdutil.Annotate(newAdminOverview(e), connect.SuggestsCommands),
 		cmdutil.Annotate(newAdminConditions(e), connect.SuggestsCommands), newAdminStats(e), newAdminReplicas(e), cmdutil.Unlisted(newAdminProfile(e)))
-	cmdutil.AddGroup(cmd, "history", `Find out what happened (see also "relay log"):`, cmdutil.Unlisted(newAdminLog(e)), newAdminDeliveries(e), newAdminTrace(e), newAdminRejections(e), newAdminEvidence(e))
+	cmdutil.AddGroup(cmd, "history", `Find out what happened (see also "relay log"):`, cmdutil.Unlisted(connect.NewAdminLog(e)), newAdminDeliveries(e), newAdminTrace(e), newAdminRejections(e), newAdminEvidence(e))
 	cmdutil.AddGroup(cmd, "mail", "Manage mail:", newAdminQueues(e), newAdminItems(e), newAdminQuarantine(e), newAdminQuotas(e))
 	cmdutil.AddGroup(cmd, "hosts", "Control which hosts have access:", newAdminEnrolments(e), newAdminInvites(e), newAdminDeny(e), newAdminAccounts(e), newAdminSenders(e))
 	cmdutil.AddGroup(cmd, "operators", "Control which operators have access:", newAdminTokens(e), cmdutil.Unlisted(newAdminToken(e)))

@@ -32,7 +32,7 @@ func printConditions(e cmdutil.Streams, list []admin.Condition) error {
 	}
 	var fields [][2]string
 	for _, c := range list {
-		what := c.ID + " (" + c.Severity + "), since " + cmdutil.TimeOrDash(c.Since)
+		what := c.ID + " (" + c.Severity + "), since " + cmdutil.AgeOrTime(e.Out, c.Since)
 		if c.Replica != "" {
 			what += ", on the replica " + c.Replica
 		}

@@ -59,7 +59,7 @@ func listEnrolments(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			Heading: "HOST\tFINGERPRINT\tSTATE\tACCOUNT\tENROLLED\tLAST SEEN\tSENDERS\tITEMS\tBYTES",
 			Cells: func(h admin.Enrolment) []string {
 				return []string{cmp.Or(h.Name, "-"), h.Fingerprint, describe.HostState(h), cmp.Or(h.Account, "-"), cmdutil.TimeOrDash(h.EnrolledAt),
-					cmdutil.TimeOrDash(h.LastSeen), sendersText(h.Senders), fmt.Sprint(h.Items), display.Size(h.Bytes)}
+					cmdutil.AgeOrTime(e.Out, h.LastSeen), sendersText(h.Senders), fmt.Sprint(h.Items), display.Size(h.Bytes)}
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.Enrolment], error) {
 				f.Paging = p

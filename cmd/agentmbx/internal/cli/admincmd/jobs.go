@@ -50,7 +50,7 @@ func printJobs(ctx context.Context, out io.Writer, svc admin.API, list []jobs.St
 		running = slices.ContainsFunc(replicas, func(r admin.Replica) bool { return r.Live })
 	}
 	return cmdutil.PrintTable(out, "JOB\tSCHEDULE\tNEXT\tLAST\tENDED\tDETAIL", list, func(j jobs.State) []string {
-		return cmdutil.RowDescriber().Job(j, running).Values("job", "schedule", "next", "last", "ended", "detail")
+		return cmdutil.AgeDescriber(out).Job(j, running).Values("job", "schedule", "next", "last", "ended", "detail")
 	})
 }
 

@@ -53,7 +53,7 @@ func listQuarantine(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			One: "entry in quarantine", Many: "entries in quarantine",
 			Heading: "KIND\tHOST\tTARGET\tSEQ OR ID\tITEM\tSENDER\tSINCE\tBY\tREASON",
 			Cells: func(q admin.Quarantined) []string {
-				return cmdutil.RowDescriber().Quarantined(q).Values("kind", "host", "target", "seq", "item", "sender", "since", "by", "reason")
+				return cmdutil.AgeDescriber(e.Out).Quarantined(q).Values("kind", "host", "target", "seq", "item", "sender", "since", "by", "reason")
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.Quarantined], error) {
 				f.Paging = p

@@ -31,6 +31,6 @@ func printReplicas(e cmdutil.Streams, list []admin.Replica) error {
 		return cmdutil.PrintLines(e.Out, "no replica is running")
 	}
 	return cmdutil.PrintTable(e.Out, "NAME\tROLE\tVERSION\tSTARTED\tLAST SEEN\tLONG POLLS", list, func(r admin.Replica) []string {
-		return []string{r.Name, r.Role(), r.Version, cmdutil.TimeOrDash(r.StartedAt), cmdutil.TimeOrDash(r.LastSeen), fmt.Sprint(r.LongPolls)}
+		return []string{r.Name, r.Role(), r.Version, cmdutil.TimeOrDash(r.StartedAt), cmdutil.AgeOrTime(e.Out, r.LastSeen), fmt.Sprint(r.LongPolls)}
 	})
 }

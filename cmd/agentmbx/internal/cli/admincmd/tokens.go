@@ -40,7 +40,7 @@ func listTokens(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			One: "token", Many: "tokens",
 			Heading: "NAME\tACCESS\tSTATE\tEXPIRES\tLAST USED\tCREATED BY",
 			Cells: func(t relay.AdminToken) []string {
-				return []string{t.Name, t.Permission(), t.State, timeOrNever(t.ExpiresAt), timeOrNever(t.LastUsedAt), t.CreatedBy}
+				return []string{t.Name, t.Permission(), t.State, timeOrNever(t.ExpiresAt), cmdutil.AgeOnTerminal(e.Out, t.LastUsedAt, timeOrNever), t.CreatedBy}
 			},
 			Page: func(p admin.Paging) (admin.Page[relay.AdminToken], error) { return svc.Tokens(ctx, p) },
 		}, nil

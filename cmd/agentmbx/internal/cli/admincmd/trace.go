@@ -151,7 +151,7 @@ func listRejections(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			One: "rejection", Many: "rejections",
 			Heading: "SENDER\tTARGET\tCOUNT\tLAST\tLAST ID\tREASON",
 			Cells: func(r admin.Rejection) []string {
-				return []string{describe.HostLabel(r.Sender), describe.RouteTarget(r.Route), fmt.Sprint(r.Count), cmdutil.TimeOrDash(r.LastAt), cmp.Or(r.LastID, "-"), r.Reason}
+				return []string{describe.HostLabel(r.Sender), describe.RouteTarget(r.Route), fmt.Sprint(r.Count), cmdutil.AgeOrTime(e.Out, r.LastAt), cmp.Or(r.LastID, "-"), r.Reason}
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.Rejection], error) {
 				f.Paging = p

@@ -24,8 +24,45 @@ func logOp(ctx context.Context, svc admin.API, op string) (string, error) {
 	})
 }
 
-// LogCommand completes a command that lists or follows the relay log.
-func LogCommand(e cmdutil.Streams, cmd *cobra.Command, listing *cmdutil.Listing) *cobra.Command {
+// NewLog returns "relay log". Scripts rely on its bare rows and its JSON array, and on a higher --limit.
+func NewLog(e cmdutil.Streams) *cobra.Command {
+	cmd, listing := newLog(e, "agentmbx relay log")
+	listing.MaxLimit = admin.MaxLog
+	cmdutil.Check(cmd, func([]string) error {
+		showsTable := cmdutil.IsTerminal(e.Out) && !listing.JSON
+		listing.Bare = !showsTable && !listing.JSONLines
+		return nil
+	})
+	return cmd
+}
+
+// NewAdminLog returns "relay admin log", which prints for scripts as the other admin lists do.
+func NewAdminLog(e cmdutil.Streams) *cobra.Command {
+	cmd, _ := newLog(e, "agentmbx relay admin log")
+	return cmd
+}
+
+// newLog returns the command that lists or follows the relay log. path is its name in the examples.
+func newLog(e cmdutil.Streams, path string) (*cobra.Command, *cmdutil.Listing) {
+	cmd := &cobra.Command{
+		Use:   "log",
+		Short: "List the relay log: who did what, and why",
+		Long: `List the relay log, newest first: starts, crashes, problems, backups, restores, drills,
+sweeps and admin actions. Each entry is summarised in one line; --json prints it in full.
+The log keeps the last 1000 entries of each kind, and filters search all of them.
+
+--follow prints the last entries oldest first, then new ones as they are written, also
+across restarts of the relay. With --json it prints one object per line.
+
+"relay log" and "relay admin log" differ only for scripts. In a pipe, the first omits the
+heading and the IDs, and its --json is an array instead of a page.`,
+		Example: fmt.Sprintf(`  %[1]s --since 12h
+  %[1]s --since "yesterday 22:00" --until "today 06:00" --all
+  %[1]s --actor token:deploy --host laptop
+  %[1]s --op hold --json
+  %[1]s --follow`, path),
+	}
+	listing := cmdutil.BindListing(cmd, "before")
 	target, flags := Bind(cmd), cmd.Flags()
 	var f admin.LogFilter
 	ops := cmdutil.Suggest(relay.LogOps()...).Unparsed()
@@ -36,6 +73,7 @@ func LogCommand(e cmdutil.Streams, cmd *cobra.Command, listing *cmdutil.Listing)
 	cmdutil.BindPeriod(cmd, "entries", &f.Since, &f.Until)
 	follow := flags.BoolP("follow", "f", false, "print new entries until interrupted")
 	cmd.MarkFlagsMutuallyExclusive("follow", "until")
+	cmd.MarkFlagsMutuallyExclusive("follow", "before")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		ctx := cmd.Context()
 		f.Actor, f.Host = input.Trim(f.Actor), input.Trim(f.Host)
@@ -58,7 +96,7 @@ func LogCommand(e cmdutil.Streams, cmd *cobra.Command, listing *cmdutil.Listing)
 			return printLog(ctx, e, svc, f, listing)
 		})
 	}
-	return cmd
+	return cmd, listing
 }
 
 func printLog(ctx context.Context, e cmdutil.Streams, svc admin.API, f admin.LogFilter, listing *cmdutil.Listing) error {

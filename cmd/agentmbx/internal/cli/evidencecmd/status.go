@@ -104,7 +104,7 @@ func printEvidenceStatus(e cmdutil.Streams, st evidenceStatus) error {
 	for _, state := range []evidence.State{evidence.Pending, evidence.Failed, evidence.InFlight, evidence.Delivered, evidence.Poison} {
 		lines = append(lines, [2]string{string(state), fmt.Sprint(st.ByState[state])})
 	}
-	return cmdutil.PrintFields(e.Out, append(lines, [2]string{"waits since", cmdutil.TimeOrDash(st.Oldest)}, [2]string{"relay", st.Relay})...)
+	return cmdutil.PrintFields(e.Out, append(lines, [2]string{"waits since", cmdutil.AgeOrTime(e.Out, st.Oldest)}, [2]string{"relay", st.Relay})...)
 }
 
 const noResponse = "no answer"

@@ -61,7 +61,7 @@ func printPeers(e cmdutil.Streams, l peerList) error {
 			p.Addr, up = "-", "-"
 		}
 		if p.SeenAt != nil {
-			seen = wire.FormatTime(*p.SeenAt)
+			seen = cmdutil.AgeOnTerminal(e.Out, *p.SeenAt, wire.FormatTime)
 		}
 		if p.Pending {
 			seen += "  pairing not confirmed yet"

@@ -53,7 +53,7 @@ func printQuarantine(e cmdutil.Streams, page quarantinePage) error {
 		return cmdutil.PrintLines(e.Err, "nothing is in quarantine")
 	}
 	err := cmdutil.PrintTable(e.Out, "NUMBER\tSINCE\tKIND\tCLAIMS TO BE FROM\tREASON", page.Items, func(q host.Quarantined) []string {
-		return []string{fmt.Sprint(q.ID), wire.FormatTime(q.At), q.Kind, q.Claims, q.Reason}
+		return []string{fmt.Sprint(q.ID), cmdutil.AgeOnTerminal(e.Out, q.At, wire.FormatTime), q.Kind, q.Claims, q.Reason}
 	})
 	if err != nil || !page.More {
 		return err

@@ -133,7 +133,7 @@ func printSentMail(e cmdutil.Streams, m host.SentMessage) error {
 		} else if r.Error != "" {
 			more = "\t" + cmdutil.Printable(r.Error)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s%s\n", cmdutil.Printable(r.Host), cmp.Or(r.Stopped, r.State), wire.FormatTime(r.At), more)
+		fmt.Fprintf(w, "%s\t%s\t%s%s\n", cmdutil.Printable(r.Host), cmp.Or(r.Stopped, r.State), cmdutil.AgeOnTerminal(e.Out, r.At, wire.FormatTime), more)
 	}
 	for _, c := range slices.Concat(m.Confirmations, m.Local) {
 		var details []string
@@ -143,7 +143,7 @@ func printSentMail(e cmdutil.Streams, m host.SentMessage) error {
 		if c.Note != "" {
 			details = append(details, "note: "+cmdutil.Printable(c.Note))
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", cmdutil.Printable(c.Recipient), c.State, wire.FormatTime(c.At), strings.Join(details, ", "))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", cmdutil.Printable(c.Recipient), c.State, cmdutil.AgeOnTerminal(e.Out, c.At, wire.FormatTime), strings.Join(details, ", "))
 	}
 	return w.Flush()
 }
