@@ -75,7 +75,7 @@ func (l *Local) drillBackup(ctx context.Context, t *jobs.Task, a DrillArgs) (o b
 	switch {
 	case err == nil:
 		a.File = path
-	case a.File == LatestBackup, !errors.Is(err, ErrNotFound): // DrillFile rejects any other relative path
+	case IsLatest(a.File), !errors.Is(err, ErrNotFound): // DrillFile rejects any other relative path
 		return o, err
 	}
 	return l.backups.DrillFile(ctx, t, a)
@@ -105,7 +105,7 @@ func (l *Local) locateBackup(ctx context.Context, name string) (string, error) {
 func (l *Local) planBackupJob(ctx context.Context, q jobs.Request) (effect string, err error) {
 	var a VerifyArgs
 	readsFile := q.Job == JobVerify || q.Job == JobDrillFile
-	if readsFile && json.Unmarshal(q.Args, &a) == nil && a.File == LatestBackup {
+	if readsFile && json.Unmarshal(q.Args, &a) == nil && IsLatest(a.File) {
 		if a.File, err = l.locateBackup(ctx, a.File); err != nil {
 			return "", err
 		}

@@ -48,7 +48,7 @@ func FindBackup(list []backup.Entry, name string) (found backup.Entry, err error
 	switch {
 	case found.Path != "":
 		return found, nil
-	case name == LatestBackup:
+	case IsLatest(name):
 		return findLatest(list)
 	case len(copies) == 1:
 		return copies[0], nil

@@ -15,6 +15,9 @@ import (
 // folder or the bucket. It is never a redacted backup, or one of another relay or key.
 const LatestBackup = "latest"
 
+// IsLatest reports whether name is [LatestBackup], ignoring case.
+func IsLatest(name string) bool { return strings.EqualFold(name, LatestBackup) }
+
 // findLatest returns the entry that LatestBackup means, and prefers its local copy.
 // It fails if a newer backup may be out of reach.
 func findLatest(list []backup.Entry) (backup.Entry, error) {

@@ -10,6 +10,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
@@ -72,14 +73,45 @@ func ReadIdentities(path string) ([]age.Identity, error) {
 	return ParseIdentities(path, b)
 }
 
-// ParseIdentities reads the contents of an identity file. Errors name it as path.
+// identityVariable holds the identities in a relay's environment file.
+const identityVariable = "MBX_BACKUP_AGE_IDENTITY"
+
+var (
+	// identityAssignment matches a value in double quotes, in single quotes or without quotes.
+	identityAssignment = lazyregexp.New(`(?m)^[ \t]*(?:export[ \t]+)?` + identityVariable + `[ \t]*=[ \t]*(?:"([^"]*)"|'([^']*)'|([^#\n]*))`)
+	settingAssignment  = lazyregexp.New(`(?m)^[ \t]*(?:export[ \t]+)?MBX_\w+[ \t]*=`)
+)
+
+// IdentityText returns the text of an identity file. For a relay's environment file, it returns only
+// the identities, so that the other secrets are not passed on.
+func IdentityText(file []byte) string {
+	text := normaliseLines(file)
+	if !settingAssignment().MatchString(text) {
+		return text
+	}
+	var values []string
+	for _, match := range identityAssignment().FindAllStringSubmatch(text, -1) {
+		values = append(values, match[1]+match[2]+match[3])
+	}
+	return strings.Join(values, "\n")
+}
+
+func normaliseLines(file []byte) string {
+	return strings.ReplaceAll(string(input.Text(file)), "\r", "\n")
+}
+
+// ParseIdentities reads the contents of an identity file, or of an environment file that sets
+// MBX_BACKUP_AGE_IDENTITY. Errors name it as path.
 func ParseIdentities(path string, b []byte) ([]age.Identity, error) {
-	b = input.Text(b)
+	if settingAssignment().MatchString(normaliseLines(b)) {
+		path = identityVariable + " in " + path
+	}
+	b = []byte(IdentityText(b))
 	if bytes.HasPrefix(b, []byte(ageHeader)) || bytes.HasPrefix(b, []byte("-----BEGIN AGE")) {
 		return nil, fmt.Errorf("the identity file %s is encrypted: decrypt it with age -d into a private file and use that file", path)
 	}
 	var ids []age.Identity
-	for i, line := range strings.Split(strings.ReplaceAll(string(b), "\r", "\n"), "\n") {
+	for i, line := range strings.Split(string(b), "\n") {
 		if line = input.Trim(line); line == "" || line[0] == '#' {
 			continue
 		}

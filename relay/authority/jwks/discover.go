@@ -60,6 +60,27 @@ func (s *keySet) fetchKeys(ctx context.Context) (keys map[string]publicKey, disc
 	return keys, discovered, inStep("discovered jwks_uri", err)
 }
 
+// checkIssuerSlash returns an error if a discovery document differs from the configured issuer only in
+// a final slash. The keys are found either way, but every token would be refused. No other result of
+// discovery matters to a relay that has found its keys, and an issuer on another host is not contacted.
+func (s *keySet) checkIssuerSlash(ctx context.Context) error {
+	if !sameHost(s.issuer, s.url) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	defer cancel()
+	if _, err := s.fetcher.discoverKeysURL(ctx, s.issuer); errors.Is(err, errIssuerSlash) {
+		return err
+	}
+	return nil
+}
+
+func sameHost(a, b string) bool {
+	first, errFirst := url.Parse(a)
+	second, errSecond := url.Parse(b)
+	return errFirst == nil && errSecond == nil && strings.EqualFold(first.Host, second.Host)
+}
+
 func (s *keySet) lastDiscovered() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

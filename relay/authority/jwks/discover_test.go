@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/authority/jwks"
 	"github.com/agentmbx/agentmbx/relay/authority/jwks/jwkstest"
 )
 
@@ -224,4 +225,20 @@ func TestSavedSetOfAnEarlierVersion(t *testing.T) {
 	}))
 	r.restart()
 	r.wantCode("the saved key", r.ed, "")
+}
+
+func TestProbeChecksTheIssuersFinalSlash(t *testing.T) {
+	for _, c := range []struct {
+		configured, published string
+		fails                 bool
+	}{{realm + "/", realm, true}, {realm, realm + "/", true}, {realm, realm, false}, {realm, origin, false}} {
+		r, s := discoveryRig(t, c.configured)
+		o := r.options()
+		o.DenyURL = ""
+		s.pages[o.URL], s.pages[openID] = setOf(r.ed.JWK()), metadata(c.published, certs)
+		err := jwks.Probe(t.Context(), o)
+		if (err != nil) != c.fails || c.fails && !strings.Contains(err.Error(), "trailing slash") {
+			t.Errorf("%+v: got %v", c, err)
+		}
+	}
 }

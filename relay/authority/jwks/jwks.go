@@ -72,7 +72,7 @@ func New(ctx context.Context, o Options) (*Authority, error) {
 }
 
 // Probe fetches the issuer's keys, and fetches and verifies its deny list if there is one.
-// It does not use o.Store.
+// It fails if the issuer spells its URL with another final slash. It does not use o.Store.
 func Probe(ctx context.Context, o Options) error {
 	a, err := newAuthority(o)
 	if err != nil {
@@ -81,6 +81,11 @@ func Probe(ctx context.Context, o Options) error {
 	keys, discovered, err := a.keys.fetchKeys(ctx)
 	if err != nil {
 		return fmt.Errorf("fetch the key set: %w", err)
+	}
+	if discovered == "" {
+		if err := a.keys.checkIssuerSlash(ctx); err != nil {
+			return err
+		}
 	}
 	a.keys.replaceKeys(keys, discovered, a.now())
 	token, err := a.FetchDenials(ctx)

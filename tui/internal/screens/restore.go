@@ -94,7 +94,7 @@ func readIdentity(f kit.Form) (string, error) {
 		}
 	}
 	_, err := backup.ParseIdentities(source, text)
-	return string(input.Text(text)), err
+	return backup.IdentityText(text), err
 }
 
 // restore is one restore of a running relay, from its plan to its outcome.

@@ -7,11 +7,25 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // BindSince adds --since to a command. rows completes "only ... from this time on".
 func BindSince(cmd *cobra.Command, rows string, since *time.Time) {
 	bindPastTime(cmd, "since", "only "+rows+" from this `time` on: an age such as 12h, or YYYY-MM-DD HH:MM (UTC)", since)
+	WarnOfFutureSince(cmd, since)
+}
+
+// WarnOfFutureSince adds a check that warns if --since, which an earlier check has parsed, is in the
+// future. The usual cause is a local time east of UTC.
+func WarnOfFutureSince(cmd *cobra.Command, since *time.Time) {
+	Check(cmd, func([]string) error {
+		if ahead := time.Until(*since); ahead >= time.Second {
+			cmd.PrintErrf("warning: --since is %s, %s in the future: a time is in UTC unless it has an offset such as +02:00\n",
+				display.Time(*since), display.Approx(ahead))
+		}
+		return nil
+	})
 }
 
 // BindPeriod adds --since and --until to a command.

@@ -121,6 +121,7 @@ func TestRelayInit(t *testing.T) {
 	if err := os.RemoveAll(o.dir); err != nil {
 		t.Fatal(err)
 	}
+	o.run(bucket.Env(), append(args, "--dry-run")...).want(t, 0, "would save") // it does not read the bucket
 	o.run(bucket.Env(), args...).want(t, 3, "has backups of the relay key "+key)
 	o.wantNothingSaved()
 	if err := os.Mkdir(o.dir, 0o700); err != nil {

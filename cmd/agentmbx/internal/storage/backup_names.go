@@ -60,7 +60,7 @@ func ResolveBackup(ctx context.Context, warnings io.Writer, s config.Settings, n
 		}
 		lineage := states[offsite.StateName]
 		hasOtherPlaces := location.Shared() || len(lineage) > 0
-		if name == admin.LatestBackup && hasOtherPlaces && s.BackupURL == "" {
+		if admin.IsLatest(name) && hasOtherPlaces && s.BackupURL == "" {
 			if err := checkFolderHasLast(ctx, s, key, states[store.StateBackupWarnings]); err != nil {
 				return "", err
 			}
@@ -72,7 +72,7 @@ func ResolveBackup(ctx context.Context, warnings io.Writer, s config.Settings, n
 // MeansLatest reports whether name, which resolved to source, asks for the newest good backup
 // rather than for a file that is called "latest".
 func MeansLatest(name, source string) bool {
-	return name == admin.LatestBackup && filepath.Base(source) != name
+	return admin.IsLatest(name) && filepath.Base(source) != name
 }
 
 // checkFolderHasLast fails if the backup folder lacks the last backup that the store has a record
@@ -96,7 +96,7 @@ func checkFolderHasLast(ctx context.Context, s config.Settings, key wire.PublicK
 // may be zero if it is unknown. It uses neither the store nor the admin socket.
 func resolveBackupAs(ctx context.Context, warnings io.Writer, s config.Settings, name string, key wire.PublicKey, lineage []byte) (string, error) {
 	return resolveName(s, name, func() (string, error) {
-		if name != admin.LatestBackup {
+		if !admin.IsLatest(name) {
 			list, err := ListBackups(ctx, s, key)
 			if err != nil {
 				return "", err
@@ -126,7 +126,7 @@ func resolveName(s config.Settings, name string, search func() (string, error)) 
 		return filepath.Abs(name)
 	case isFileEntry(inFolder):
 		return filepath.Abs(inFolder)
-	case name == admin.LatestBackup, bucketName().MatchString(name):
+	case admin.IsLatest(name), bucketName().MatchString(name):
 		path, err := search()
 		return path, errkind.FromAdmin(err)
 	}
@@ -172,7 +172,7 @@ func FindBackup(warnings io.Writer, list []backup.Entry, name string) (backup.En
 // backup in the bucket, as its URL would.
 func findListed(warnings io.Writer, list []backup.Entry, name string) (string, error) {
 	e, err := FindBackup(warnings, list, name)
-	if name == admin.LatestBackup || filepath.Base(e.Path) == name {
+	if admin.IsLatest(name) || filepath.Base(e.Path) == name {
 		return e.Path, err
 	}
 	named := slices.DeleteFunc(list, func(e backup.Entry) bool { return !offsite.IsURL(e.Path) || filepath.Base(e.Path) != name })

@@ -134,7 +134,7 @@ func (f *restoreFrom) restoreOnce(r *restorer, ctx context.Context) (receipt bac
 		return receipt, false, r.withBackupNames(ctx, fmt.Errorf("check whether the backup was already restored: %w", err))
 	case used:
 		return f.skip(ctx, r)
-	case f.ownStore && r.s.RestoreSource() == admin.LatestBackup: // this start has just restored it
+	case f.ownStore && admin.IsLatest(r.s.RestoreSource()): // this start has just restored it
 		return receipt, false, f.history.markUsed(r.s)
 	}
 	r.o.Consume, r.o.ConsumeAs = true, r.s.RestoreFrom
@@ -241,7 +241,7 @@ func (r *restorer) resolveSetting(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("%s: %w", name, errOwnFile)
 	}
 	source, err := resolveBackupAs(ctx, io.Discard, r.s, name, r.o.Key, r.lineage)
-	if errors.Is(err, admin.ErrNotFound) && name == admin.LatestBackup && r.s.RekeyFrom != "" { // the new key has no backup yet
+	if errors.Is(err, admin.ErrNotFound) && admin.IsLatest(name) && r.s.RekeyFrom != "" { // the new key has no backup yet
 		keys, listErr := backupKeys(ctx, r.s)
 		if listErr != nil {
 			return "", listErr

@@ -81,7 +81,7 @@ func ExplainStart(ctx context.Context, s config.Settings, err error) error {
 		step = folderLocation{s}.keyStep(ctx)
 	case sqlite.Damaged(err) && !isRestore:
 		step = "to replace it with the newest backup, " + forcedRestoreStep(s)
-	case isRestore && errors.Is(err, fs.ErrNotExist) && s.RestoreSource() == admin.LatestBackup && usesVariables(s):
+	case isRestore && errors.Is(err, fs.ErrNotExist) && admin.IsLatest(s.RestoreSource()) && usesVariables(s):
 		// The backups may all have another key.
 		if key, _ := onlyBackupKey(ctx, s); !key.IsZero() && !hasKey(s, key) {
 			step = keyLostHint(s, "", key.Fingerprint())

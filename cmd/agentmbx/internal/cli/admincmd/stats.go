@@ -37,6 +37,7 @@ The store keeps 49 hours by the minute and 90 days by the hour.`,
 		f, err = statsFilter(since, step, time.Now())
 		return err
 	})
+	cmdutil.WarnOfFutureSince(cmd, &f.Since)
 	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
 		report, err := svc.Stats(ctx, f)
 		return cmdutil.Render(report, printStats), err

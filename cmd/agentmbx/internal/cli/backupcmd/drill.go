@@ -105,7 +105,7 @@ func remoteDrillFile(ctx context.Context, e cmdutil.Streams, svc admin.API, name
 	}
 	if name == filepath.Base(name) {
 		path, err := findListed(ctx, e, svc, name)
-		if name == admin.LatestBackup || !errors.Is(err, admin.ErrNotFound) {
+		if admin.IsLatest(name) || !errors.Is(err, admin.ErrNotFound) {
 			return path, err
 		}
 	}

@@ -148,6 +148,7 @@ func (c *restoreCommand) onRemote(ctx context.Context, name string) error {
 	if !c.asksRelay() {
 		return c.refuseRunning("the relay "+cmdutil.RelayName(c.cmd)+" is selected, but without --restart this command works only on a relay's own machine, with --store-dir", name, "")
 	}
+	noteRemoteFile(c.e, c.target, name)
 	relay, err := c.target.Client()
 	if err != nil {
 		return err

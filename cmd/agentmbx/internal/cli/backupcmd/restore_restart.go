@@ -20,7 +20,6 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
-	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
@@ -159,7 +158,7 @@ func (c *restoreCommand) useShellIdentity(s config.Settings) {
 	c.identityText = s.AgeIdentity
 	if c.Identity == "" && s.AgeIdentityFile != "" {
 		text, _ := safefile.Read(s.AgeIdentityFile, connect.MaxIdentityFile) // the relay reports its own error
-		c.identityText = string(input.Text(text))
+		c.identityText = backup.IdentityText(text)
 	}
 }
 
@@ -173,7 +172,7 @@ func (c *restoreCommand) readIdentity() (string, error) {
 		return "", fmt.Errorf("read the age identities: %w", err)
 	}
 	_, err = backup.ParseIdentities(c.Identity, text)
-	return string(input.Text(text)), err
+	return backup.IdentityText(text), err
 }
 
 // confirm shows the plan and asks. It prints nothing for a script that reads JSON.

@@ -77,7 +77,7 @@ func BindVerify(e cmdutil.Streams, cmd *cobra.Command, asJob bool) *cobra.Comman
 		if asJob || target.Remote() {
 			noteRemoteFile(e, target, name)
 			return target.With(ctx, e, func(svc admin.API) error {
-				if name == admin.LatestBackup { // a relay before 0.10.0 does not know this name
+				if admin.IsLatest(name) { // a relay before 0.10.0 does not know this name
 					if name, err = findListed(ctx, e, svc, name); err != nil {
 						return err
 					}
@@ -113,10 +113,11 @@ func findListed(ctx context.Context, e cmdutil.Streams, svc admin.API, name stri
 	return entry.Path, errkind.FromAdmin(err)
 }
 
-// noteRemoteFile prevents a check of a remote relay's file from passing for one of a local copy.
+// noteRemoteFile prevents a remote relay's file from being taken for a local copy of the same name.
 func noteRemoteFile(e cmdutil.Streams, target *connect.Target, file string) {
 	if _, err := os.Stat(file); err == nil && target.Remote() {
-		fmt.Fprintln(e.Err, "note: FILE names a file on the remote relay's machine; for the one on this machine, use --store-dir")
+		fmt.Fprintln(e.Err, "note: FILE names a file on the remote relay's machine; for the one on this machine, use --store-dir, "+
+			"or first copy it and its manifest to the relay's bucket or backup folder")
 	}
 }
 

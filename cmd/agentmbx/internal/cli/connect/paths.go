@@ -63,6 +63,6 @@ func attachIdentity(ctx context.Context, svc admin.API, q *jobs.Request) error {
 	if err != nil {
 		return errkind.FromAdmin(fmt.Errorf("read the age identities: %w", err))
 	}
-	q.Secret = append(text, '\n') // never empty, which would mean no file
+	q.Secret = []byte(backup.IdentityText(text) + "\n") // never empty, which would mean no file
 	return nil
 }

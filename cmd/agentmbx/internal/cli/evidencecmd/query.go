@@ -27,13 +27,13 @@ IBEX_RELAY_SQLITE_PATH. Only the JSON output includes payloads.`,
   agentmbx evidence query --type relay. --since 24h --json-lines`,
 	}
 	var f sink.Filter
-	var file, org, since, until string
+	var file, org, until string
 	cmdutil.File.FlagVar(cmd, &file, "file", "", "SQLite sink `file`; overrides IBEX_RELAY_SQLITE_PATH")
 	cmdutil.Word.FlagVar(cmd, &org, "org", "", "only events of the organisation with this `UUID`")
 	cmd.Flags().StringVar(&f.Type, "type", "", "only events of this `type`, or with a prefix that ends in a dot, such as relay.")
 	cmd.Flags().StringVar(&f.Aggregate, "aggregate", "", "only events with this aggregate `id`")
 	cmd.Flags().StringVar(&f.Session, "session", "", "only events of the session with this `id`")
-	cmd.Flags().StringVar(&since, "since", "", "only events since this `time` (UTC unless it has an offset) or age, such as 7d")
+	cmdutil.BindSince(cmd, "events", &f.Since)
 	cmd.Flags().StringVar(&until, "until", "", "only events before this `time` or age")
 	l := cmdutil.BindListing(cmd, "before")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
@@ -41,9 +41,6 @@ IBEX_RELAY_SQLITE_PATH. Only the JSON output includes payloads.`,
 			if f.Org, err = parseOrg(org); err != nil {
 				return err
 			}
-		}
-		if f.Since, err = cmdutil.PastTime("--since", since, time.Now()); err != nil {
-			return err
 		}
 		if f.Until, err = cmdutil.PastTime("--until", until, time.Now()); err != nil {
 			return err

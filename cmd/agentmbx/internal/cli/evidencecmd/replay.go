@@ -31,6 +31,7 @@ or has a new version.`,
 		from, err = cmdutil.PastTime("--since", *since, time.Now())
 		return err
 	})
+	cmdutil.WarnOfFutureSince(cmd, &from)
 	return onOutbox(e, cmd).Report(func(ctx context.Context, o outbox, _ []string) (*cmdutil.Result, error) {
 		return runEvidenceReplay(ctx, e, o, f, from)
 	})

@@ -137,7 +137,7 @@ func initRelay(ctx context.Context, r *config.Reader, dryRun bool) (*cmdutil.Res
 		out.Files = append(out.Files, f.Path)
 	}
 	if dryRun { // the tests would write to the bucket and send alerts
-		return cmdutil.Lines(map[string]any{"dry_run": true, "files": out.Files}, "would save "+strings.Join(out.Files, " and ")), refuseUsedBucket(ctx, s, key)
+		return cmdutil.Lines(map[string]any{"dry_run": true, "files": out.Files}, "would save "+strings.Join(out.Files, " and ")), nil
 	}
 	if out.Probes, err = daemon.ProbeServices(ctx, s); err != nil {
 		return nil, errkind.Unhealthy(fmt.Errorf("nothing was saved, because a test failed: %w", err))
