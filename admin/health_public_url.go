@@ -27,6 +27,7 @@ func (l *Local) followPublicURL(ctx context.Context) {
 		l.reachesURL.Store(reached)
 		l.monitor.Report(health.PublicURLFailing, "", problem)
 	}
+	w.Unreached = func(err error) { l.unreachedURL.Store(&err) }
 	w.Run(ctx)
 }
 

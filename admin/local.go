@@ -164,7 +164,8 @@ type Local struct {
 
 	backupWarning atomic.Value // a string
 	commandUpload commandUpload
-	reachesURL    atomic.Bool // see replicaReport
+	reachesURL    atomic.Bool           // see replicaReport
+	unreachedURL  atomic.Pointer[error] // see Setup.PublicURLUnreached
 }
 
 // NewLocal returns a [Local] for a store that this process has open. Scheduled jobs do

@@ -15,6 +15,9 @@ type Setup struct {
 	Rehearsal     bool     `json:"rehearsal,omitempty"` // see Options.Rehearsal
 	// HeartbeatPaused is set while a problem stops the calls of the heartbeat URL.
 	HeartbeatPaused bool `json:"heartbeat_paused,omitempty"`
+	// PublicURLUnreached is why the last request to PublicURL failed, if none has ever succeeded.
+	// That is not a problem by itself, because some networks cannot reach their own address.
+	PublicURLUnreached string `json:"public_url_unreached,omitempty"`
 
 	// These decide how the operator restores a backup.
 	Railway           bool `json:"railway,omitempty"`             // the relay runs on Railway
@@ -29,6 +32,9 @@ func (l *Local) ownSetup() *Setup {
 	}
 	setup := l.o.Setup()
 	setup.HeartbeatPaused = setup.Heartbeat && l.monitor.HeartbeatPaused()
+	if err := l.unreachedURL.Load(); err != nil && *err != nil {
+		setup.PublicURLUnreached = (*err).Error()
+	}
 	return &setup
 }
 

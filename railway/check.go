@@ -66,6 +66,9 @@ type SettingsFacts struct {
 	NoAlerts            bool     // there is no alert channel
 	NoHeartbeat         bool
 	PublicMetrics       bool     // the relay's port serves metrics without a token
+	AdminListen         string   // "" if the admin API has no port
+	AdminTrustProxy     string   // "" unless the admin API is behind a proxy
+	AdminTLS            bool     // the admin API has its own certificate
 	Faults              []string // invalid settings, one line each; the fields above then hold defaults
 }
 
@@ -116,6 +119,8 @@ type RelayFacts struct {
 	Problems []string
 	Replicas int // live ones, on PostgreSQL
 
+	PublicURLUnreached string // why the public URL has never reached the relay
+
 	Calls, Cloudflare int64 // all host requests, and those with Cloudflare's header
 }
 
@@ -157,7 +162,7 @@ func Check(f Facts) []Finding {
 		store = []func(){c.checkNoVolume, c.checkDatabase, c.checkDatabaseKey, c.checkDatabaseBackups}
 		deployment = []func(){c.checkHealthTimeout, c.checkReplicaCount, c.checkDockerfile}
 	}
-	service := []func(){c.checkBackupAge, c.checkDrillAge, c.checkPort, c.checkBind, c.checkPublicURL, c.checkTrustProxy, c.checkLogFormat, c.checkMonitoring, c.checkSMTP, c.checkDraining}
+	service := []func(){c.checkBackupAge, c.checkDrillAge, c.checkPort, c.checkBind, c.checkPublicURL, c.checkTrustProxy, c.checkAdminDomain, c.checkLogFormat, c.checkMonitoring, c.checkSMTP, c.checkDraining}
 	for _, check := range slices.Concat(store, service, deployment, []func(){c.checkRelay, c.checkReady}) {
 		check()
 	}

@@ -43,6 +43,9 @@ func (c *checker) checkPublicURL() {
 		c.fail("public URL", "not set, but account tokens require it as their audience", "add a domain to the service, or set MBX_RELAY_PUBLIC_URL")
 	case unset:
 		c.warn("public URL", "not set, because the service has no domain", "add a domain to the service, or set MBX_RELAY_PUBLIC_URL")
+	case c.Relay.PublicURLUnreached != "":
+		c.warn("public URL", c.Settings.PublicURL+" has not reached the relay yet: "+c.Relay.PublicURLUnreached,
+			fmt.Sprintf("add the domain to the service with the target port %d, and create both its CNAME and its TXT record; after a deploy or a change, wait a minute", c.Settings.Port))
 	case u.Scheme != "https":
 		c.warn("public URL", c.Settings.PublicURL+" does not use HTTPS", "set MBX_RELAY_PUBLIC_URL to the https URL that hosts use")
 	case domain != "" && !strings.EqualFold(u.Hostname(), domain):

@@ -73,6 +73,10 @@ func onDatabase(change func(*railway.Facts)) func(*railway.Facts) {
 	}
 }
 
+func withAdmin(listen, trustProxy string) func(*railway.Facts) {
+	return func(f *railway.Facts) { f.Settings.AdminListen, f.Settings.AdminTrustProxy = listen, trustProxy }
+}
+
 func denied(path string) error {
 	return &fs.PathError{Op: "stat", Path: path, Err: syscall.EACCES}
 }
@@ -104,6 +108,21 @@ var checkCases = []struct {
 	{"database down", onDatabase(withoutStore(func(f *railway.Facts) { f.Store.Fault = errors.New("the database is unavailable") }))},
 	{"empty database", onDatabase(withoutStore(func(f *railway.Facts) { f.Settings.RestoreIfEmpty = false }))},
 	{"empty database with init", onDatabase(withoutStore(func(f *railway.Facts) { f.Settings.RestoreIfEmpty, f.Settings.Init = false, true }))},
+	{"public URL that never worked", func(f *railway.Facts) { f.Relay.PublicURLUnreached = "it returned status 404" }},
+	{"admin domain", withAdmin("0.0.0.0:7375", "real-ip")},
+	{"admin domain behind Cloudflare", withAdmin(":7375", "cloudflare")},
+	{"admin domain with xff", withAdmin("[::]:7375", "xff")},
+	{"admin API on the mail port", withAdmin("0.0.0.0:8080", "real-ip")},
+	{"admin API on any port", withAdmin("0.0.0.0:0", "real-ip")},
+	{"admin proxy without a listener", withAdmin("", "real-ip")},
+	{"admin proxy with a loopback listener", withAdmin("localhost:7375", "real-ip")},
+	{"admin API for a tunnel", withAdmin("127.0.0.1:7375", "")},
+	{"admin API without TLS or a proxy", withAdmin("0.0.0.0:7375", "")},
+	{"admin API with a certificate", func(f *railway.Facts) { f.Settings.AdminListen, f.Settings.AdminTLS = "0.0.0.0:7375", true }},
+	{"admin domain with a certificate", func(f *railway.Facts) {
+		withAdmin("0.0.0.0:7375", "real-ip")(f)
+		f.Settings.AdminTLS = true
+	}},
 	{"no volume", func(f *railway.Facts) { f.Platform.Volume = "" }},
 	{"volume not there", func(f *railway.Facts) { f.Volume = railway.Folder{Path: "/data", Err: fs.ErrNotExist} }},
 	{"volume is a file", func(f *railway.Facts) { f.Volume = railway.Folder{Path: "/data", Err: syscall.ENOTDIR} }},

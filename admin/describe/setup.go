@@ -17,9 +17,12 @@ func (list *Facts) addListeners(s *admin.Setup) {
 		list.add("set-up", "not reported by a stopped or an older relay: see agentmbx relay config show --only-set")
 		return
 	}
-	if s.PublicURL == "" {
+	switch {
+	case s.PublicURL == "":
 		list.addAs(admin.SeverityWarning, "public URL", "not set, so invites have no link; set MBX_RELAY_PUBLIC_URL")
-	} else {
+	case s.PublicURLUnreached != "":
+		list.addAs(admin.SeverityWarning, "public URL", s.PublicURL+" (not reached yet: "+s.PublicURLUnreached+")")
+	default:
 		list.add("public URL", s.PublicURL)
 	}
 	host, _, _ := net.SplitHostPort(s.Listen) // "" is not a loopback address

@@ -73,12 +73,12 @@ func TestFailureCountsOnlyOnceTheURLHasWorked(t *testing.T) {
 	testkit.NoError(t, err)
 	t.Cleanup(func() { testkit.NoError(t, st.Close()) })
 	var w *Watcher
-	var result, reported error
+	var result, reported, unreached error
 	peerReaches := false
 	start := func(url string) {
 		w = &Watcher{URL: url, Store: st, Now: clock.Now, Log: slog.New(slog.DiscardHandler),
 			Probe: func(context.Context) error { return result }, PeerReaches: func(context.Context) bool { return peerReaches },
-			Report: func(_ bool, err error) { reported = err }}
+			Report: func(_ bool, err error) { reported = err }, Unreached: func(err error) { unreached = err }}
 	}
 	errDown := errors.New("down")
 	probe := func(when string, after time.Duration, err, want error) {
@@ -90,13 +90,16 @@ func TestFailureCountsOnlyOnceTheURLHasWorked(t *testing.T) {
 	}
 	start("https://a.example")
 	probe("at the first start", 0, errDown, nil)
+	testkit.Equal(t, "why it was never reached", unreached, errDown)
 	probe("on a network that cannot reach it", time.Hour, errDown, nil)
 	probe("when it works", 0, nil, nil)
+	testkit.Equal(t, "why it was never reached, once it works", unreached, nil)
 	probe("under load", 0, errBusy, nil)
 	probe("once it has worked", 0, errDown, errDown)
 
 	start("https://a.example")
 	probe("while a new process gets its route", 0, errDown, nil)
+	testkit.Equal(t, "why it was never reached, after a restart", unreached, nil)
 	probe("if that never happens", startGrace, errDown, errDown)
 	peerReaches = true
 	probe("while it works for another replica", 0, errDown, nil)
@@ -105,6 +108,11 @@ func TestFailureCountsOnlyOnceTheURLHasWorked(t *testing.T) {
 	start("https://b.example")
 	probe("at the start with another URL", 0, errDown, nil)
 	probe("with another URL", time.Hour, errDown, nil)
+	testkit.Equal(t, "why the other URL was never reached", unreached, errDown)
+	peerReaches = true
+	probe("with another URL that works for another replica", 0, errDown, nil)
+	testkit.Equal(t, "why it was never reached, although a replica reaches it", unreached, nil)
+	peerReaches = false
 
 	log := func(ops ...string) {
 		for _, op := range ops {

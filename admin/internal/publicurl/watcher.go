@@ -43,9 +43,11 @@ type Watcher struct {
 	PeerReaches func(context.Context) bool
 	// Report gets the result of each probe that counts. A failure that is no problem has no error.
 	Report func(reached bool, problem error)
-	Store  capability.Backend
-	Log    *slog.Logger
-	Now    func() time.Time
+	// Unreached gets the error of each probe while the URL has never worked, and otherwise nil.
+	Unreached func(error)
+	Store     capability.Backend
+	Log       *slog.Logger
+	Now       func() time.Time
 
 	began    time.Time // the first probe
 	worked   bool      // for this process
@@ -73,9 +75,15 @@ func (w *Watcher) probeOnce(ctx context.Context) (pause time.Duration) {
 		return 0
 	}
 	fault.Task(w.Log, "record that the public URL works", errStore)
-	switch {
-	case errors.Is(err, errBusy):
+	if errors.Is(err, errBusy) {
 		return probeEvery
+	}
+	if w.worked || w.recorded || w.PeerReaches(ctx) {
+		w.Unreached(nil)
+	} else {
+		w.Unreached(err)
+	}
+	switch {
 	case err == nil:
 		w.Report(true, nil)
 		return probeEvery

@@ -105,6 +105,7 @@ func gatherFacts(ctx context.Context, e cmdutil.Streams, s config.Settings, now 
 		LogFormat: s.LogFormat, Hosted: s.Accounts.Hosted(), Init: s.Platform.Init, RestoreFrom: s.RestoreFrom,
 		BackupURL: s.BackupURL, RestoreIfEmpty: s.RestoreIfEmpty, Recovery: s.CheckRecovery(),
 		NoHeartbeat: s.HeartbeatURL == "", PublicMetrics: s.Metrics.Serve == config.MetricsOpen && s.Metrics.Token == api.TokenHash{},
+		AdminListen: s.Admin.Listen, AdminTrustProxy: s.Admin.TrustProxy, AdminTLS: s.Admin.TLSCert != "",
 	}}
 	channels, smtp := alertChannels(s.Alerts)
 	f.Settings.NoAlerts, f.Settings.SMTPChannels = channels == 0, smtp
@@ -224,6 +225,9 @@ func readRelayStatus(ctx context.Context, c admin.API, f *railway.Facts) {
 	f.Relay = railway.RelayFacts{Running: true, Version: st.Version, Problems: st.Problems, Replicas: st.Replicas}
 	if st.Edge != nil {
 		f.Relay.Calls, f.Relay.Cloudflare = st.Edge.Calls, st.Edge.Cloudflare
+	}
+	if st.Setup != nil {
+		f.Relay.PublicURLUnreached = st.Setup.PublicURLUnreached
 	}
 	f.Key.Store = st.Fingerprint
 	for job, age := range map[string]*railway.AgeFacts{admin.JobBackup: &f.Backup, admin.JobDrill: &f.Drill} {
