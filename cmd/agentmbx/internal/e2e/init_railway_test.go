@@ -290,3 +290,78 @@ func TestRailwaySetupResumes(t *testing.T) {
 		}
 	})
 }
+
+// runningRelay is the listing of a service that has a relay on a volume, without the closing brace.
+const runningRelay = `LISTING={"MBX_RELAY_KEY": null, "MBX_RELAY_AUTHORITY": "approval", "RAILWAY_VOLUME_MOUNT_PATH": "/data", "RAILWAY_PUBLIC_DOMAIN": "relay.example"`
+
+func TestRailwayInitNamesWhatItReplaces(t *testing.T) {
+	t.Parallel()
+	const newHeartbeat, noEnv = "MBX_HEARTBEAT_URL=http://127.0.0.1:1/s3cret-new", "MBX_ALERTS="
+	for _, tt := range []struct{ listed, env, flag, want string }{
+		{`"MBX_HEARTBEAT_URL": "http://127.0.0.1:1/s3cret"`, newHeartbeat, "--private-metrics",
+			"MBX_HEARTBEAT_URL, which was a secret; the new value is from this shell's environment"},
+		{`"MBX_HEARTBEAT_URL": null`, newHeartbeat, "--json", `"was": "a sealed value"`},
+		{`"MBX_HEARTBEAT_URL": "http://127.0.0.1:1/s3cret-new"`, newHeartbeat, "--private-metrics", ""},
+		{`"MBX_ALERTS": "channels: {pager: {type: webhook, url: 'http://127.0.0.1:1/s3cret'}, chat: {type: webhook, url: 'http://127.0.0.1:1/s3cret'}}"`,
+			`MBX_ALERTS={"channels": {"ops": {"type": "webhook", "url": "http://127.0.0.1:1/s3cret"}}}`, "--dry-run",
+			"replaces     MBX_ALERTS, which was the alert settings for chat, pager"},
+		{`"MBX_RELAY_TRUST_PROXY": "xff"`, noEnv, "--cloudflare", "replaced     MBX_RELAY_TRUST_PROXY, which was xff"},
+		{`"TZ": "UTC"`, noEnv, absentRelay, "MBX_RELAY_PUBLIC_URL, which was https://relay.example by default"},
+		{`"TZ": "UTC"`, noEnv, "--cloudflare", ""},
+	} {
+		r := newLinkedFolder(t).init([]string{tt.env, runningRelay + ", " + tt.listed + "}"}, tt.flag)
+		r.want(t, 0, tt.want)
+		if tt.want == "" && strings.Contains(r.out, "replaced") {
+			t.Errorf("%s on %s: got %s; want nothing replaced", tt.flag, tt.listed, r.out)
+		}
+	}
+}
+
+func TestRailwaySetupGivesTheStepsOfAMove(t *testing.T) {
+	t.Parallel()
+	forEachRailwaySetup(t, func(t *testing.T, setUp railwaySetup) {
+		r := setUp(newLinkedFolder(t), []string{runningRelay + "}"}, "--database=Postgres")
+		wantSubstrings(t, r.out+r.errw, "do not redeploy yet", "useDatabase", "docs/deploy/postgresql.md")
+		if r.code != 0 || strings.Contains(r.out, "railway redeploy") {
+			t.Errorf("got %+v; want success, and no advice to redeploy", r)
+		}
+		r = setUp(newLinkedFolder(t), []string{runningRelay + `, "MBX_RELAY_DATABASE_URL": null}`}, "--database=Postgres HA")
+		if r.code != 0 || strings.Contains(r.out+r.errw, "useDatabase") {
+			t.Errorf("got %+v; want no move for a relay that has a database", r)
+		}
+	})
+}
+
+func TestRailwayInitNotesSharedKeys(t *testing.T) {
+	t.Parallel()
+	const note = "a key that was already in this folder"
+	f := newLinkedFolder(t)
+	if r := f.init(nil, absentRelay); r.code != 0 || strings.Contains(r.out, note) {
+		t.Errorf("got %+v; want no note for the first service", r)
+	}
+	f.state = t.TempDir()
+	f.init(nil, absentRelay).want(t, 0, note)
+}
+
+func TestRailwayInitAdminDomain(t *testing.T) {
+	t.Parallel()
+	const domain = "--admin-domain=admin.relay.example"
+	f, existing := newLinkedFolder(t), []string{runningRelay + "}"}
+	f.init(existing, "--admin-cloudflare").want(t, 2, "requires --admin-domain")
+	f.init(existing, "--admin-domain=http://admin.relay.example:7375").want(t, 2, "use a domain name")
+	f.init(existing, "--admin-domain=https://Relay.example/").want(t, 2, "the domain that hosts use")
+	f.init([]string{runningRelay + `, "PORT": "7375"}`}, domain).want(t, 3, "is the service's PORT")
+	f.init([]string{runningRelay + `, "MBX_ADMIN_TLS_CERT": "/data/admin.pem"}`}, domain).want(t, 3, "forwards plain HTTP")
+	testkit.Equal(t, "variables after the refusals", len(f.variables()), 0)
+
+	r := f.init(existing, domain, "--cloudflare")
+	wantSubstrings(t, r.out, "railway up --ci", "railway domain admin.relay.example --port 7375", "tokens create owner", "--url https://admin.relay.example")
+	f.wantVariables(map[string]string{"MBX_ADMIN_LISTEN": "0.0.0.0:7375", "MBX_ADMIN_TRUST_PROXY": "real-ip", "MBX_RELAY_PUBLIC_URL": "https://relay.example"})
+
+	f.init([]string{runningRelay + `, "MBX_ADMIN_LISTEN": "127.0.0.1:9000"}`}, domain, "--admin-cloudflare").want(t, 0, "--port 9000")
+	f.wantVariables(map[string]string{"MBX_ADMIN_LISTEN": "0.0.0.0:9000", "MBX_ADMIN_TRUST_PROXY": "cloudflare"})
+
+	f = newLinkedFolder(t)
+	f.init(nil, absentRelay, "--admin-domain=relay.up.railway.app").want(t, 0, "the target port 7375")
+	f.wantVariables(map[string]string{"MBX_ADMIN_TRUST_PROXY": "real-ip", "MBX_RELAY_INIT": "1"})
+}

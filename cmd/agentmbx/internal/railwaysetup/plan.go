@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay"
@@ -29,6 +30,7 @@ const (
 	EnvDenyURL   = "MBX_RELAY_DENY_URL"
 	EnvHeartbeat = "MBX_HEARTBEAT_URL"
 	EnvBucket    = "MBX_BACKUP_URL"
+	EnvAlerts    = "MBX_ALERTS"
 	envPublicURL = "MBX_RELAY_PUBLIC_URL"
 	envMetrics   = "MBX_METRICS"
 )
@@ -200,6 +202,9 @@ func (g groups) existingSteps(o Options) []step {
 			step{when: anyOf(EnvBucket), unless: isEncryption, refusal: mayHaveIdentity},
 			step{unless: isEncryption, set: g.encryption})
 	}
+	if o.Database != "" {
+		existing = append(existing, step{unless: anyOf(config.EnvDatabaseURL), note: storeMustMove})
+	}
 	return slices.Concat(existing, g.defaults, []step{
 		{set: g.asked},
 		{note: "The service already has a relay. Its keys, who may enrol and " + EnvInit + " stay as they are."},
@@ -216,6 +221,11 @@ const (
 		" to its recipient; if not, set " + EnvIdentity + " with railway variable set --stdin; then run this again"
 	keyWasListed = "The service already had a key, so an empty start was not allowed. For a new relay, set " + EnvInit + " to 1 for the first deploy only. " +
 		"To recover a relay instead, check that the service has that relay's bucket, age identity and authority."
+	storeMustMove = "WARNING: do not redeploy yet. A relay with a SQLite store on its volume does not start with an empty database. To move the store:\n" +
+		"  1. Take a backup and run a drill. The relay must have a bucket, from which the first replica restores.\n" +
+		"  2. Set useDatabase in .railway/railway.ts, and run railway config apply, which detaches the volume.\n" +
+		"  3. Redeploy. Hosts resend the mail that is newer than the backup.\n" +
+		`See "An existing relay on Railway" in docs/deploy/postgresql.md. To stay on SQLite, run railway variable delete ` + config.EnvDatabaseURL + "."
 	nothingChanged = "nothing was changed: "
 )
 

@@ -106,6 +106,10 @@ func (s Service) Settings(changes map[string]string) (config.Settings, error) {
 			variables[name] = standIns[name]
 		}
 	}
+	key, isListed := s.Variables[EnvKey]
+	if isSealed := isListed && key == ""; isSealed && variables[config.EnvDatabaseURL] == standIns[config.EnvDatabaseURL] {
+		delete(variables, config.EnvDatabaseURL) // a database would be refused for lack of the key
+	}
 	variables[envPublicURL] = Service{Variables: variables}.PublicURL()
 	settings, err := config.ParseVariables(variables)
 	if err != nil {

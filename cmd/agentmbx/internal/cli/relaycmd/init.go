@@ -51,13 +51,15 @@ store, and 5 if a test fails.
 With --railway, it asks the same, saves the keys in relay.key and backup.key, and sets
 the linked service's variables with the Railway CLI, without deploying. It uses key files
 that exist. If the service has a relay, it sets only what you ask for: it never replaces a
-key, changes who may enrol or allows an empty start. See docs/deploy/railway.md.`,
+key, changes who may enrol or allows an empty start. It names every value that it replaces,
+and asks first on a terminal. See docs/deploy/railway.md.`,
 		Example: `  sudo agentmbx relay init
   agentmbx relay init --public-url https://relay.example
   agentmbx relay init --public-url https://relay.example --bucket s3://my-bucket/relay \
     --s3-endpoint https://s3.example.com --alert slack --alert-url-file slack-url.txt
   agentmbx relay init --railway --public-url https://relay.example --cloudflare \
-    --issuer https://accounts.example --alert slack --heartbeat`,
+    --issuer https://accounts.example --alert slack --heartbeat
+  agentmbx relay init --railway --admin-domain admin.relay.example`,
 	}
 	q := newQuestions(e, cmd)
 	dryRun := cmd.Flags().Bool("dry-run", false, "check the settings, but test no service and save nothing")

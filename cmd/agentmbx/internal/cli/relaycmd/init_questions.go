@@ -47,6 +47,9 @@ type questions struct {
 	onRailway bool
 	service   railwaysetup.Service // zero unless onRailway
 	options   railwaysetup.Options
+	admin     railwaysetup.AdminDomain
+	fromShell []string // the variables that come from this process's environment
+	yes       bool
 
 	earlier, given answers // of a failed run, and of this one
 }

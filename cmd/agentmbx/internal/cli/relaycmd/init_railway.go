@@ -26,8 +26,11 @@ func (q *questions) bindRailwayFlags() {
 	cmdutil.File.FlagVar(q.cmd, &q.options.KeyFile, "key", relay.KeyFile, "with --railway: `file` for the relay's private key")
 	cmdutil.File.FlagVar(q.cmd, &q.options.IdentityFile, "identity", "backup.key", "with --railway: `file` for the age identity")
 	cmdutil.Word.FlagVar(q.cmd, &q.options.Database, "database", "", "with --railway: `name` of the project's PostgreSQL service")
+	cmdutil.Word.FlagVar(q.cmd, &q.admin.Name, "admin-domain", "", "with --railway: `name` of a second domain, on which to serve the admin API")
+	q.cmd.Flags().BoolVar(&q.admin.Cloudflare, "admin-cloudflare", false, "with --admin-domain: Cloudflare proxies that domain")
+	q.cmd.Flags().BoolVar(&q.yes, "yes", false, "with --railway: replace the service's values without asking")
 	cmdutil.Check(q.cmd, func([]string) error {
-		unusable, why := []string{"key", "identity", "database"}, "requires --railway"
+		unusable, why := []string{"key", "identity", "database", "admin-domain", "admin-cloudflare", "yes"}, "requires --railway"
 		if q.onRailway {
 			q.reader.IgnoreFiles()
 			unusable, why = []string{"store-dir", "config", "port", "bind", "tls-cert", "tls-key"}, "does not apply to Railway: leave it out"
@@ -38,6 +41,9 @@ func (q *questions) bindRailwayFlags() {
 		if filepath.Clean(q.options.KeyFile) == filepath.Clean(q.options.IdentityFile) {
 			return errkind.Usage(errors.New("--key and --identity must name different files"))
 		}
+		if err := q.parseAdminDomain(); err != nil {
+			return err
+		}
 		if q.cmd.Flags().Changed("database") {
 			return railwaysetup.CheckDatabaseName(q.options.Database)
 		}
@@ -45,20 +51,36 @@ func (q *questions) bindRailwayFlags() {
 	})
 }
 
+func (q *questions) parseAdminDomain() error {
+	if !q.cmd.Flags().Changed("admin-domain") {
+		if q.admin.Cloudflare {
+			return errkind.Usage(errors.New("--admin-cloudflare requires --admin-domain"))
+		}
+		return nil
+	}
+	name, err := railwaysetup.ParseDomain(q.admin.Name)
+	if err != nil {
+		return cmdutil.BadValue("--admin-domain", q.admin.Name, err)
+	}
+	q.admin.Name = name
+	return nil
+}
+
 // railwayResult is the output of "relay init --railway --json".
 type railwayResult struct {
-	DryRun      bool                  `json:"dry_run,omitempty"`
-	Service     string                `json:"service,omitempty"`
-	Environment string                `json:"environment,omitempty"`
-	New         bool                  `json:"new"` // the service had no relay
-	PublicURL   string                `json:"public_url,omitempty"`
-	Authority   string                `json:"authority,omitempty"`   // "" if it is not listed
-	Fingerprint string                `json:"fingerprint,omitempty"` // "" if the key is not listed, or not saved yet
-	Probes      []daemon.ServiceProbe `json:"probes,omitempty"`
-	Files       []string              `json:"files"`     // of the keys that were set
-	Variables   []string              `json:"variables"` // names only
-	Notes       []string              `json:"notes,omitempty"`
-	Next        []string              `json:"next,omitempty"` // commands
+	DryRun      bool                       `json:"dry_run,omitempty"`
+	Service     string                     `json:"service,omitempty"`
+	Environment string                     `json:"environment,omitempty"`
+	New         bool                       `json:"new"` // the service had no relay
+	PublicURL   string                     `json:"public_url,omitempty"`
+	Authority   string                     `json:"authority,omitempty"`   // "" if it is not listed
+	Fingerprint string                     `json:"fingerprint,omitempty"` // "" if the key is not listed, or not saved yet
+	Probes      []daemon.ServiceProbe      `json:"probes,omitempty"`
+	Files       []string                   `json:"files"`     // of the keys that were set
+	Variables   []string                   `json:"variables"` // names only
+	Replaced    []railwaysetup.Replacement `json:"replaced,omitempty"`
+	Notes       []string                   `json:"notes,omitempty"`
+	Next        []string                   `json:"next,omitempty"` // commands
 }
 
 // initRailway sets up the linked Railway service. It changes nothing until every check has passed.
@@ -81,8 +103,13 @@ func initRailway(ctx context.Context, q *questions, dryRun bool) (_ *cmdutil.Res
 		New: q.service.IsNew(), Authority: cmp.Or(values[railwaysetup.EnvAuthority], q.service.Variables[railwaysetup.EnvAuthority]),
 		Files: []string{}, Variables: slices.AppendSeq([]string{}, maps.Keys(values)), Notes: changes.Notes}
 	slices.Sort(out.Variables)
+	out.Replaced = q.service.Replacements(values, q.fromShell)
 	for _, f := range keys {
 		out.Files = append(out.Files, f.Path)
+	}
+	if slices.ContainsFunc(keys, func(f railwaysetup.KeyFile) bool { return f.Exists }) {
+		out.Notes = append(out.Notes, "This service gets a key that was already in this folder. If another relay uses that key, "+
+			"give this one its own with --key and --identity: see docs/reference/railway.md#a-second-service.")
 	}
 	s, err := out.checkSettings(q.service, values)
 	if err != nil {
@@ -94,6 +121,9 @@ func initRailway(ctx context.Context, q *questions, dryRun bool) (_ *cmdutil.Res
 	}
 	if dryRun {
 		return cmdutil.Lines(out, out.lines(keys)...), nil
+	}
+	if err := q.confirmReplacements(out.Replaced); err != nil {
+		return nil, err
 	}
 	if err := out.probe(ctx, s, q.options.Given); err != nil {
 		return nil, err
@@ -115,14 +145,42 @@ func initRailway(ctx context.Context, q *questions, dryRun bool) (_ *cmdutil.Res
 	if err := changes.Apply(ctx); err != nil {
 		return nil, err
 	}
-	out.Next = []string{"railway redeploy --yes"}
-	if s.Platform.Init {
-		out.Next = []string{"railway up --ci", "railway variable delete " + railwaysetup.EnvInit, "railway up --ci",
-			"railway ssh -- agentmbx relay backup", "railway ssh -- agentmbx relay drill", "railway ssh -- agentmbx railway check"}
-	} else if out.New {
-		out.Next = []string{"railway up --ci"}
-	}
+	out.Next = q.nextOnRailway(s, values)
 	return cmdutil.Lines(out, out.lines(keys)...), nil
+}
+
+// confirmReplacements asks on a terminal. A script that passes --public-url expects no question,
+// so it is asked only about a value that it may have inherited by accident.
+func (q *questions) confirmReplacements(list []railwaysetup.Replacement) error {
+	canAsk := cmdutil.Interactive(q.e.In) && !q.inputEnded
+	mustAsk := q.asksQuestions() || slices.ContainsFunc(list, func(r railwaysetup.Replacement) bool { return r.FromShell })
+	if len(list) == 0 || q.yes || !canAsk || !mustAsk {
+		return nil
+	}
+	fmt.Fprintln(q.e.Err, "This replaces these values of the Railway service:")
+	for _, r := range list {
+		fmt.Fprintln(q.e.Err, "  "+cmdutil.Printable(r.String()))
+	}
+	return new(cmdutil.ActionFlags).Ask(q.e)
+}
+
+// nextOnRailway returns the commands that follow the changes.
+func (q *questions) nextOnRailway(s config.Settings, changes map[string]string) (next []string) {
+	const deploy, backup, drill = "railway up --ci", "railway ssh -- agentmbx relay backup", "railway ssh -- agentmbx relay drill"
+	switch {
+	case q.service.LeavesVolume(changes): // a note gives the rest, which begins with an edit
+		return []string{backup, drill}
+	case s.Platform.Init:
+		next = []string{deploy, "railway variable delete " + railwaysetup.EnvInit, deploy, backup, drill, "railway ssh -- agentmbx railway check"}
+	case q.service.IsNew(), q.admin.Name != "": // the deployed image may predate the admin domain
+		next = []string{deploy}
+	default:
+		next = []string{"railway redeploy --yes"}
+	}
+	if q.admin.Name != "" {
+		next = append(next, q.admin.Commands(q.service)...)
+	}
+	return next
 }
 
 // planRailway returns the changes that the flags, answers and environment ask for.
@@ -139,12 +197,18 @@ func (q *questions) planRailway() (changes railwaysetup.Changes, keys []railways
 	for _, name := range slices.Sorted(maps.Keys(environment)) {
 		if q.takesFromEnvironment(name, given) {
 			given[name] = environment[name]
+			q.fromShell = append(q.fromShell, name)
 		} else {
 			ignored = append(ignored, name)
 		}
 	}
 	delete(given, railwaysetup.EnvKey) // LoadKeys compares these with their files
 	delete(given, railwaysetup.EnvIdentity)
+	if q.admin.Name != "" {
+		if err := q.admin.AddVariables(given, q.service); err != nil {
+			return changes, nil, err
+		}
+	}
 	q.options.Given = given
 	switch {
 	case q.cmd.Flags().Changed("identity"):
@@ -155,6 +219,9 @@ func (q *questions) planRailway() (changes railwaysetup.Changes, keys []railways
 	}
 	if changes, err = railwaysetup.NewPlan(q.options).For(q.service); err != nil {
 		return changes, nil, err
+	}
+	if q.admin.Name != "" {
+		changes.Notes = append(changes.Notes, q.admin.Notes(q.service)...)
 	}
 	if len(ignored) > 0 {
 		changes.Notes = append(changes.Notes, "Not copied from this shell's environment: "+strings.Join(ignored, ", ")+".")
@@ -175,7 +242,7 @@ func (q *questions) takesFromEnvironment(name string, flags map[string]string) b
 	case isOfBucket:
 		return flags[railwaysetup.EnvBucket] != ""
 	}
-	return name == "MBX_ALERTS" || name == railwaysetup.EnvHeartbeat
+	return name == railwaysetup.EnvAlerts || name == railwaysetup.EnvHeartbeat
 }
 
 // checkSettings returns the settings that the service will have. An existing relay's may depend on
@@ -199,7 +266,7 @@ func (o *railwayResult) probe(ctx context.Context, s config.Settings, given map[
 	if given[railwaysetup.EnvBucket] != "" {
 		tested.BackupURL, tested.S3 = s.BackupURL, s.S3
 	}
-	if given["MBX_ALERTS"] != "" {
+	if given[railwaysetup.EnvAlerts] != "" {
 		tested.Alerts = s.Alerts
 	}
 	if o.Probes, err = daemon.ProbeServices(ctx, tested); err != nil {
@@ -253,9 +320,9 @@ func (o railwayResult) lines(keys []railwaysetup.KeyFile) (lines []string) {
 	for _, p := range o.Probes {
 		add("tested", p.String())
 	}
-	saved, set := "saved", "set"
+	saved, set, replaced := "saved", "set", "replaced"
 	if o.DryRun {
-		saved, set = "would save", "would set"
+		saved, set, replaced = "would save", "would set", "replaces"
 	}
 	for _, f := range keys {
 		if f.Exists {
@@ -267,11 +334,14 @@ func (o railwayResult) lines(keys []railwaysetup.KeyFile) (lines []string) {
 	for _, name := range o.Variables {
 		add(set, name)
 	}
+	for _, r := range o.Replaced {
+		add(replaced, r.String())
+	}
 	if len(keys) > 0 && !o.DryRun {
 		lines = append(lines, "", "Copy "+strings.Join(o.Files, " and ")+" to a safe place, such as a password manager.", "You cannot restore a backup without the keys.")
 	}
 	for _, note := range o.Notes {
-		lines = append(lines, "", note)
+		lines = append(append(lines, ""), strings.Split(note, "\n")...)
 	}
 	return append(lines, nextLines(o.Next)...)
 }
