@@ -4,12 +4,13 @@ package imagetest
 
 import (
 	"encoding/json"
+	"errors"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
-	"sync/atomic"
+	"sync"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -20,7 +21,8 @@ type builder struct {
 	dir   string
 	mount string // is /mnt during a build, for the stand-ins in testdata
 
-	built atomic.Pointer[image] // since the last call of prepare
+	programs sync.Map // the path of the program that each commit compiles to
+	images   sync.Map // the image of each commit that has been built
 }
 
 // An image is the result of a build.
@@ -58,10 +60,9 @@ func (b *builder) run(args ...string) (string, error) {
 
 var baseImage = regexp.MustCompile(`(?m)^FROM ((alpine|golang):\S+)`)
 
-// prepare commits a stand-in for each base image of a source tree, and makes program the result of compiling it.
-func (b *builder) prepare(t *testing.T, source, program string) {
-	b.built.Store(nil)
-	runScript(t, b.mount, `cp "$1" agentmbx`, program)
+// prepare commits a stand-in for each base image of a source tree, and makes program the result of compiling its commit.
+func (b *builder) prepare(t *testing.T, source, commit, program string) {
+	b.programs.Store(commit, program)
 	for _, from := range baseImage.FindAllStringSubmatch(readFile(t, source, "railway/Dockerfile"), -1) {
 		name := testkit.Must(b.run("from", "scratch"))
 		testkit.Must(b.run("copy", name, b.dir+"/base", "/"))
@@ -73,11 +74,24 @@ func (b *builder) prepare(t *testing.T, source, program string) {
 	}
 }
 
+// build returns the image of the commit that is checked out in source.
 func (b *builder) build(source, dockerfile string) (*image, error) {
-	if cached := b.built.Load(); cached != nil {
-		return cached, nil
+	head, err := output(exec.Command("git", "-C", source, "rev-parse", "HEAD"))
+	if err != nil {
+		return nil, err
 	}
-	_, err := b.run("bud", "--isolation", "chroot", "--pull-never", "--format", "docker", "--volume", b.mount+":/mnt",
+	commit := strings.TrimSpace(head)
+	if cached, ok := b.images.Load(commit); ok {
+		return cached.(*image), nil
+	}
+	program, ok := b.programs.Load(commit)
+	if !ok {
+		return nil, errors.New("no release has the commit " + commit)
+	}
+	if _, err := output(exec.Command("cp", program.(string), b.mount+"/agentmbx")); err != nil {
+		return nil, err
+	}
+	_, err = b.run("bud", "--isolation", "chroot", "--pull-never", "--format", "docker", "--volume", b.mount+":/mnt",
 		"--tag", "relay", "--file", filepath.Join(source, dockerfile), source)
 	if err != nil {
 		return nil, err
@@ -95,7 +109,7 @@ func (b *builder) build(source, dockerfile string) (*image, error) {
 	}
 	result := &built.Docker.Config
 	result.id = built.FromImageID
-	b.built.Store(result)
+	b.images.Store(commit, result)
 	return result, nil
 }
 

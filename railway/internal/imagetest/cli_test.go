@@ -83,6 +83,8 @@ func (p *platform) serveUntil(done <-chan struct{}, listener net.Listener, serve
 // linked is the last of the commands that set a project up.
 const linked = "service link relay"
 
+const sshConfig = "ssh config --alias railway-relay"
+
 // cliCommands lists every form that the imitation accepts, and the command that must precede it.
 // Check the source of Railway's CLI before you add one.
 var cliCommands = []struct {
@@ -102,9 +104,11 @@ var cliCommands = []struct {
 	{`railway redeploy --yes`, linked, (*platform).runRedeploy},
 	{`railway logs --latest --deployment --lines (\d+)`, linked, (*platform).runLogs},
 	{`railway ssh -- (.+)`, linked, (*platform).runShell},
-	{`railway volume files --volume relay-volume (download|upload) (\S+) (\S+)`, linked, (*platform).runCopy},
-	{`ssh -f -N -L (\d+):127.0.0.1:(\d+) INSTANCE_ID@ssh.railway.com`, linked, (*platform).runTunnel},
-	{`ssh -f -L (\d+):127.0.0.1:(\d+) INSTANCE_ID@ssh.railway.com sleep \d+`, linked, (*platform).runTunnel},
+	{`railway volume files --volume relay-volume (download|upload) (/\S+) (/\S+)( --overwrite)?`, linked, (*platform).runCopy},
+	{`railway domain admin\.relay\.example --port (\d+)`, linked, (*platform).runDomain},
+	{`railway ssh config --alias railway-relay`, linked, nil},
+	{`ssh -f -N -L (\d+):127.0.0.1:(\d+) railway-relay`, sshConfig, (*platform).runTunnel},
+	{`ssh -f -L (\d+):127.0.0.1:(\d+) railway-relay sleep \d+`, sshConfig, (*platform).runTunnel},
 }
 
 // Run handles a client's call.
@@ -190,6 +194,9 @@ func (p *platform) runDelete(_ Call, match []string) (Result, error) {
 
 // runUp is the only command that waits for its deployment.
 func (p *platform) runUp(call Call, _ []string) (_ Result, err error) {
+	if p.uploadFails.Load() {
+		return Result{}, errors.New("the upload timed out")
+	}
 	if p.image, err = p.builder.build(call.Dir, p.dockerfile); err != nil {
 		return Result{}, err
 	}
@@ -197,6 +204,13 @@ func (p *platform) runUp(call Call, _ []string) (_ Result, err error) {
 	p.mu.Unlock()
 	defer p.mu.Lock()
 	return Result{}, d.wait()
+}
+
+func (p *platform) runDomain(_ Call, match []string) (Result, error) {
+	if !p.adminPort.CompareAndSwap(nil, &match[1]) {
+		return Result{}, errors.New("the domain is not available")
+	}
+	return Result{}, nil
 }
 
 func (p *platform) runRedeploy(Call, []string) (Result, error) {
@@ -227,7 +241,7 @@ func (p *platform) runShell(_ Call, match []string) (Result, error) {
 }
 
 // runCopy takes a remote path with or without the mount path. An uploaded file belongs to root.
-func (p *platform) runCopy(call Call, match []string) (Result, error) {
+func (p *platform) runCopy(_ Call, match []string) (Result, error) {
 	d, err := p.connectSSH()
 	if err != nil {
 		return Result{}, err
@@ -235,11 +249,11 @@ func (p *platform) runCopy(call Call, match []string) (Result, error) {
 	remote := func(path string) string {
 		return filepath.Join(d.volume, strings.TrimPrefix(path, d.RequiredMountPath))
 	}
-	from, to := remote(match[2]), filepath.Join(call.Dir, match[3])
+	from, to := remote(match[2]), match[3]
 	if match[1] == "upload" {
-		from, to = filepath.Join(call.Dir, match[2]), remote(match[3])
+		from, to = match[2], remote(match[3])
 	}
-	if _, err := os.Stat(to); err == nil {
+	if _, err := os.Stat(to); err == nil && match[4] == "" {
 		return Result{}, fmt.Errorf("%s already exists", match[3])
 	}
 	content, err := os.ReadFile(from)

@@ -3,12 +3,30 @@
 package imagetest
 
 import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
-const guidePage = "docs/deploy/railway.md"
+// guidePages are the pages whose blocks the tests run. Releases up to 0.10.0 have only the first.
+var guidePages = []string{"docs/deploy/railway.md", "docs/deploy/railway-recovery.md", "docs/reference/railway.md"}
+
+func readPages(t *testing.T, source string) (text string) {
+	for _, page := range guidePages {
+		content, err := os.ReadFile(filepath.Join(source, page))
+		if source == repository || !errors.Is(err, fs.ErrNotExist) {
+			testkit.NoError(t, err)
+		}
+		text += string(content)
+	}
+	return text
+}
 
 var headingOrBlock = regexp.MustCompile("(?ms)^#+ ([^\n]+)$|^( *)```\\w*\n(.*?)^ *```$")
 
@@ -18,7 +36,7 @@ type guide map[string][]string
 func readGuide(t *testing.T, source string) guide {
 	g := guide{}
 	var section string
-	for _, match := range headingOrBlock.FindAllStringSubmatch(readFile(t, source, guidePage), -1) {
+	for _, match := range headingOrBlock.FindAllStringSubmatch(readPages(t, source), -1) {
 		heading, indent, text := match[1], match[2], match[3]
 		if heading != "" {
 			section = heading
@@ -33,7 +51,7 @@ func readGuide(t *testing.T, source string) guide {
 func (g guide) blocks(t *testing.T, section string, want int) []string {
 	t.Helper()
 	if got := len(g[section]); got != want {
-		t.Fatalf("%s: got %d blocks under %q; want %d", guidePage, got, section, want)
+		t.Fatalf("got %d blocks under %q in the guide; want %d", got, section, want)
 	}
 	return g[section]
 }
@@ -41,8 +59,8 @@ func (g guide) blocks(t *testing.T, section string, want int) []string {
 // quoted returns a command or message that the guide gives in a sentence, or as part of a block.
 func quoted(t *testing.T, command string) string {
 	t.Helper()
-	if !strings.Contains(readFile(t, repository, guidePage), command) {
-		t.Fatalf("%s lacks %q", guidePage, command)
+	if !strings.Contains(readPages(t, repository), command) {
+		t.Fatalf("the guide lacks %q", command)
 	}
 	return command
 }

@@ -21,11 +21,13 @@ func TestRailwayImage(t *testing.T) {
 	o.hosts = startHosts(t)
 
 	o.step("deploy", o.checkDeployment)
-	o.step("cron backup and drill", o.backUpFromCron)
+	o.step("admin domain", o.addAdminDomain)
+	o.step("cron backup and drill", func() { o.throughAdminDomain(o.backUpFromCron) })
+	o.step("TUI", func() { o.throughAdminDomain(o.restoreUnderTheTUI) })
 	o.step("refused restores", o.makeMistakes)
 	var restored string
-	o.step("restore", func() { restored = o.restore(o.backUpThenChange()) })
-	o.step("undo", func() { o.undo(restored) })
+	o.step("restore", func() { o.throughAdminDomain(func() { restored = o.restore(o.backUpThenChange()) }) })
+	o.step("undo", func() { o.throughAdminDomain(func() { o.undo(restored) }) })
 	o.step("damaged store that serves", o.repairWithForce)
 	o.step("damaged store that cannot start", o.repairWithVariables)
 	o.step("new key", o.replaceKey)
@@ -36,7 +38,8 @@ func TestRailwayImage(t *testing.T) {
 func TestRailwayImageUpgrade(t *testing.T) {
 	o := newOwner(t)
 	old := suiteVariable(t, "MBX_TEST_RELEASE")
-	o.release(old, filepath.Join(old, "bin/agentmbx"))
+	oldCommit := o.release(old, filepath.Join(old, "bin/agentmbx"))
+	o.editConfig()
 	oldGuide := o.guide
 	blocks := oldGuide.blocks(t, "Deploy a relay", 6)
 	o.run(strings.Join(blocks[:3], "\n"))
@@ -47,16 +50,13 @@ func TestRailwayImageUpgrade(t *testing.T) {
 	before := o.takeSnapshot()
 	testkit.Equal(t, "version", before.Version, "0.9.0")
 	o.hosts = startHosts(t)
-	oldBackup, oldCommit := o.backUpThenChange(), strings.TrimSpace(o.run("git rev-parse HEAD"))
+	oldBackup := o.backUpThenChange()
+	latest := suiteVariable(t, "MBX_TEST_LATEST_RELEASE")
+	latestCommit := o.release(latest, filepath.Join(latest, "bin/agentmbx"))
+	o.release(repository, testkit.Program(t))
 
-	o.step("upgrade", func() {
-		o.release(repository, testkit.Program(t))
-		o.follow("Upgrade and roll back", 1)
-		after := o.takeSnapshot()
-		testkit.Equal(o.t, "key", after.Fingerprint, before.Fingerprint)
-		testkit.Equal(o.t, "epoch", after.Epoch, before.Epoch)
-		testkit.Contains(o.t, "the owner's version", o.run("agentmbx version"), after.Version)
-	})
+	o.step("upgrade", func() { o.upgrade() })
+	o.step("admin domain", o.addAdminDomain)
 	o.step("restore a backup of 0.9.0", func() {
 		o.hosts.queueMail(o.t)
 		o.restore(oldBackup)
@@ -68,17 +68,53 @@ func TestRailwayImageUpgrade(t *testing.T) {
 		o.set("REMOTE", o.find(`"rollback": "(.+)"`, o.run("railway ssh -- agentmbx relay log --op restore --json")))
 		o.run(restore)
 	})
-	o.step("return to 0.9.0", func() {
-		o.backUpThenChange()
-		o.waitForStatus("revocations up to date")
-		upgraded := o.takeSnapshot()
-		o.platform.builder.prepare(o.t, old, filepath.Join(old, "bin/agentmbx"))
-		o.set("BACKUP", oldBackup)
-		o.set("COMMIT", oldCommit)
-		o.follow("Return to an older schema", 1)
-		o.checkRestored(upgraded)
-		testkit.Equal(o.t, "version", o.takeSnapshot().Version, "0.9.0")
+	o.step("return to 0.10.0", func() {
+		o.set("COMMIT", latestCommit)
+		o.failHalfWay(o.guide.blocks(o.t, "Return to the same schema", 1)[0])
+		o.follow("Return to the same schema", 1)
+		testkit.Equal(o.t, "version", o.takeSnapshot().Version, "0.10.0")
 	})
+	o.step("upgrade, and turn the admin domain on again", func() {
+		o.upgrade()
+		const noAlerts, noHeartbeat, publicMetrics = "", "", "no"
+		printed := o.runInTerminal(o.guide.blocks(o.t, adminSection, 4)[0], noAlerts, noHeartbeat, publicMetrics, "y")
+		testkit.Contains(o.t, "the output of relay init", printed, "MBX_ADMIN_LISTEN, which was 127.0.0.1:7375")
+		o.run("agentmbx relay status --context railway")
+	})
+	o.set("COMMIT", oldCommit)
+	o.step("return to 0.9.0", func() {
+		o.set("BACKUP", oldBackup)
+		o.failHalfWay(o.guide.blocks(o.t, "Return to an older schema", 1)[0])
+		o.returnToOlderSchema()
+	})
+	o.step("repeat the rollback", o.returnToOlderSchema)
+	o.step("upgrade and roll back again", func() {
+		o.set("BACKUP", o.upgrade())
+		o.returnToOlderSchema()
+	})
+}
+
+// upgrade returns the backup that it takes first.
+func (o *owner) upgrade() (backup string) {
+	before := o.takeSnapshot()
+	backup = o.find(`(?m)^backup +/data/backups/(\S+)`, o.follow("Upgrade and roll back", 1))
+	after := o.takeSnapshot()
+	testkit.Equal(o.t, "key", after.Fingerprint, before.Fingerprint)
+	testkit.Equal(o.t, "epoch", after.Epoch, before.Epoch)
+	testkit.Contains(o.t, "the owner's version", o.run("agentmbx version"), after.Version)
+	o.checkConfigEdit()
+	return backup
+}
+
+func (o *owner) returnToOlderSchema() {
+	o.backUpThenChange()
+	o.waitForStatus("revocations up to date")
+	before := o.takeSnapshot()
+	o.follow("Return to an older schema", 1)
+	o.checkRestored(before)
+	testkit.Equal(o.t, "version", o.takeSnapshot().Version, "0.9.0")
+	o.checkConfigEdit()
+	o.run("railway ssh -- agentmbx relay backup")
 }
 
 func TestRailwayImageWithoutBucket(t *testing.T) {
@@ -92,6 +128,7 @@ func TestRailwayImageWithoutBucket(t *testing.T) {
 	o.deploy(relayURL, none, none, none, issuerURL, none, "yes")
 	o.hosts = startHosts(t)
 
+	o.step("tunnel", o.useTunnel)
 	// Only the damaged store has the revocation.
 	o.step("damaged store that cannot start", o.repairWithVariables)
 	o.step("lost volume", o.uploadBackup)

@@ -17,7 +17,20 @@ import (
 )
 
 func (o *owner) createProject() {
-	o.run(strings.Join(o.guide.blocks(o.t, "Deploy a relay", 5)[:2], "\n"))
+	blocks := o.guide.blocks(o.t, "Deploy a relay", 5)
+	o.run(blocks[0])
+	o.editConfig()
+	o.run(blocks[1])
+}
+
+// editConfig chooses a region and a volume size, and does not commit them.
+func (o *owner) editConfig() {
+	o.run(`sed -i -e 's/"us-west2"/"europe-west4"/' -e 's/volumeSizeMB = 5000/volumeSizeMB = 2000/' .railway/railway.ts`)
+	o.checkConfigEdit()
+}
+
+func (o *owner) checkConfigEdit() {
+	testkit.Equal(o.t, "the owner's changed lines", o.run("git diff --numstat HEAD -- .railway"), "2\t2\t.railway/railway.ts\n")
 }
 
 // deploy does the rest of the set-up, with these answers for relay init.
@@ -25,18 +38,39 @@ func (o *owner) deploy(answers ...string) {
 	blocks := o.guide.blocks(o.t, "Deploy a relay", 5)
 	printed := o.runInTerminal(blocks[2], answers...)
 	o.run("cp relay.key backup.key railway/") // as if relay init had run in a folder that the build needs
-	o.run(strings.Join(blocks[3:], "\n"))
+	o.failHalfWay(blocks[3])
+	o.run(blocks[3])
+	o.run(blocks[4])
 	testkit.Contains(o.t, "the output of relay init", printed, o.takeSnapshot().Fingerprint)
+}
+
+// failHalfWay pastes a block whose railway up fails, and checks that the block stops there.
+func (o *owner) failHalfWay(block string) {
+	o.platform.uploadFails.Store(true)
+	defer o.platform.uploadFails.Store(false)
+	_, err := o.paste(block)
+	o.platform.mu.Lock()
+	defer o.platform.mu.Unlock()
+	if last := o.platform.commands[len(o.platform.commands)-1]; err == nil || last != "railway up --ci" {
+		o.t.Fatalf("got %v after %s; want the block to stop at railway up", err, last)
+	}
 }
 
 func (o *owner) checkDeployment() {
 	o.platform.builder.checkContext(o.t, o.clone, o.readKeys())
 	o.run("git check-ignore relay.key && git check-ignore backup.key")
-	if strings.Contains(o.run("railway ssh -- agentmbx railway check"), "warning") {
-		o.t.Error("railway check warns after the guide's set-up")
-	}
+	o.waitForCleanCheck()
 	testkit.Contains(o.t, "public metrics", o.mustFail("busybox wget -O - "+serviceURL+"/metrics"), "401 Unauthorized")
 	testkit.WaitUntil(o.t, "a heartbeat arrives", func() bool { return o.edge.heartbeats.Load() > 0 })
+}
+
+// waitForCleanCheck returns the output of railway check, which may warn until the relay has reached its public URL.
+func (o *owner) waitForCleanCheck() (out string) {
+	testkit.WaitUntil(o.t, "railway check has no warning", func() bool {
+		out = o.run("railway ssh -- agentmbx railway check")
+		return !strings.Contains(out, "warning")
+	})
+	return out
 }
 
 // backUpThenChange takes a backup that has queued mail and a third host. It then queues more mail, and revokes that host.
@@ -53,22 +87,6 @@ func (o *owner) backUpThenChange() (backup string) {
 func (o *owner) revoke(h *host) {
 	o.run("railway ssh -- agentmbx relay admin hosts revoke " + h.name + " --reason stolen --yes")
 	o.hosts.revoked = append(o.hosts.revoked, h)
-}
-
-func (o *owner) backUpFromCron() {
-	o.run(quoted(o.t, "railway variable set MBX_ADMIN_LISTEN=127.0.0.1:7375"))
-	o.follow("Through an SSH tunnel", 2)
-	o.hosts.queueMail(o.t)
-	o.run("railway redeploy --yes") // closes the tunnel
-	o.run(quoted(o.t, "mkdir ~/relay-backups"))
-
-	path, entry, _ := strings.Cut(o.guide.blocks(o.t, "From cron", 1)[0], "\n")
-	job := o.find(`^(?:\S+ ){5}([^%\n]+)$`, entry) // cron ends a command at %
-	printed, err := o.execute("", "env", "-i", "-C", o.home, "HOME="+o.home, "LOGNAME=owner", "SHELL=/bin/sh", path, "/bin/sh", "-c", job)
-	testkit.NoError(o.t, err)
-	testkit.Equal(o.t, "the job's output", printed, "")
-	o.run("agentmbx relay verify ~/relay-backups/*.age --identity backup.key")
-	o.follow("Download a backup", 1)
 }
 
 // makeMistakes checks that no slip interrupts a healthy relay.
@@ -99,14 +117,18 @@ func (o *owner) checkRestored(before snapshot) (epoch string) {
 func (o *owner) confirmRestore(command string) string {
 	before := o.takeSnapshot()
 	printed := o.runInTerminal(command, "yes")
-	testkit.Contains(o.t, "the output", printed, "Restored relay.example to ")
+	name := "relay.example"
+	if strings.Contains(command, "--context railway") {
+		name = "railway"
+	}
+	testkit.Contains(o.t, "the output", printed, "Restored "+name+" to ")
 	epoch := o.checkRestored(before)
 	testkit.Contains(o.t, "the log", o.run("railway ssh -- agentmbx relay log --op restore --json"), epoch)
 	return ansi.Strip(printed)
 }
 
 func (o *owner) restore(backup string) (printed string) {
-	testkit.Contains(o.t, "the list", o.run(quoted(o.t, "railway ssh -- agentmbx relay backups")), backup)
+	testkit.Contains(o.t, "the list", o.run(quoted(o.t, "agentmbx relay backups --context railway")), backup)
 	o.set("BACKUP", backup)
 	return o.confirmRestore(o.guide.blocks(o.t, "Restore a backup", 1)[0])
 }
@@ -114,7 +136,7 @@ func (o *owner) restore(backup string) (printed string) {
 // undo returns to a store that holds delivered mail, and lacks the newest mail and revocation.
 func (o *owner) undo(restoreOutput string) {
 	o.backUpThenChange()
-	o.confirmRestore("railway ssh -- " + o.find(`(?m)^to go back: (.+)`, restoreOutput))
+	o.confirmRestore(o.find(`(?m)^to go back: (.+)`, restoreOutput))
 }
 
 // damageStore zeroes the page whose number a query returns, and begins a deployment. A relay that
@@ -158,7 +180,7 @@ func (o *owner) waitForStatus(text string) {
 var restoreVariable = regexp.MustCompile(`MBX_RELAY_RESTORE_\w+=[\w@]+`)
 
 func (o *owner) repairWithVariables() {
-	blocks := o.guide.blocks(o.t, "If the relay cannot start", 3)
+	blocks := o.guide.blocks(o.t, "If the relay cannot start", 2)
 	o.backUpThenChange()
 	before := o.takeSnapshot()
 	o.damageStore("SELECT 1") // the header and the root of the schema
@@ -171,7 +193,8 @@ func (o *owner) repairWithVariables() {
 	testkit.NoError(o.t, err)
 	testkit.EqualSlices(o.t, "the variables in the log", restoreVariable.FindAllString(log, 2), restoreVariable.FindAllString(blocks[1], -1))
 	o.run(blocks[1])
-	o.run(blocks[2])
+	o.run(quoted(o.t, "railway variable delete MBX_RELAY_RESTORE_FROM"))
+	o.run(quoted(o.t, "railway variable delete MBX_RELAY_RESTORE_FORCE"))
 	o.checkRestored(before)
 	testkit.Contains(o.t, "status", o.mustFail("railway ssh -- agentmbx relay status"), "recovery-degraded")
 	o.runInTerminal(o.guide.blocks(o.t, "If the store is damaged", 2)[1], "yes")
@@ -182,6 +205,7 @@ func (o *owner) replaceKey() {
 	o.backUpThenChange()
 	o.set("OLD_FINGERPRINT", o.find(`relay key +(\S+)`, o.run("railway ssh -- agentmbx relay status")))
 	fingerprint := o.find(`fingerprint: (\S+)`, o.run(blocks[0]))
+	o.run(blocks[0]) // keeps the new key
 	testkit.Equal(o.t, "the backup's key", o.find(`relay key +(\S+)`, o.run(blocks[1])), fingerprint)
 	o.run(quoted(o.t, "mv new.key relay.key"))
 
@@ -206,7 +230,9 @@ func (o *owner) loseVolume() {
 func (o *owner) uploadBackup() {
 	stolen := o.hosts.enrol(o.t, "stolen")
 	o.hosts.queueMail(o.t)
-	o.follow("Download a backup", 1)
+	download := o.guide.blocks(o.t, "Download without the admin API", 1)[0]
+	o.run(download)
+	o.set("COPY", o.find(`copy=(.+)`, o.run(download+` && echo "copy=$COPY"`)))
 	o.hosts.queueMail(o.t)
 	o.revoke(stolen)
 	before := o.takeSnapshot()
@@ -214,6 +240,7 @@ func (o *owner) uploadBackup() {
 	o.platform.loseVolume(o.t)
 	o.platform.domainRemoved.Store(true)
 	o.follow("Without a bucket", 2)
+	o.run(o.guide.blocks(o.t, "Without a bucket", 2)[1]) // it can be repeated
 	o.revoke(stolen)
 	o.platform.domainRemoved.Store(false)
 	o.checkRestored(before)

@@ -51,17 +51,19 @@ func (o *owner) install(name, program string) {
 	runScript(o.t, "/usr/local/bin", `ln -sfn "$1" "$2"`, program, name)
 }
 
-// release commits a source tree to the clone's origin. The owner installs its program, which later builds also produce.
-func (o *owner) release(source, program string) {
+// release commits a source tree to the clone's origin. The owner installs its program, which builds of that commit also produce.
+func (o *owner) release(source, program string) (commit string) {
 	runScript(o.t, source, `
 export GIT_CONFIG_GLOBAL=/dev/null GIT_DIR=$1
-git init --bare
+git init --bare --initial-branch main
 git --work-tree=. -c core.compression=0 add --all
 git --work-tree=. -c user.name=test -c user.email=test@relay.example commit -m release
 [ -d "$2/.git" ] || env -u GIT_DIR git clone --config merge.stat=false "$1" "$2"`, o.origin, o.clone)
+	commit = strings.TrimSpace(runScript(o.t, o.origin, "git rev-parse HEAD"))
 	o.install("agentmbx", program)
-	o.platform.builder.prepare(o.t, source, program)
+	o.platform.builder.prepare(o.t, source, commit, program)
 	o.guide = readGuide(o.t, source)
+	return commit
 }
 
 func (o *owner) set(name, value string) { o.variables = append(o.variables, name+"="+value) }
@@ -116,11 +118,19 @@ func (o *owner) mustFail(command string) string {
 	return out
 }
 
-// follow runs every block of a section of the guide.
+// paste runs a block as a shell at a terminal does, which goes on after a command has failed.
+func (o *owner) paste(block string) (string, error) {
+	o.t.Helper()
+	return o.try(pasted + block)
+}
+
+const pasted = "set +euo pipefail\n"
+
+// follow pastes every block of a section of the guide.
 func (o *owner) follow(section string, blocks int) (out string) {
 	o.t.Helper()
 	for _, block := range o.guide.blocks(o.t, section, blocks) {
-		out += o.run(block)
+		out += o.run(pasted + block)
 	}
 	return out
 }

@@ -28,6 +28,8 @@ type platform struct {
 	running sync.WaitGroup
 
 	domainRemoved atomic.Bool
+	uploadFails   atomic.Bool            // makes railway up fail before it builds
+	adminPort     atomic.Pointer[string] // the admin domain's target port; nil until the domain is added
 
 	mu          sync.Mutex // guards the rest
 	settings    deploySettings
@@ -113,6 +115,9 @@ func (p *platform) renderVariables() map[string]string {
 		"RAILWAY_PUBLIC_DOMAIN":     "relay.example",
 		"RAILWAY_VOLUME_NAME":       "relay-volume",
 		"RAILWAY_VOLUME_MOUNT_PATH": p.settings.RequiredMountPath,
+	}
+	if p.adminPort.Load() != nil { // Railway does not say which of several domains it names
+		rendered["RAILWAY_PUBLIC_DOMAIN"] = adminDomain
 	}
 	for name, value := range p.variables {
 		rendered[name] = references.Replace(value)
