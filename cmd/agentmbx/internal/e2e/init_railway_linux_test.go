@@ -19,7 +19,7 @@ func TestRailwayInitAsksBeforeItReplaces(t *testing.T) {
 	}{
 		{"declined", "", "", "n", 3},
 		{"confirmed", "", "", "y", 0},
-		{"with --yes", "--yes", "", "", 0},
+		{"with --replace", "--replace", "", "", 0},
 		{"in a script", script, "", "", 0},
 		{"in a script that inherits a value", script, "http://127.0.0.1:1/s3cret", "n", 3},
 	} {

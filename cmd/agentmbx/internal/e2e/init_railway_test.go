@@ -361,6 +361,13 @@ func TestRailwayInitAdminDomain(t *testing.T) {
 	f.init([]string{runningRelay + `, "MBX_ADMIN_LISTEN": "127.0.0.1:9000"}`}, domain, "--admin-cloudflare").want(t, 0, "--port 9000")
 	f.wantVariables(map[string]string{"MBX_ADMIN_LISTEN": "0.0.0.0:9000", "MBX_ADMIN_TRUST_PROXY": "cloudflare"})
 
+	// The relay's own context may be the current one by now.
+	token := filepath.Join(f.state, "token")
+	f.run(program(t, "relay", "admin", "token", token)).want(t, 0, "")
+	f.run(program(t, "relay", "context", "add", "railway", "--url=http://127.0.0.1:1", "--token-file", token)).want(t, 0, "")
+	f.run(program(t, "relay", "context", "use", "railway")).want(t, 0, "")
+	f.init(existing, "--private-metrics").want(t, 0, "MBX_METRICS")
+
 	f = newLinkedFolder(t)
 	f.init(nil, absentRelay, "--admin-domain=relay.up.railway.app").want(t, 0, "the target port 7375")
 	f.wantVariables(map[string]string{"MBX_ADMIN_TRUST_PROXY": "real-ip", "MBX_RELAY_INIT": "1"})

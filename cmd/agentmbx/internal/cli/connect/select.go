@@ -26,7 +26,7 @@ const SuggestsCommands = "suggests-commands"
 // AddSelection adds --context to every command under cmd that has --store-dir, apart from
 // those under except. Before such a command runs, the selected relay is written into its
 // flags. One without --url is refused if that relay is remote, so no command can ignore the
-// selection. runWithFallback has the one exception.
+// selection. The exceptions are runWithFallback, and --railway, which acts on the linked service.
 func AddSelection(cmd *cobra.Command, except ...*cobra.Command) {
 	if slices.Contains(except, cmd) {
 		return
@@ -41,6 +41,9 @@ func AddSelection(cmd *cobra.Command, except ...*cobra.Command) {
 	run := cmd.RunE
 	cmd.RunE = func(called *cobra.Command, args []string) error {
 		named := cmd.Flags().Changed("context")
+		if !named && flagValue(cmd, "railway") == "true" {
+			return run(called, args)
+		}
 		runCommand := func() error {
 			if cmd.Flag("url") == nil || cmd.Name() == "restore" { // a restore or a rekey has its own advice
 				return run(called, args)

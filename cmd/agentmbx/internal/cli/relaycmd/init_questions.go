@@ -49,7 +49,7 @@ type questions struct {
 	options   railwaysetup.Options
 	admin     railwaysetup.AdminDomain
 	fromShell []string // the variables that come from this process's environment
-	yes       bool
+	replace   bool     // without asking
 
 	earlier, given answers // of a failed run, and of this one
 }

@@ -28,9 +28,9 @@ func (q *questions) bindRailwayFlags() {
 	cmdutil.Word.FlagVar(q.cmd, &q.options.Database, "database", "", "with --railway: `name` of the project's PostgreSQL service")
 	cmdutil.Word.FlagVar(q.cmd, &q.admin.Name, "admin-domain", "", "with --railway: `name` of a second domain, on which to serve the admin API")
 	q.cmd.Flags().BoolVar(&q.admin.Cloudflare, "admin-cloudflare", false, "with --admin-domain: Cloudflare proxies that domain")
-	q.cmd.Flags().BoolVar(&q.yes, "yes", false, "with --railway: replace the service's values without asking")
+	q.cmd.Flags().BoolVar(&q.replace, "replace", false, "with --railway: replace the service's values without asking")
 	cmdutil.Check(q.cmd, func([]string) error {
-		unusable, why := []string{"key", "identity", "database", "admin-domain", "admin-cloudflare", "yes"}, "requires --railway"
+		unusable, why := []string{"key", "identity", "database", "admin-domain", "admin-cloudflare", "replace"}, "requires --railway"
 		if q.onRailway {
 			q.reader.IgnoreFiles()
 			unusable, why = []string{"store-dir", "config", "port", "bind", "tls-cert", "tls-key"}, "does not apply to Railway: leave it out"
@@ -154,7 +154,7 @@ func initRailway(ctx context.Context, q *questions, dryRun bool) (_ *cmdutil.Res
 func (q *questions) confirmReplacements(list []railwaysetup.Replacement) error {
 	canAsk := cmdutil.Interactive(q.e.In) && !q.inputEnded
 	mustAsk := q.asksQuestions() || slices.ContainsFunc(list, func(r railwaysetup.Replacement) bool { return r.FromShell })
-	if len(list) == 0 || q.yes || !canAsk || !mustAsk {
+	if len(list) == 0 || q.replace || !canAsk || !mustAsk {
 		return nil
 	}
 	fmt.Fprintln(q.e.Err, "This replaces these values of the Railway service:")
