@@ -33,6 +33,7 @@ type CreateTokenAction struct {
 	Action
 	Name         string `json:"name"` // letter case is ignored
 	ReadOnly     bool   `json:"read_only,omitempty"`
+	Backups      bool   `json:"backups,omitempty"`      // implies ReadOnly; see [WithBackupAccess]
 	ExpiresIn    int64  `json:"expires_in_s,omitempty"` // seconds; 0 means 90 days
 	NeverExpires bool   `json:"never_expires,omitempty"`
 	DryRun       bool   `json:"dry_run,omitempty"`
@@ -87,7 +88,8 @@ func (l *Local) CreateToken(ctx context.Context, a CreateTokenAction) (TokenResu
 		life = 0
 	}
 	secret := NewToken()
-	t, err := l.o.Relay.CreateAdminToken(ctx, secret, strings.ToLower(a.Name), a.ReadOnly, life, a.toRelayAction(a.DryRun))
+	grant := relay.TokenGrant{Name: strings.ToLower(a.Name), ReadOnly: a.ReadOnly, Backups: a.Backups}
+	t, err := l.o.Relay.GrantAdminToken(ctx, secret, grant, life, a.toRelayAction(a.DryRun))
 	if err != nil {
 		return TokenResult{}, translateError(err)
 	}

@@ -15,12 +15,18 @@ import (
 type DownloadAction struct {
 	Action
 	Name string `json:"name"` // see FindBackup
+	// Offset skips that many bytes, to continue an interrupted download. Compare the result with
+	// the manifest's SHA-256.
+	Offset int64 `json:"offset,omitempty"`
+	// RefusePlain refuses an unencrypted backup if the relay encrypts its backups.
+	RefusePlain bool `json:"refuse_plain,omitempty"`
 }
 
 // downloadLogEntry is the relay log entry of a download.
 type downloadLogEntry struct {
 	logHeader
-	File string `json:"file"`
+	File   string `json:"file"`
+	Offset int64  `json:"offset,omitempty"`
 }
 
 // FindBackup returns the entry that has name as its path, URL or file name. It prefers a
@@ -79,9 +85,15 @@ func (l *Local) DownloadBackup(ctx context.Context, a DownloadAction, w io.Write
 	if err != nil {
 		return err
 	}
-	if err := l.appendLog(ctx, "backup-download", downloadLogEntry{newLogHeader("backup-download", l.now(), a.Action), e.Path}); err != nil {
+	if a.Offset < 0 || a.Offset > max(e.Receipt.Bytes-1, 0) {
+		return fmt.Errorf("%w: the offset is outside the backup", ErrBadRequest)
+	}
+	if a.RefusePlain && !e.Receipt.Encrypted && len(l.o.Backups.Recipients) > 0 {
+		return fmt.Errorf("%w: %s is not encrypted, unlike this relay's regular backups, so its download requires full access", ErrRefused, filepath.Base(e.Path))
+	}
+	if err := l.appendLog(ctx, "backup-download", downloadLogEntry{newLogHeader("backup-download", l.now(), a.Action), e.Path, a.Offset}); err != nil {
 		// Continue, because the operator needs a backup most when the store is full or damaged.
 		l.log.Error("cannot record the download in the relay log; downloading anyway", "actor", a.Actor, "file", e.Path, "err", err)
 	}
-	return l.backups.Download(ctx, e.Path, w)
+	return l.backups.Download(ctx, e.Path, a.Offset, w)
 }

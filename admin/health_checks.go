@@ -159,6 +159,7 @@ func (s *survey) checkStore(r store.Reader) error {
 	}
 	for _, check := range []func(store.Reader) error{
 		s.checkOrigin, s.checkRecovery, s.checkRecoverable, s.checkAuthority, s.checkDeliveries, s.checkReplicas, s.checkQueues, s.checkSweep, s.checkNotices,
+		s.checkTokens, s.checkBackupRhythm,
 	} {
 		if err := check(r); err != nil {
 			return err

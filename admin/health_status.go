@@ -17,8 +17,10 @@ type Status struct {
 	relay.Status
 	// Ready reports whether hosts can be served, like /readyz.
 	Ready bool `json:"ready"`
-	// ReadOnly is set if the caller may not change the relay.
+	// ReadOnly is set if the caller may not change the relay, and MayBackUp if it may still take
+	// and drill backups.
 	ReadOnly  bool      `json:"read_only,omitempty"`
+	MayBackUp bool      `json:"may_back_up,omitempty"`
 	CreatedAt time.Time `json:"store_created"`
 	// Backend is BackendSQLite or BackendPostgreSQL.
 	Backend string `json:"backend,omitempty"`

@@ -36,8 +36,11 @@ var tokenName = lazyregexp.New(`^[a-z0-9][a-z0-9._@+-]{0,63}$`)
 
 // TokenGrant says what an admin token allows. Its JSON is a stored format.
 type TokenGrant struct {
-	Name      string    `json:"name"`
-	ReadOnly  bool      `json:"read_only"`
+	Name     string `json:"name"`
+	ReadOnly bool   `json:"read_only"`
+	// Backups lets a read-only token also take, download and drill backups. Releases that do not
+	// know the field treat the token as read-only.
+	Backups   bool      `json:"backups,omitempty"`
 	CreatedAt time.Time `json:"created_at"`
 	CreatedBy string    `json:"created_by"`
 	ExpiresAt time.Time `json:"expires_at,omitzero"` // zero if it never expires
@@ -55,12 +58,18 @@ type AdminToken struct {
 	subject string // of its policies
 }
 
-// Permission returns "read-only" or "full".
+// TokenForBackups is the permission of a token with [TokenGrant.Backups].
+const TokenForBackups = "backups"
+
+// Permission returns "full", "read-only" or [TokenForBackups].
 func (g TokenGrant) Permission() string {
-	if g.ReadOnly {
-		return "read-only"
+	switch {
+	case !g.ReadOnly:
+		return "full"
+	case g.Backups:
+		return TokenForBackups
 	}
-	return "full"
+	return "read-only"
 }
 
 // ActorPrefix returns the start of the actor of every admin action that uses the token.
@@ -109,6 +118,35 @@ func (r *Relay) AdminTokens(v store.Reader) (list []AdminToken, err error) {
 	return list, nil
 }
 
+// ExpiringAdminTokens lists the named admin tokens, in any state, whose expiry is at most that
+// long before or after now. It omits a token if a newer one has its name.
+func (r *Relay) ExpiringAdminTokens(v store.Reader, within time.Duration) (list []AdminToken, err error) {
+	newest := map[string]AdminToken{}
+	if err := listPolicies(v, store.PolicyAdminToken, "", func(subject string, g TokenGrant) bool {
+		if !g.CreatedAt.Before(newest[g.Name].CreatedAt) {
+			newest[g.Name] = AdminToken{TokenGrant: g, subject: subject}
+		}
+		return true
+	}); err != nil || len(newest) == 0 {
+		return nil, err
+	}
+	now, err := r.databaseTime(v)
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range newest {
+		if t.ExpiresAt.Sub(now).Abs() > within {
+			continue
+		}
+		if t, err = describeToken(v, t.subject, t.TokenGrant, now); err != nil {
+			return nil, err
+		}
+		list = append(list, t)
+	}
+	slices.SortFunc(list, AdminToken.Compare)
+	return list, nil
+}
+
 // Compare orders tokens from the newest to the oldest.
 func (t AdminToken) Compare(u AdminToken) int {
 	return cmp.Or(u.CreatedAt.Compare(t.CreatedAt), cmp.Compare(t.ID, u.ID))
@@ -117,7 +155,12 @@ func (t AdminToken) Compare(u AdminToken) int {
 // CreateAdminToken stores the hash of secret, which must be random, under a name that no
 // active token has. If life is 0, the token never expires.
 func (r *Relay) CreateAdminToken(ctx context.Context, secret, name string, readOnly bool, life time.Duration, act Action) (created AdminToken, err error) {
-	if !tokenName().MatchString(name) {
+	return r.GrantAdminToken(ctx, secret, TokenGrant{Name: name, ReadOnly: readOnly}, life, act)
+}
+
+// GrantAdminToken is like [Relay.CreateAdminToken], with the name and the permission of grant.
+func (r *Relay) GrantAdminToken(ctx context.Context, secret string, grant TokenGrant, life time.Duration, act Action) (created AdminToken, err error) {
+	if !tokenName().MatchString(grant.Name) {
 		return created, fmt.Errorf("%w: a token's name must start with a letter or digit, and have at most 64 of a-z, 0-9 and . _ @ + -", ErrBadAction)
 	}
 	err = r.runAdminAction(ctx, "token-create", act, func(tx *txn, entry *actionEntry) (bool, error) {
@@ -125,10 +168,10 @@ func (r *Relay) CreateAdminToken(ctx context.Context, secret, name string, readO
 		if err != nil {
 			return false, err
 		}
-		if err := tx.reserveTokenName(name); err != nil {
+		if err := tx.reserveTokenName(grant.Name); err != nil {
 			return false, err
 		}
-		g := TokenGrant{Name: name, ReadOnly: readOnly, CreatedAt: now, CreatedBy: act.Actor}
+		g := TokenGrant{Name: grant.Name, ReadOnly: grant.ReadOnly || grant.Backups, Backups: grant.Backups, CreatedAt: now, CreatedBy: act.Actor}
 		if life != 0 {
 			g.ExpiresAt = now.Add(life)
 		}

@@ -134,3 +134,28 @@ func TestReleasesShareAHomeWithWorkers(t *testing.T) {
 		}
 	})
 }
+
+// A release that does not know tokens for backups takes one for read-only, and keeps it as it is.
+func TestLatestReleaseTakesABackupTokenForReadOnly(t *testing.T) {
+	t.Parallel()
+	s := newSandbox(t, current).with("MBX_ADMIN_LISTEN=127.0.0.1:0")
+	old := s.with()
+	old.binary = releases[v0100].binary
+	wantExitCodes := func(relay server, backup int) {
+		t.Helper()
+		defer relay.stop()
+		for _, client := range []*sandbox{s, old} {
+			for line, want := range map[string]int{"relay admin queues": 0, "relay backup": backup, "relay rotate-epoch": 3} {
+				cmd := client.command(line, "--url", relay.adminURL(), "--token-file", "cron.token")
+				if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != want {
+					t.Errorf("%s: got %s, %s; want exit code %d", line, cmd.ProcessState, out, want)
+				}
+			}
+		}
+	}
+	relay := s.startRelay()
+	s.run("relay admin tokens create cron --backups --out cron.token")
+	wantExitCodes(relay, 0)
+	wantExitCodes(old.startRelay(), 3)
+	wantExitCodes(s.startRelay(), 0)
+}

@@ -29,15 +29,15 @@ const (
 	verifyTimeout = 10 * time.Second // for reading a named token from the store
 )
 
-// authenticator passes a request to the full or the read-only handler, depending on its
-// token. It does not route a request or read its body until the token is accepted.
+// authenticator passes a request to the handler for its token's permission. It does not
+// route a request or read its body until the token is accepted.
 type authenticator struct {
-	full, readOnly     *handler
-	tokens             func() tokenHashes
-	named              TokenVerifier // may be nil
-	log                *slog.Logger
-	now                func() time.Time
-	failures, logLimit *ratelimit.Limiter
+	full, readOnly, backups *handler
+	tokens                  func() tokenHashes
+	named                   TokenVerifier // may be nil
+	log                     *slog.Logger
+	now                     func() time.Time
+	failures, logLimit      *ratelimit.Limiter
 
 	trust server.TrustMode
 	// Behind a proxy, an address that has failed too often may still present a valid token. Its
@@ -74,17 +74,14 @@ func (auth *authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	markConn(r, connAuthenticated)
-	h := *auth.full
-	if grant.ReadOnly {
-		h = *auth.readOnly
-	}
+	h := *auth.handlerFor(grant)
 	h.actorPrefix = "tcp:" + client + " " // the actor that the client supplies is unverified
 	if grant.Name != "" {
 		h.actorPrefix = grant.ActorPrefix() + h.actorPrefix
 	}
 	h.serveWhileAllowed(w, r, func(ctx context.Context) error {
 		current, failure := auth.checkToken(ctx, token, auth.verify)
-		if failure == nil && current.ReadOnly != grant.ReadOnly {
+		if failure == nil && current.Permission() != grant.Permission() {
 			failure = wrongToken
 		}
 		if failure != nil {
@@ -92,6 +89,16 @@ func (auth *authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		return nil
 	})
+}
+
+func (auth *authenticator) handlerFor(grant relay.TokenGrant) *handler {
+	switch {
+	case !grant.ReadOnly:
+		return auth.full
+	case grant.Backups:
+		return auth.backups
+	}
+	return auth.readOnly
 }
 
 // clientAddress returns the IP address of a request's client.

@@ -3,6 +3,7 @@ package api
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -209,4 +210,23 @@ func TestBehindAProxySuspectConnectionsAreClosedFirst(t *testing.T) {
 	if _, accepted := rig.connect(proxyAddress); accepted || isOpen(waiting) || !isOpen(valid) {
 		t.Error("want the new connection closed second, and no authenticated one closed")
 	}
+}
+
+// A token for backups may make the reads of a read-only token, and download. Its jobs have their own tests.
+func TestBackupTokenMakesNoOtherChange(t *testing.T) {
+	t.Parallel()
+	token := admin.NewToken()
+	f, address := startListener(t, func(srv *TCPServer) {
+		srv.NamedTokens = func(context.Context, string) (relay.AdminToken, error) {
+			return relay.AdminToken{State: relay.TokenActive, TokenGrant: relay.TokenGrant{Name: "cron", ReadOnly: true, Backups: true}}, nil
+		}
+	})
+	eachCall(t, remote(t, "http://"+address, token), func(call string, _ []any, _ any, err error) {
+		reached, _ := f.lastCall()
+		allowed := admin.PermissionOf(call) == admin.ReadPermission || call == "DownloadBackup"
+		refused := errors.Is(err, admin.ErrRefused) && reached == ""
+		if allowed == refused {
+			t.Errorf("%s: got %v and %q of the service; want it allowed: %v", call, err, reached, allowed)
+		}
+	})
 }

@@ -157,7 +157,7 @@ func (srv *TCPServer) Serve(ctx context.Context, l net.Listener) error {
 		return h
 	}
 	auth := &authenticator{
-		full: handlerFor(srv.Service), readOnly: handlerFor(admin.ReadOnly(srv.Service)),
+		full: handlerFor(srv.Service), readOnly: handlerFor(admin.ReadOnly(srv.Service)), backups: handlerFor(admin.WithBackupAccess(srv.Service)),
 		tokens: srv.currentTokens, named: srv.NamedTokens, log: srv.Log, now: srv.now, failures: srv.failures, logLimit: ratelimit.New(maxLogLines, 1),
 		trust: srv.TrustProxy, turn: make(chan struct{}, 1),
 	}

@@ -112,7 +112,11 @@ func (c *Client) getSmall(ctx context.Context, at Location, limit int64) ([]byte
 // getObject copies at most limit+1 bytes of an object to w. It resumes a broken response, and
 // gives up after several attempts without progress. An error of w is returned as it is.
 func (c *Client) getObject(ctx context.Context, at Location, w io.Writer, limit int64) error {
-	var offset int64
+	return c.getObjectFrom(ctx, at, w, 0, limit)
+}
+
+// getObjectFrom is like getObject, but skips the first offset bytes, which count towards limit.
+func (c *Client) getObjectFrom(ctx context.Context, at Location, w io.Writer, offset, limit int64) error {
 	for failures := 1; ; failures++ {
 		var o minio.GetObjectOptions
 		if offset > 0 {

@@ -99,11 +99,8 @@ func (r uploadReader) ReadAt(p []byte, offset int64) (int, error) {
 // Download writes a backup to w. The error is backup.ErrBad if the manifest is invalid,
 // or the object is missing or differs from it. A broken connection is never that.
 func (f *Folder) Download(ctx context.Context, b Backup, w io.Writer, progress Progress) error {
-	if b.readErr != nil {
-		return b.readErr
-	}
-	if !b.Ours {
-		return &badObjectError{url: b.Path, reason: b.Problem}
+	if err := b.checkUsable(); err != nil {
+		return err
 	}
 	err := f.copyObject(ctx, b.Name, b.Receipt, w, "download", progress)
 	if bad, ok := errors.AsType[*badObjectError](err); !ok || !bad.incomplete {
@@ -115,6 +112,23 @@ func (f *Folder) Download(ctx context.Context, b Backup, w io.Writer, progress P
 		listErr = fmt.Errorf("download %s: %w: the object is listed with its full size, but did not arrive in full", b.Path, ErrUnavailable)
 	}
 	return cmp.Or(listErr, err)
+}
+
+// DownloadRest writes a backup to w from offset on. Unlike [Folder.Download], it cannot check
+// the size or the hash, so the caller must.
+func (f *Folder) DownloadRest(ctx context.Context, b Backup, offset int64, w io.Writer) error {
+	if err := b.checkUsable(); err != nil {
+		return err
+	}
+	return f.client.getObjectFrom(ctx, f.at.join(b.Name), w, offset, b.Receipt.Bytes)
+}
+
+// checkUsable returns an error unless the backup has a valid manifest of this relay.
+func (b Backup) checkUsable() error {
+	if b.readErr == nil && !b.Ours {
+		return &badObjectError{url: b.Path, reason: b.Problem}
+	}
+	return b.readErr
 }
 
 // badObjectError is a [backup.ErrBad] for an object that does not match a valid manifest.

@@ -25,7 +25,7 @@ const kindChannelFailed = "channel-failed"
 // and is resolved when it ends.
 var Kinds = []Kind{
 	{"backup-failed", "a backup or its verification failed", false},
-	{"backup-overdue", "a scheduled backup is overdue", false},
+	{"backup-overdue", "a scheduled backup is overdue, or unscheduled ones have stopped", false},
 	{"backup-folder", "the backup folder is missing, not responding or not writable", false},
 	{"backup-space", "disk space is too low to keep backups or restore the newest", false},
 	{"offsite-failed", "the bucket is unset, cannot be updated, does not match the store, or is used by a second relay", false},

@@ -20,6 +20,7 @@ const (
 	StateAlertsNotified   = staterow.AlertsNotified
 	StateBackupRecipients = staterow.BackupRecipients
 	StateBackupRetention  = staterow.BackupRetention
+	StateBackupsStopped   = staterow.BackupsStopped
 	StateBackupWarnings   = staterow.BackupWarnings
 	StateBadBackups       = staterow.BadBackups
 	StateBucketDismissed  = staterow.BucketDismissed

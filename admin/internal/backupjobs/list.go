@@ -101,12 +101,15 @@ func (m *Manager) Prune(ctx context.Context, dryRun bool, actor, reason string) 
 	return done, withRemoved(err, backup.RemovedPaths(done))
 }
 
-// Download writes the backup at a path or URL from [Manager.List] to w.
-func (m *Manager) Download(ctx context.Context, path string, w io.Writer) error {
+// Download writes the backup at a path or URL from [Manager.List] to w, from offset on.
+func (m *Manager) Download(ctx context.Context, path string, offset int64, w io.Writer) error {
 	if offsite.IsURL(path) {
 		b, err := m.findOffsite(ctx, path)
 		if err != nil {
 			return err
+		}
+		if offset > 0 {
+			return m.Bucket.DownloadRest(ctx, b, offset, w)
 		}
 		return m.Bucket.Download(ctx, b, w, nil)
 	}
@@ -115,6 +118,9 @@ func (m *Manager) Download(ctx context.Context, path string, w io.Writer) error 
 		return err
 	}
 	defer file.Close()
+	if _, err := file.Seek(offset, io.SeekStart); err != nil {
+		return err
+	}
 	_, err = io.Copy(w, file)
 	return err
 }

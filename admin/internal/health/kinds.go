@@ -116,6 +116,9 @@ var (
 		Summary: "some hosts enrolled without approval", Next: "approve or revoke each in agentmbx relay admin hosts pending --state unreviewed", Docs: "docs/operate/access.md#change-the-authority"})
 	EnrolmentPending = declare(Kind{ID: "enrolment-pending", Severity: Notice, Shared: true, Alert: "enrolment-pending", AlertAfter: promptly,
 		Summary: "a host is waiting for approval", Next: "approve or reject it", Docs: "docs/operate/access.md#approve-a-host"})
+	TokenExpiring = declare(Kind{ID: "admin-token-expiring", Severity: Notice, Shared: true, Private: true, AlertAfter: promptly,
+		Summary: "an admin token that is in use expires within 14 days, or has just expired", Next: "give its holder a new token, and revoke this one",
+		Docs: "docs/operate/admin.md#a-token-for-cron"})
 	IssuerUnusable = declare(Kind{ID: "issuer-unusable", Severity: Critical,
 		Summary: "new hosts are refused: the keys of the accounts issuer are too old", Next: "check that the relay can reach the issuer", Docs: "docs/integrations/accounts.md#what-happens-when"})
 	IssuerNoKeys = declare(Kind{ID: "issuer-no-keys", Severity: Critical,
@@ -134,6 +137,10 @@ var (
 		Summary: "the last backup failed", Next: "fix the cause, then run agentmbx relay backup", Docs: "docs/operate/backups.md#take-a-backup"})
 	BackupOverdue = declare(Kind{ID: "backup-overdue", Severity: Warning, Shared: true, Alert: "backup-overdue", AlertSubject: "backup", AlertAfter: promptly,
 		Summary: "the scheduled backup is overdue", Next: "run agentmbx relay backup", Docs: "docs/operate/backups.md#take-a-backup"})
+	BackupsStopped = declare(Kind{ID: "backups-stopped", Severity: Notice, Shared: true, Private: true, Alert: "backup-overdue", AlertSubject: "unscheduled", AlertAfter: promptly,
+		Summary: "the relay has no backup schedule, and its backups have stopped",
+		Next:    "check the cron job and its token, set MBX_BACKUP_SCHEDULE, or run agentmbx relay admin conditions acknowledge backups-stopped",
+		Docs:    "docs/operate/admin.md#a-token-for-cron"})
 	BackupIncomplete = declare(Kind{ID: "backup-incomplete", Severity: Warning, Shared: true,
 		Summary: "a step after the last backup failed", Next: "fix the cause, then run agentmbx relay backup"})
 	BackupMissing = declare(Kind{ID: "backup-missing", Severity: Warning,

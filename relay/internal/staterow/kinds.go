@@ -32,6 +32,7 @@ var Kinds = []Kind{
 	{BackupsEncrypted, "0.6.0", Newest, Keep, Keep, AsSet},
 	{BackupRecipients, "0.9.0", Newest, Keep, Keep, AsMissing},
 	{BackupRetention, "0.10.0", Newest, Keep, Keep, AsMissing},
+	{BackupsStopped, "0.11.0", Newest, Keep, Keep, AsMissing},
 	{BackupWarnings, "0.8.0", Newest, Keep, Keep, AsMissing},
 	{BadBackups, "0.6.0", Newest, Keep, Keep, AsMissing},
 	{BucketDismissed, "0.9.0", Newest, Keep, Keep, AsMissing},
@@ -121,6 +122,8 @@ const (
 	BackupRetention = "backup-retention"
 	// BackupWarnings is a backupjobs.lastBackupRecord.
 	BackupWarnings = "backup-warnings"
+	// BackupsStopped is the time of the last backup when the operator acknowledged that no more are coming.
+	BackupsStopped = "backups-stopped"
 	// BadBackups maps file names to backupjobs.legacyFailure. Only releases before 0.8.0 write it.
 	BadBackups = "bad-backups"
 	// BucketDismissed is the result of admin.readBucketUse when the operator chose to have no bucket.

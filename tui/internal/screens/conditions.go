@@ -47,6 +47,7 @@ var acknowledgeWarnings = map[string]string{
 	"recovery-degraded": "This ends the condition. First check the revocations and blocks in Hosts (3).",
 	"store-replaced":    "This keeps the new store. Hosts that the earlier one had revoked can enrol again.",
 	"alert-unconfirmed": "This resolves the alerts without a success. The next failure alerts again.",
+	"backups-stopped":   "This ends the notice until backups resume and stop again. The relay takes none by itself.",
 	"bucket-unset":      "This keeps the relay without a bucket. Losing its volume then loses its revocations and backups.",
 }
 
@@ -76,12 +77,14 @@ func openSubject(e kit.Env, c admin.Condition) kit.Effect {
 		return open(newRuns(job), "enter shows a run; fix the cause, then n runs the "+job+" again")
 	case "job-failing":
 		return open(newRuns(c.Subject), "enter shows a run; fix the cause, then n runs the job again")
-	case "backup-overdue", "backup-missing", "backup-recipient-changed", "bucket-backup-missing":
+	case "backup-overdue", "backups-stopped", "backup-missing", "backup-recipient-changed", "bucket-backup-missing":
 		return open(newBackups(), "b takes a backup now")
 	case "backup-bad", "bucket-backup-damaged":
 		return open(newBackups(), "v verifies a backup again; b takes another")
 	case "drill-overdue":
 		return open(newBackups(), "d runs a drill now")
+	case "admin-token-expiring":
+		return open(newTokens(""), "create a new token for its holder, then revoke this one")
 	case "maintenance":
 		return open(newMaintenance(""), "m turns maintenance mode off")
 	case "enrolment-pending":

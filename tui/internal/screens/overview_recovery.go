@@ -78,7 +78,7 @@ func (m overview) backupsText(cells int) (marks string) {
 
 // These describe the conditions that make a row's last success count for less, by ID.
 var (
-	backupFaults  = map[string]string{"backup-bad": "one is damaged", "backup-overdue": "overdue", "backup-missing": "missing"}
+	backupFaults  = map[string]string{"backup-bad": "one is damaged", "backup-overdue": "overdue", "backups-stopped": "stopped", "backup-missing": "missing"}
 	drillFaults   = map[string]string{"drill-overdue": "overdue"}
 	offsiteFaults = map[string]string{
 		"bucket-backup-damaged": "one is damaged", "bucket-backup-missing": "the latest is missing", "bucket-backup-unreadable": "one is unreadable",

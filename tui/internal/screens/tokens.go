@@ -44,7 +44,7 @@ func newTokens(filter string) kit.Screen {
 func createTokenDialog(e kit.Env, _ []relay.AdminToken) kit.Dialog {
 	return kit.Dialog{Title: "Create an admin token?",
 		Lines: []string{"The relay log records the token's name. Full access allows every admin action, including the creation of further tokens."},
-		Fields: []kit.Field{{Label: "name", Required: true}, {Label: "access", Default: "read-only", Hint: "or full"},
+		Fields: []kit.Field{{Label: "name", Required: true}, {Label: "access", Default: "read-only", Hint: "or backups, or full"},
 			{Label: "expires", Default: "90d", Hint: "a duration, a date or never"}},
 		Validate: validWith(parseToken),
 		Apply: func(ctx context.Context, a admin.Action, f kit.Form) (kit.Result, error) {
@@ -58,12 +58,12 @@ func createTokenDialog(e kit.Env, _ []relay.AdminToken) kit.Dialog {
 }
 
 func parseToken(f kit.Form) (a admin.CreateTokenAction, err error) {
-	access, err := input.Choice(f.Value("access"), "read-only", "full")
+	access, err := input.Choice(f.Value("access"), "read-only", relay.TokenForBackups, "full")
 	if err != nil {
 		return a, fmt.Errorf("access: %w", err)
 	}
 	a, err = workflow.ParseToken(f.Value("name"), f.Value("expires"), f.Now)
-	a.ReadOnly = access != "full"
+	a.ReadOnly, a.Backups = access != "full", access == relay.TokenForBackups
 	return a, err
 }
 

@@ -81,6 +81,9 @@ func (d *modelRelay) env() []string {
 		"MBX_BACKUP_AGE_RECIPIENT=" + d.identity.Recipient().String(), "MBX_BACKUP_AGE_IDENTITY=" + d.identity.String(),
 		fmt.Sprint("MBX_RELAY_LIMIT_MAX_OWNER_ITEMS=", accountQuota),
 	}
+	if d.settings.bucket { // as on Railway
+		env = append(env, "MBX_ADMIN_TRUST_PROXY=real-ip")
+	}
 	if d.settings.authority != "" {
 		env = append(env, "MBX_RELAY_AUTHORITY="+d.settings.authority)
 	}

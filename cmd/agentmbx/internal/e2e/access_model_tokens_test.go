@@ -16,6 +16,7 @@ import (
 type modelToken struct {
 	name, secret string
 	readOnly     bool
+	backups      bool // a read-only token may take backups
 	// unconfirmed is set once the operator or a restore may have revoked the token.
 	unconfirmed bool
 }
@@ -30,8 +31,9 @@ func (s *scenario) changeTokens() {
 	switch n := s.tokenRand.IntN(6); {
 	case n < 2 || len(s.tokens) < 2:
 		s.logf("create the token %s", name)
-		if got, ok := s.act(len(s.tokens) == 0, "tokens", "create", name, fmt.Sprint("--read-only=", n == 0)); ok {
-			t := &modelToken{name: name, secret: decode[admin.TokenResult](s.t, got).Token, readOnly: n == 0}
+		backups := n == 0 && len(s.tokens)%2 == 0
+		if got, ok := s.act(len(s.tokens) == 0, "tokens", "create", name, fmt.Sprint("--read-only=", n == 0), fmt.Sprint("--backups=", backups)); ok {
+			t := &modelToken{name: name, secret: decode[admin.TokenResult](s.t, got).Token, readOnly: n == 0, backups: backups}
 			s.tokens = append(s.tokens, t)
 			s.model.add(fact{kind: factToken, text: t.secret})
 		}
@@ -84,7 +86,7 @@ func (s *scenario) addRecordedTokens(excused []*fact) {
 	}
 }
 
-// checkTokens tries a read and a write with each token that the relay knows.
+// checkTokens tries a read, a write and a download with each token that the relay knows.
 func (s *scenario) checkTokens() {
 	url := s.adminURL()
 	for i, t := range s.tokens {
@@ -95,14 +97,19 @@ func (s *scenario) checkTokens() {
 		}
 		read := adminStatus(s.t, url+"/v1/tokens?limit=1", t.secret, "")
 		write := adminStatus(s.t, url+"/v1/tokens/create", t.secret, `{"actor":"test","name":"probe","dry_run":true}`)
-		want := [2]int{http.StatusOK, http.StatusOK}
-		if revoked {
-			want = [2]int{http.StatusUnauthorized, http.StatusUnauthorized}
-		} else if t.readOnly {
+		// Only a token that may download gets as far as the check of the actor, which is blank.
+		download := adminStatus(s.t, url+"/v1/backups/download", t.secret, `{"actor":"","name":"latest"}`)
+		want := [3]int{http.StatusOK, http.StatusOK, http.StatusBadRequest}
+		switch {
+		case revoked:
+			want = [3]int{http.StatusUnauthorized, http.StatusUnauthorized, http.StatusUnauthorized}
+		case t.backups:
 			want[1] = http.StatusConflict
+		case t.readOnly:
+			want[1], want[2] = http.StatusConflict, http.StatusConflict
 		}
-		if got := [2]int{read, write}; got != want {
-			s.t.Fatalf("token %d (%s): a read and a write got %v; want %v", i, t.name, got, want)
+		if got := [3]int{read, write, download}; got != want {
+			s.t.Fatalf("token %d (%s): a read, a write and a download got %v; want %v", i, t.name, got, want)
 		}
 	}
 }

@@ -260,7 +260,11 @@ func TestPostgresAdminAPIThroughAnyReplica(t *testing.T) {
 		t.Fatalf("got %+v, %v; want a cursor", first, err)
 	}
 	run("enrolments", "--after", first.Next).want(t, 0, "two")
-	run("tokens", "create", "oncall", "--out", token+".named").want(t, 0, "")
+	run("tokens", "create", "oncall", "--backups", "--expires", "10d", "--out", token+".named").want(t, 0, "")
+	run("backups", "run", "--token-file", token+".named").want(t, 0, "verified")
+	for _, replica := range backends {
+		run("conditions", "--url", replica.String()).want(t, 0, "admin-token-expiring")
+	}
 	for _, code := range []int{0, 3} { // before and after its revocation
 		for _, replica := range backends {
 			run("queues", "--url", replica.String(), "--token-file", token+".named").want(t, code, "")

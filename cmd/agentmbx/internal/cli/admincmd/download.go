@@ -26,7 +26,8 @@ encrypted. The file appears only once its SHA-256 has been checked.
 NAME is a name from agentmbx relay backups, or "latest" for the newest verified backup.
 To take a new backup, download it and verify it, use agentmbx relay backup FILE.
 
-Over TCP this requires the full token. The download is recorded in the relay log.`,
+Over TCP this requires full or backups access, and an interrupted download continues
+where it stopped. The download is recorded in the relay log.`,
 		Example: `  agentmbx relay admin backups download relay-20261130T031700Z-000017.db.age . \
     --url https://relay.example:7375 --token-file admin.token`,
 		Args: cmdutil.ExactArgs("the name of a backup", "the file to write"),

@@ -59,9 +59,14 @@ func newTokensCreate(e cmdutil.Streams) *cobra.Command {
 		Use:   "create NAME",
 		Short: "Create a named admin token",
 		Long: `Create a token, and print it or write it to a new private file. The relay stores only a
-hash, so it cannot be shown again. Without --read-only, it allows every admin action,
-including the creation of further tokens.`,
+hash, so it cannot be shown again. Without --read-only or --backups, it allows every admin
+action, including the creation of further tokens.
+
+--backups is for cron. Such a token is read-only, but may also take a regular backup, and
+download or drill a backup that the relay lists. It may not name another file on the relay,
+use options such as --plain, or download an unencrypted backup of a relay that encrypts.`,
 		Example: `  agentmbx relay admin tokens create oncall --read-only --expires 30d --out oncall.token
+  agentmbx relay admin tokens create cron --backups --expires 1y --out cron.token
   agentmbx relay admin tokens create deploy --expires never --json`,
 		Args: cmdutil.NArgs(1, 1, "a name for the token"),
 	}
@@ -69,11 +74,12 @@ including the creation of further tokens.`,
 	cmd.Flags().Lookup("yes").Usage = "has no effect: this command does not ask for confirmation"
 	var a admin.CreateTokenAction
 	readOnly := cmd.Flags().Bool("read-only", false, "allow no changes and no backup downloads")
+	backups := cmd.Flags().Bool("backups", false, "allow reads, and taking, downloading and drilling backups")
 	expires := cmdutil.Word.Flag(cmd, "expires", "90d", "`duration` after which it expires, or a date, or never")
 	file := cmdutil.File.Flag(cmd, "out", "", "new `file` for the token, instead of standard output")
 	cmdutil.Check(cmd, func(args []string) (err error) {
 		a, err = workflow.ParseToken(args[0], *expires, time.Now())
-		a.Action, a.ReadOnly, a.DryRun = f.Action(), *readOnly, f.DryRun
+		a.Action, a.ReadOnly, a.Backups, a.DryRun = f.Action(), *readOnly, *backups, f.DryRun
 		return cmdutil.BadFlag(err)
 	})
 	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {

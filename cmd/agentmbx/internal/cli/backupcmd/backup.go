@@ -43,7 +43,7 @@ other stores or relays, and files that you named, stay. The command warns, even 
 have started empty.
 
 A remote relay takes its backup as without FILE, and the command then downloads it to
-FILE, which requires a token with full access. The copy is verified in full if it is
+FILE, which requires full or backups access. The copy is verified in full if it is
 unencrypted, or with --identity, MBX_BACKUP_AGE_IDENTITY or MBX_BACKUP_AGE_IDENTITY_FILE.
 Otherwise its SHA-256 is compared with that of the backup that the relay verified.
 If only the upload fails, the command saves the copy and then fails.

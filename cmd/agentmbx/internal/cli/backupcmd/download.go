@@ -98,7 +98,7 @@ func Download(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.Dow
 		show, finish := cmdutil.ProgressBar(e, "download")
 		defer finish()
 		out := &progressWriter{to: w, show: show, total: m.Bytes}
-		err := svc.DownloadBackup(ctx, a, out)
+		err := downloadAll(ctx, svc, a, out)
 		switch {
 		case out.err != nil:
 			return fmt.Errorf("save the backup on this machine: %w", out.err)
@@ -107,6 +107,33 @@ func Download(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.Dow
 		}
 		return err
 	})
+}
+
+// leastProgress is what an interrupted request must have downloaded to start the count of failures again.
+const leastProgress = 64 << 10
+
+// downloadAll continues a download that a remote relay's proxy or the network has interrupted.
+func downloadAll(ctx context.Context, svc admin.API, a admin.DownloadAction, out *progressWriter) error {
+	var interruption error
+	for failures := 1; ; failures++ {
+		a.Offset = out.done
+		err := svc.DownloadBackup(ctx, a, out)
+		switch {
+		case err == nil, out.err != nil, out.done >= out.total:
+			return err
+		case a.Offset > 0 && errors.Is(err, admin.ErrBadRequest): // an older relay takes no offset
+			return interruption
+		case a.Offset > 0 && errors.Is(err, admin.ErrNotFound): // another replica may have responded
+		default:
+			interruption = err
+		}
+		if out.done-a.Offset >= leastProgress {
+			failures = 1
+		}
+		if !connect.AwaitRetry(ctx, svc, interruption, failures) {
+			return err
+		}
+	}
 }
 
 type progressWriter struct {

@@ -107,6 +107,7 @@ func findObstacle(cmd *cobra.Command, args []string) string {
 		return cmdutil.OneLine(err)
 	case errors.Is(err, api.ErrNotRunning) && name != "status": // for status, that is the result
 		return cmdutil.OneLine(err)
+	case status.MayBackUp && slices.Contains([]string{"backup", "drill"}, name):
 	case status.ReadOnly && slices.Contains(formerlyLocalWrites, name):
 		return "the admin token is read-only"
 	}

@@ -28,7 +28,8 @@ func QueueJob(ctx context.Context, e cmdutil.Streams, svc admin.API, q jobs.Requ
 		// The admin API has one code for all refusals, so ask whether a run caused this one.
 		st, statusErr := svc.Status(ctx)
 		other := latestRun(st, q.Job)
-		if statusErr != nil || st.ReadOnly || other == nil {
+		mayRun := !st.ReadOnly || st.MayBackUp
+		if statusErr != nil || !mayRun || other == nil {
 			return run, errors.Join(err, statusErr)
 		}
 		if other.Outcome != "" {
@@ -73,6 +74,9 @@ func awaitRun(ctx context.Context, e cmdutil.Streams, svc admin.API, run jobs.Ru
 		}
 		time.Sleep(PollInterval)
 		next, err := svc.Run(ctx, run.ID)
+		for failures := 1; err != nil && AwaitRetry(ctx, svc, err, failures); failures++ {
+			next, err = svc.Run(ctx, run.ID)
+		}
 		if ctx.Err() != nil {
 			err = errors.New("interrupted")
 		}

@@ -1,0 +1,156 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/internal/health"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+)
+
+// This file checks on programs that call the relay regularly, such as cron. The relay is not
+// notified when they fail, so it goes by their past calls.
+
+const (
+	// tokenWarning is how long before and after its expiry a token in use has a notice.
+	tokenWarning = 14 * 24 * time.Hour
+	// longestRoutine covers a monthly job. A token that was used this recently is in use, and a
+	// relay without a rhythm of backups has a notice after this long.
+	longestRoutine = 35 * 24 * time.Hour
+
+	// rhythmBackups is how many backups show their rhythm. For a job that runs on weekdays, they
+	// span two weekends.
+	rhythmBackups = 12
+	// shortestRhythm separates a job that has just begun from an operator who repeats a command.
+	shortestRhythm = 30 * time.Minute
+)
+
+// checkTokens finds the admin tokens that are in use, and expire soon or have just expired.
+func (s *survey) checkTokens(r store.Reader) error {
+	if !s.thorough {
+		return nil
+	}
+	list, err := s.l.o.Relay.ExpiringAdminTokens(r, tokenWarning)
+	for _, t := range list {
+		if t.State == relay.TokenRevoked || s.l.o.Now().Sub(t.LastUsedAt) > longestRoutine {
+			continue
+		}
+		verb := "expires"
+		if t.State == relay.TokenExpired {
+			verb = "expired"
+		}
+		c := health.TokenExpiring.When(fmt.Sprintf("the admin token %s is in use, and %s at %s: give its holder a new one, then run: agentmbx relay admin tokens revoke %[1]s",
+			t.Name, verb, display.Time(t.ExpiresAt)))
+		c.Subject = t.Name
+		s.add(c)
+	}
+	return err
+}
+
+// checkBackupRhythm finds that backups have stopped on a relay without a schedule.
+func (s *survey) checkBackupRhythm(r store.Reader) error {
+	j := s.Job(JobBackup)
+	isRecent := j != nil && j.LastOK != nil && s.l.o.Now().Sub(j.LastOK.StartedAt) <= overdueAge
+	if !s.thorough || isRecent {
+		return nil
+	}
+	c, _, err := s.l.findStoppedBackups(r)
+	s.add(c)
+	return err
+}
+
+// findStoppedBackups returns the condition BackupsStopped, and the time of the last backup.
+func (l *Local) findStoppedBackups(r store.Reader) (_ health.Condition, last time.Time, _ error) {
+	absent := health.BackupsStopped.If(false)
+	if l.backups.Policy().Backup.Spec != "" || !l.serving.Load() { // a command may not know the relay's schedule
+		return absent, last, nil
+	}
+	times, err := readBackupTimes(r)
+	if err != nil || len(times) == 0 {
+		return absent, last, err
+	}
+	last = times[len(times)-1]
+	if l.o.Now().Sub(last) <= longestPause(times) {
+		return absent, last, nil
+	}
+	acknowledged, err := storeio.StateJSON[time.Time](r, store.StateBackupsStopped)
+	if err != nil || acknowledged.Equal(last) {
+		return absent, last, err
+	}
+	return health.BackupsStopped.Because("", "the last was taken at "+display.Time(last)), last, nil
+}
+
+// readBackupTimes returns when the latest successful backups began, oldest first. It includes
+// backups to a file, which cron takes on the relay's own machine.
+func readBackupTimes(r store.Reader) (times []time.Time, _ error) {
+	for _, job := range []string{JobBackup, JobBackupFile} {
+		last, err := r.LastRun(job, store.OutcomeOK)
+		if errors.Is(err, store.ErrNotFound) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		runs, err := r.Runs(job, last.ID+1, 2*rhythmBackups)
+		if err != nil {
+			return nil, err
+		}
+		for _, run := range runs {
+			if run.Outcome == store.OutcomeOK {
+				times = append(times, run.StartedAt)
+			}
+		}
+	}
+	slices.SortFunc(times, time.Time.Compare)
+	return times[max(len(times)-rhythmBackups, 0):], nil
+}
+
+// longestPause returns how long the next backup may take to follow those at the given times. It
+// allows for one missed run. The usual interval is the second longest, so that a single outage
+// does not count.
+func longestPause(times []time.Time) time.Duration {
+	var intervals []time.Duration
+	for i := 1; i < len(times); i++ {
+		intervals = append(intervals, times[i].Sub(times[i-1]))
+	}
+	if len(intervals) < 2 {
+		return longestRoutine
+	}
+	slices.Sort(intervals)
+	usual := intervals[len(intervals)-2]
+	if usual < shortestRhythm && len(times) < rhythmBackups {
+		return longestRoutine
+	}
+	return max(2*usual+overdueAfter, overdueAge)
+}
+
+// dismissStoppedBackups ends the condition BackupsStopped, until backups resume and stop again.
+func (l *Local) dismissStoppedBackups(ctx context.Context, a AcknowledgeAction) (AcknowledgeResult, error) {
+	result := AcknowledgeResult{DryRun: a.DryRun}
+	err := l.applyLogged(ctx, opAcknowledge, a.Action, a.DryRun, func(tx store.Tx, _ time.Time, h logHeader) (any, error) {
+		c, last, err := l.findStoppedBackups(tx)
+		if err != nil {
+			return nil, err
+		}
+		if !c.Active() {
+			return nil, fmt.Errorf("%w: the running relay does not report that its backups have stopped", ErrNotFound)
+		}
+		result.Condition = l.exportCondition(c)
+		epochs, err := acknowledgedEpochs(tx) // repeated, because only the latest entries are read
+		if err != nil {
+			return nil, err
+		}
+		return acknowledgeLogEntry{h, a.ID, epochs}, storeio.SetStateJSON(tx, store.StateBackupsStopped, last)
+	})
+	if err != nil {
+		return AcknowledgeResult{}, err
+	}
+	l.monitor.Wake()
+	return result, nil
+}
