@@ -53,7 +53,7 @@ func (AlertObserver) Observe(tx store.Tx, e relay.Effect) error {
 			how = "pulled"
 		}
 		return tx.AddAlert(store.Alert{At: e.At, Kind: alertDenyList, Subject: e.Actor,
-			Text: fmt.Sprintf("the accounts issuer's deny list was applied (%s): %d entries are new; see: agentmbx relay admin deny", how, e.Count)})
+			Text: fmt.Sprintf("the accounts issuer's deny list was applied (%s): %s; see: agentmbx relay admin deny", how, display.PluralOf(e.Count, "entry is new", "entries are new"))})
 	}
 	return nil
 }

@@ -102,7 +102,7 @@ func (s *survey) checkSweep(r store.Reader) error {
 	}
 	backlog, err := relay.ReadSweepBacklog(r)
 	if backlog.Sweeps >= sweepsBehind {
-		s.add(health.SweepBehind.Because("", fmt.Sprintf("the last %d sweeps did not finish, and their backlog grew by %s", backlog.Sweeps, display.Plural(backlog.Growth, "row"))))
+		s.add(health.SweepBehind.Because("", fmt.Sprintf("the last %s did not finish, and their backlog grew by %s", display.Plural(backlog.Sweeps, "sweep"), display.Plural(backlog.Growth, "row"))))
 	}
 	return err
 }
@@ -158,7 +158,7 @@ func (s *survey) checkBacklog() {
 	var growing bool
 	s.baselines.Backlog, growing = s.ledger.Backlog.Observe(held+toReview, s.l.now())
 	if growing {
-		s.add(health.Backlog.When(fmt.Sprintf("%d entries need review: %d held items, %d alerts that may have arrived; see: agentmbx relay admin quarantine, agentmbx relay admin alerts",
-			held+toReview, held, toReview)))
+		s.add(health.Backlog.When(fmt.Sprintf("%s: %s, %s that may have arrived; see: agentmbx relay admin quarantine, agentmbx relay admin alerts",
+			display.PluralOf(held+toReview, "entry needs review", "entries need review"), display.Plural(held, "held item"), display.Plural(toReview, "alert"))))
 	}
 }

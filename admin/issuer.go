@@ -53,7 +53,7 @@ func (i *issuerSync) updateDenials(ctx context.Context, _ *jobs.Task) (string, e
 		return "", err
 	}
 	if pruned > 0 {
-		detail = strings.TrimPrefix(fmt.Sprintf("%s; %d expired denials removed", detail, pruned), "; ")
+		detail = strings.TrimPrefix(fmt.Sprintf("%s; %s removed", detail, display.Plural(pruned, "expired denial")), "; ")
 	}
 	return detail, nil
 }

@@ -111,7 +111,7 @@ func TestDenyJob(t *testing.T) {
 		return tx.AddDenial(store.Denial{ClientID: "c", Source: "operator", AddedAt: plain.Now(), Until: plain.Now().Add(time.Hour)})
 	})
 	aDayLater(plain)
-	if run := plain.RunJob(admin.JobDeny, nil); run.Outcome != "ok" || run.Detail != "1 expired denials removed" {
+	if run := plain.RunJob(admin.JobDeny, nil); run.Outcome != "ok" || run.Detail != "1 expired denial removed" {
 		t.Errorf("without an issuer: got %+v; want one removed", run)
 	}
 }

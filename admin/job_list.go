@@ -145,7 +145,7 @@ func (l *Local) runSweep(ctx context.Context, t *jobs.Task) (string, error) {
 		return "", err
 	}
 	t.Result = r
-	detail := fmt.Sprintf("%d expired, %d notices, %d dedup rows pruned", r.Expired.Envelopes+r.Expired.Receipts+r.Expired.Notices, r.Notices, r.Pruned)
+	detail := fmt.Sprintf("%d expired, %s, %s pruned", r.Expired.Envelopes+r.Expired.Receipts+r.Expired.Notices, display.Plural(r.Notices, "notice"), display.Plural(r.Pruned, "dedup row"))
 	if r.Forgotten > 0 {
 		detail += ", " + display.Plural(r.Forgotten, "host") + " forgotten"
 	}

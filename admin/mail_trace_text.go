@@ -102,9 +102,9 @@ func (t Trace) diagnoseWorstCopy(now time.Time) string {
 	text := worst.diagnoseCopy(worstReceipt, now)
 	switch {
 	case len(senders) > 1:
-		return fmt.Sprintf("%d senders used this ID; from %s, the message %s.", len(senders), worst.From(), text)
+		return fmt.Sprintf("%s this ID; from %s, the message %s.", display.PluralOf(len(senders), "sender used", "senders used"), worst.From(), text)
 	case len(latest) > 1:
-		return fmt.Sprintf("%d of %d targets acked it; the message %s.", acked, len(latest), text)
+		return fmt.Sprintf("%d of %s acked it; the message %s.", acked, display.Plural(len(latest), "target"), text)
 	}
 	return "The message " + text + "."
 }
@@ -196,7 +196,7 @@ func (it TracedItem) explainRejection() string {
 // diagnoseMissing is the diagnosis of a message without copies.
 func (snap *snapshot) diagnoseMissing(t Trace, notices []store.Copy) (string, error) {
 	horizon := snap.relay.DedupHorizon()
-	text := fmt.Sprintf("The relay has no record of this ID in the last %d days", horizon/(24*time.Hour))
+	text := fmt.Sprintf("The relay has no record of this ID in the last %s", display.Plural(horizon/(24*time.Hour), "day"))
 	if len(t.Receipts) > 0 {
 		return fmt.Sprintf("%s, but %s pushed a receipt for it, so it probably arrived over the LAN or earlier.", text, t.Receipts[0].From()), nil
 	}

@@ -115,11 +115,7 @@ func (l *Local) lowerLimitWarnings(ctx context.Context, u relay.QuotaUsage) []st
 
 // QuotaText formats a limit: "10,000 items and 50 MiB".
 func QuotaText(q relay.Quota) string {
-	noun := " items and "
-	if q.Items == 1 {
-		noun = " item and "
-	}
-	return display.Count(q.Items) + noun + display.Size(q.Bytes)
+	return display.Count(q.Items) + " " + display.Agree(q.Items, "item", "items") + " and " + display.Size(q.Bytes)
 }
 
 // AllowanceText describes the mail of an account that has its own limit, or returns "".
@@ -153,8 +149,8 @@ func fullQueuesText(list []relay.QuotaUsage) string {
 		if u.Full {
 			state = "is full and rejects mail"
 		}
-		named = append(named, fmt.Sprintf("%s %s: %s of %s items, %s of %s", display.Line(u.Name()), state,
-			display.Count(u.Items), display.Count(u.Limit.Items), display.Size(u.Bytes), display.Size(u.Limit.Bytes)))
+		named = append(named, fmt.Sprintf("%s %s: %s of %s %s, %s of %s", display.Line(u.Name()), state,
+			display.Count(u.Items), display.Count(u.Limit.Items), display.Agree(u.Limit.Items, "item", "items"), display.Size(u.Bytes), display.Size(u.Limit.Bytes)))
 	}
 	if len(named) == 0 {
 		return ""

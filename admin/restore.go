@@ -78,7 +78,7 @@ type RestoreState struct {
 
 // ErrRestoreReplicas is the refusal to restore a shared store by restarting one replica.
 var ErrRestoreReplicas error = &kindError{ErrRefused, "a replica cannot restore the database that it shares: " + display.Advice(
-	"stop every replica, then run agentmbx relay restore FILE with MBX_RELAY_DATABASE_URL and without --restart, or start the replicas with MBX_RELAY_RESTORE_FROM",
+	"stop every replica, then on a replica's machine run agentmbx relay restore FILE with MBX_RELAY_DATABASE_URL and without --restart, or start the replicas with MBX_RELAY_RESTORE_FROM",
 	"set MBX_RELAY_RESTORE_FROM to the backup's s3:// URL, and follow docs/operate/replicas.md#on-railway")}
 
 // ErrRevokedByRestore is the refusal of a token that a restore has revoked, because neither an

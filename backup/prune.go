@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
@@ -127,7 +128,7 @@ func (f *Folder) checkHash(ctx context.Context, e *Entry, record bool) error {
 
 func (f *Folder) planRetention(list []Entry) (plan []Decision, err error) {
 	if f.Keep < 1 {
-		return nil, fmt.Errorf("%w: cannot keep %d backups: MBX_BACKUP_KEEP must be at least 1", ErrRefused, f.Keep)
+		return nil, fmt.Errorf("%w: cannot keep %s: MBX_BACKUP_KEEP must be at least 1", ErrRefused, display.Plural(f.Keep, "backup"))
 	}
 	rule := f.newRule()
 	rank, ours := 0, 0

@@ -69,7 +69,7 @@ func TestRestoreMergesAccessRecords(t *testing.T) {
 		if paths, err := sqlite.RestoredPaths(dir); err != nil || paths[url].IsZero() {
 			t.Errorf("consumed: got %v, %v; want the source", paths, err)
 		}
-		if _, alert := restoredStore(t, dir); !strings.Contains(alert, "1 revocations") || !strings.HasSuffix(alert, skipped) {
+		if _, alert := restoredStore(t, dir); !strings.Contains(alert, "1 revocation,") || !strings.HasSuffix(alert, skipped) {
 			t.Errorf("alert: got %q", alert)
 		}
 	}

@@ -90,10 +90,12 @@ func (job *restoreJob) finishReceipt(c sqlite.MergeResult) ([]byte, error) {
 	}
 	job.receipt.Warnings = append(job.receipt.Warnings, job.mailWarnings(c)...)
 	if c.HeldAgain > 0 {
-		job.addWarning("%d items that were released or discarded after the backup are held again: release or discard them again", c.HeldAgain)
+		job.addWarning("%s", display.PluralOf(c.HeldAgain, "item that was released or discarded after the backup is held again: release or discard it again",
+			"items that were released or discarded after the backup are held again: release or discard them again"))
 	}
 	if c.Discarded > 0 {
-		job.addWarning("%d items that were discarded after the backup are held: discard them again, or release them", c.Discarded)
+		job.addWarning("%s", display.PluralOf(c.Discarded, "item that was discarded after the backup is held: discard it again, or release it",
+			"items that were discarded after the backup are held: discard them again, or release them"))
 	}
 	job.receipt.Warnings = append(job.receipt.Warnings, c.Warnings...)
 	job.receipt.Degraded = slices.Clone(c.Losses)
@@ -144,10 +146,10 @@ func (job *restoreJob) restoreAlert(c sqlite.MergeResult) store.Alert {
 		if len(job.accessRecords) > 0 {
 			from += " and the revocation record"
 		}
-		merged = fmt.Sprintf("merged from %s: %d revocations, %d denials, %d held items, %d alerts and %d alert deliveries",
-			from, c.Revocations, c.Denials, c.Held, c.Alerts, c.Deliveries)
+		merged = fmt.Sprintf("merged from %s: %s, %s, %s, %s and %s",
+			from, display.Plural(c.Revocations, "revocation"), display.Plural(c.Denials, "denial"), display.Plural(c.Held, "held item"), display.Plural(c.Alerts, "alert"), display.PluralOf(c.Deliveries, "alert delivery", "alert deliveries"))
 	case len(job.accessRecords) > 0:
-		merged = fmt.Sprintf("merged from the revocation record: %d revocations, %d denials and %d rotations", c.Revocations, c.Denials, c.Rotations)
+		merged = fmt.Sprintf("merged from the revocation record: %s, %s and %s", display.Plural(c.Revocations, "revocation"), display.Plural(c.Denials, "denial"), display.Plural(c.Rotations, "rotation"))
 	}
 	text := fmt.Sprintf("restored from a backup of %s, %s old; the new epoch is %s; %s",
 		wire.FormatTime(job.receipt.TakenAt), max(time.Duration(job.receipt.AgeSeconds)*time.Second, 0), job.receipt.To, merged)

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -25,10 +26,11 @@ func (v *verification) checkRecords(ctx context.Context, f *sqlite.File) error {
 	}
 	tally.checkPending()
 	if tally.bad > 0 {
-		_ = v.failCheck(CheckRecords, "%d of %d signed records are invalid; the first is the %s", tally.bad, tally.checked, tally.firstFault)
+		_ = v.failCheck(CheckRecords, "%d of %s %s invalid; the first is the %s", tally.bad, display.Plural(tally.checked, "signed record"),
+			display.Agree(tally.bad, "is", "are"), tally.firstFault)
 		return nil
 	}
-	v.passCheck(CheckRecords, "%d signed records are valid", tally.checked)
+	v.passCheck(CheckRecords, "%s", display.PluralOf(tally.checked, "signed record is valid", "signed records are valid"))
 	return nil
 }
 

@@ -125,7 +125,7 @@ func (v *verification) checkTimes(ctx context.Context, f *sqlite.File) error {
 	}
 	n, first = n+more, cmp.Or(first, table)
 	if n > 0 {
-		return v.failCheck(CheckTimes, "%d timestamps are before 1970 or after the year 9999, including one in %s", n, first)
+		return v.failCheck(CheckTimes, "%s before 1970 or after the year 9999, including one in %s", display.PluralOf(n, "timestamp is", "timestamps are"), first)
 	}
 	v.passCheck(CheckTimes, "all timestamps are valid")
 	return nil
@@ -168,14 +168,14 @@ func (v *verification) checkFacts(f *sqlite.File) (err error) {
 		return err
 	}
 	in, t, r := v.result.Info, v.result.Totals, v.result.Receipt
-	counted := fmt.Sprintf("epoch %s, %d items, %d hosts", in.Epoch, t.Items, t.Enrolments)
+	counted := fmt.Sprintf("epoch %s, %s, %s", in.Epoch, display.Plural(t.Items, "item"), display.Plural(t.Enrolments, "host"))
 	switch {
 	case in.Epoch == "" || in.Heartbeat.IsZero() || v.result.Rows["totals"] == 0:
 		_ = v.failCheck(CheckFacts, "its epoch, heartbeat or totals are missing")
 	case r == nil:
 		v.passCheck(CheckFacts, "%s", counted)
 	case r.key != in.RelayKey || r.Epoch != in.Epoch || r.Schema != in.Schema || r.Items != t.Items || r.ItemBytes != t.Bytes || r.Enrolments != t.Enrolments:
-		_ = v.failCheck(CheckFacts, "%s; the manifest says epoch %.100q, %d items, %d hosts of the relay %s, schema %d", counted, r.Epoch, r.Items, r.Enrolments, r.Fingerprint, r.Schema)
+		_ = v.failCheck(CheckFacts, "%s; the manifest says epoch %.100q, %s, %s of the relay %s, schema %d", counted, r.Epoch, display.Plural(r.Items, "item"), display.Plural(r.Enrolments, "host"), r.Fingerprint, r.Schema)
 	default:
 		v.passCheck(CheckFacts, "%s, as the manifest says", counted)
 	}
@@ -199,11 +199,12 @@ func (v *verification) checkItems(ctx context.Context, f *sqlite.File) error {
 	items := c.Parts[sqlite.PartItems].Rows + c.Parts[sqlite.PartHeld].Rows
 	switch r := v.result.Receipt; {
 	case c.BadWires > 0:
-		_ = v.failCheck(CheckItems, "%d of %d items do not match their stored hashes; the first is %s", c.BadWires, items, c.BadWire)
+		_ = v.failCheck(CheckItems, "%d of %s %s; the first is %s", c.BadWires, display.Plural(items, "item"),
+			display.Agree(c.BadWires, "does not match its stored hash", "do not match their stored hashes"), c.BadWire)
 	case r != nil && r.Contents != "" && r.Contents != v.result.Contents:
 		_ = v.failCheck(CheckItems, "the rows have the digest %s; the manifest says %s", v.result.Contents, r.Contents)
 	default:
-		v.passCheck(CheckItems, "all %d items match their stored hashes", items)
+		v.passCheck(CheckItems, "%s", display.PluralOf(items, "item matches its stored hash", "items match their stored hashes"))
 	}
 	return nil
 }

@@ -186,7 +186,7 @@ var badFiles = []badFile{
 	}, "sha256, integrity", "integrity", "counter"},
 	{"an item that was changed", func(t *testing.T, p string) {
 		execSQL(t, p, "PRAGMA user_version = 0", "UPDATE items SET wire = CAST(zeroblob(bytes) AS BLOB) WHERE seq = (SELECT max(seq) FROM items)")
-	}, "sha256, items", "items", "do not match their stored hashes"},
+	}, "sha256, items", "items", "does not match its stored hash"},
 	{"a sender list that nobody signed", func(t *testing.T, p string) {
 		execSQL(t, p, "PRAGMA user_version = 0", "UPDATE sender_lists SET sig = (SELECT sig FROM enc_ad_records)")
 	}, "sha256, items, records", "records", "sender list"},

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 func (c *checker) checkPort() {
@@ -59,7 +61,7 @@ func (c *checker) checkPublicURL() {
 func (c *checker) checkTrustProxy() {
 	mode := c.Settings.TrustProxy
 	calls, cf := c.Relay.Calls, c.Relay.Cloudflare
-	summary := fmt.Sprintf("%d of %d host requests had Cloudflare's header", cf, calls)
+	summary := fmt.Sprintf("%d of %s had Cloudflare's header", cf, display.Plural(calls, "host request"))
 	const (
 		useCF  = `if Cloudflare proxies the domain, set MBX_RELAY_TRUST_PROXY=cloudflare, and set Cloudflare's SSL/TLS mode to "Full"`
 		unsetT = "unset MBX_RELAY_TRUST_PROXY to use real-ip, the default on Railway"

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -207,7 +208,7 @@ func (tx *txn) reserveTokenName(name string) error {
 		}
 	}
 	if active >= maxAdminTokens {
-		return newError(Conflict, "FULL", fmt.Sprintf("%d admin tokens are active, which is the limit: revoke one first", active))
+		return newError(Conflict, "FULL", fmt.Sprintf("%s active, which is the limit: revoke one first", display.PluralOf(active, "admin token is", "admin tokens are")))
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -164,7 +165,7 @@ func (tx *txn) pruneInvites() error {
 		}
 	}
 	if open >= maxOpenInvites {
-		return newError(Conflict, "FULL", fmt.Sprintf("%d invites are open, which is the limit: revoke one first", open))
+		return newError(Conflict, "FULL", fmt.Sprintf("%s open, which is the limit: revoke one first", display.PluralOf(open, "invite is", "invites are")))
 	}
 	return nil
 }

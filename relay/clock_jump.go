@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
@@ -42,8 +43,8 @@ type HeldSweepError struct {
 
 // Error describes the hold and how to confirm the sweep.
 func (e *HeldSweepError) Error() string {
-	return fmt.Sprintf("%d of %d items would expire after a clock jump: the sweep is held until %s; check the clock, then run: agentmbx relay admin jobs run sweep --confirm",
-		e.Expire, e.Of, e.Until.UTC().Format(time.RFC3339))
+	return fmt.Sprintf("%d of %s would expire after a clock jump: the sweep is held until %s; check the clock, then run: agentmbx relay admin jobs run sweep --confirm",
+		e.Expire, display.Plural(e.Of, "item"), e.Until.UTC().Format(time.RFC3339))
 }
 
 // ClockStatus describes a clock jump that has not been cleared.

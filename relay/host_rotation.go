@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -221,6 +222,6 @@ func (r *Relay) checkRotationLimit(v store.Reader, rot wire.Rotation) error {
 	next := recent[len(recent)-limit].Add(window)
 	return &Error{
 		Kind: TooMany, Code: "ROTATION_LIMIT", RetryAfter: next.Sub(now),
-		Text: fmt.Sprintf("this host has reached the limit of %d key rotations in 24 hours; try again at %s", limit, wire.FormatTime(next)),
+		Text: fmt.Sprintf("this host has reached the limit of %s in 24 hours; try again at %s", display.Plural(limit, "key rotation"), wire.FormatTime(next)),
 	}
 }

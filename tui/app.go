@@ -123,8 +123,12 @@ func (m app) env() kit.Env {
 		Now: m.now, Width: m.w, Height: max(0, m.h-frameLines),
 		Status: m.status, StaleReason: m.staleReason(), Disconnected: m.disconnected, ReadOnly: m.isReadOnly(),
 	}
+	savedContext := ""
 	if _, saved := kit.FindByID(o.Contexts, o.Context, contextName); saved {
-		e.ContextFlag = "--context " + input.ShellQuote(o.Context)
+		savedContext, e.ContextFlag = o.Context, "--context "+input.ShellQuote(o.Context)
+	}
+	if o.Suggest != nil {
+		e.AddTarget = func(text string) string { return o.Suggest(text, savedContext) }
 	}
 	return e
 }
@@ -225,7 +229,7 @@ func (m app) sendToTab(i int, msg tea.Msg) (app, tea.Cmd) {
 func (m app) apply(i int, effect kit.Effect) (app, tea.Cmd) {
 	own := m.routeToTab(m.tabs[i].id, effect.Cmd)
 	if effect.Hint != "" || effect.Err != nil {
-		m = m.setStatus(m.env().WithContextFlag(effect.Hint), effect.Err)
+		m = m.setStatus(m.env().Suggest(effect.Hint), effect.Err)
 	}
 	if effect.Close {
 		m = m.popScreen()

@@ -104,9 +104,15 @@ func TestSuggestedCommandNamesTheContext(t *testing.T) {
 			{Name: "prod", Connect: func() (admin.Service, error) { return r.local, nil }},
 			{Name: "staging", Connect: func() (admin.Service, error) { return f, nil }},
 		}
+		o.Suggest = func(text, context string) string {
+			if context == "" || !strings.Contains(text, "agentmbx ") {
+				return text
+			}
+			return text + " --context " + context
+		}
 	})
 	s.resize(200, 40)
-	s.command("ctx prod").command("conditions recovery").press("d").sees("acknowledge recovery-degraded (use --context prod)")
-	s.command("ctx staging").sees("agentmbx relay backup (use --context staging)")
+	s.command("ctx prod").command("conditions recovery").press("d").sees("acknowledge recovery-degraded --context prod")
+	s.command("ctx staging").sees("agentmbx relay backup --context staging")
 	s.command("ctx /data").command("conditions recovery").press("d").sees("next step").lacks("--context")
 }

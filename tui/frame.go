@@ -57,7 +57,7 @@ func (m app) drawBody(w, h int) string {
 	case t.loadedAt.IsZero() && m.disconnected:
 		lines := []string{"", "  Waiting for a relay to respond at", "  " + m.options.Where}
 		if m.options.StoreDir != "" {
-			lines = append(lines, "", "  To start one, run:", "  "+m.options.StartCommand(m.options.StoreDir))
+			lines = append(lines, "", "  To start one, run:", "  "+m.env().Suggest(m.options.StartCommand(m.options.StoreDir)))
 		}
 		if len(m.contexts) > 1 {
 			lines = append(lines, "", "  :ctx lists the other relays.")

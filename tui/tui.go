@@ -36,6 +36,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 	"github.com/agentmbx/agentmbx/tui/internal/screens"
 )
@@ -61,6 +62,9 @@ type Options struct {
 
 	// StartCommand returns the command that starts the relay of a store; nil means "relay serve".
 	StartCommand func(storeDir string) string
+	// Suggest adds the flags that select a relay to the commands that text suggests. context is
+	// one of Contexts, or "" for the relay that the TUI started with. It may be nil.
+	Suggest func(text, context string) string
 
 	screens         []screens.Entry // nil means screens.Others()
 	copyToClipboard func(s string)
@@ -101,7 +105,7 @@ func (o Options) withDefaults() Options {
 		o.Unsent = func(error) bool { return false }
 	}
 	if o.StartCommand == nil {
-		o.StartCommand = func(storeDir string) string { return "agentmbx relay serve --store-dir " + storeDir }
+		o.StartCommand = func(storeDir string) string { return "agentmbx relay serve --store-dir " + input.ShellQuote(storeDir) }
 	}
 	o.Refresh = max(MinRefresh, min(MaxRefresh, cmp.Or(o.Refresh, DefaultRefresh)))
 	return o

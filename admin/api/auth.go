@@ -61,7 +61,7 @@ var (
 	tokenInURL = &authFailure{http.StatusBadRequest,
 		errorResponse{Error: "tokens in URLs are not accepted, because URLs get logged: replace that token, and send the new one as a bearer token", Code: "BAD_REQUEST"}, "token in the URL", true}
 	wrongToken = &authFailure{http.StatusUnauthorized,
-		errorResponse{Error: "missing or wrong admin token: create one on this relay with agentmbx relay admin tokens create NAME", Code: "REFUSED"}, "missing or wrong token", true}
+		errorResponse{Error: "missing or wrong admin token: create one on the relay's machine with agentmbx relay admin tokens create NAME", Code: "REFUSED"}, "missing or wrong token", true}
 )
 
 func (auth *authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {

@@ -47,6 +47,21 @@ func (list Facts) IsCritical() bool {
 	return slices.ContainsFunc(list, func(f Fact) bool { return f.Severity == admin.SeverityCritical })
 }
 
+// adviceLabels belong to the facts that may suggest a command. No user writes their values.
+var adviceLabels = []string{"PROBLEM", "WARNING", "approval", "cause", "error", "next", "next step", "notice",
+	"problem", "rejected", "restore with", "set-up", "to change it", "to remove", "to restore", "warning"}
+
+// MapAdvice returns a copy of list, with change applied to each value that may suggest a command.
+func (list Facts) MapAdvice(change func(string) string) Facts {
+	list = slices.Clone(list)
+	for i, f := range list {
+		if slices.Contains(adviceLabels, f.Label) || f.Value == blockedWithAccount {
+			list[i].Value = change(f.Value)
+		}
+	}
+	return list
+}
+
 // add appends a fact, unless value is empty.
 func (list *Facts) add(label, value string) { list.addAs("", label, value) }
 

@@ -27,6 +27,9 @@ func HostState(h admin.Enrolment) string {
 	return admin.StateLive
 }
 
+// blockedWithAccount is advice, but shares its label with a denial's reason.
+const blockedWithAccount = "with its account: see agentmbx relay admin accounts"
+
 // Host describes a host's enrolment and history.
 func (d Describer) Host(h admin.Enrolment) (list Facts) {
 	list.add("host", HostLabel(h.Host))
@@ -36,7 +39,7 @@ func (d Describer) Host(h admin.Enrolment) (list Facts) {
 		list.addAs(admin.SeverityCritical, "blocked", Denial(*h.Denial))
 	}
 	if h.AccountBlocked {
-		list.addAs(admin.SeverityCritical, "blocked", "with its account: see agentmbx relay admin accounts")
+		list.addAs(admin.SeverityCritical, "blocked", blockedWithAccount)
 	}
 	list.add("owner (claim)", h.OwnerFP)
 	list.add("account", h.Account)
@@ -147,7 +150,7 @@ func Credentials(hosts []admin.Enrolment) string {
 	case 1:
 		return "this does not revoke the credential at the accounts issuer (client ID " + clients[0] + ")"
 	}
-	return fmt.Sprintf("this does not revoke the credentials of %d hosts at the accounts issuer: the result lists their client IDs", len(clients))
+	return fmt.Sprintf("this does not revoke the credentials of %s at the accounts issuer: the result lists their client IDs", display.Plural(len(clients), "host"))
 }
 
 // SignInHeirs warns that revoking a host that has left may revoke a second one. It returns "" if

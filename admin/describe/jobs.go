@@ -54,7 +54,7 @@ func (d Describer) Manifest(m backup.Manifest, version string) (list Facts) {
 	list.add("off-site", m.Offsite)
 	list.add("size", display.Size(m.Bytes))
 	list.add("sha256", m.SHA256)
-	list.add("contains", fmt.Sprintf("%d items (%s), %d hosts", m.Items, display.Size(m.ItemBytes), m.Enrolments))
+	list.add("contains", fmt.Sprintf("%s (%s), %s", display.Plural(m.Items, "item"), display.Size(m.ItemBytes), display.Plural(m.Enrolments, "host")))
 	list.add("epoch", m.Epoch)
 	list.add("relay key", m.Fingerprint+" (not in the backup: keep it elsewhere)")
 	taken := d.Time(m.At)

@@ -48,13 +48,14 @@ func restoreFacts(r backup.RestoreReceipt, heading, epoch string) (list Facts) {
 	list.add("after", storeContents(&r.After))
 	list.add("newer mail", newerMail(r))
 	c := r.Carried
-	merged := fmt.Sprintf("%d revocations, %d denials, %d rotations", c.Revocations, c.Denials, c.Rotations)
+	merged := fmt.Sprintf("%s, %s, %s", display.Plural(c.Revocations, "revocation"), display.Plural(c.Denials, "denial"), display.Plural(c.Rotations, "rotation"))
 	if r.Before == nil && r.From == "" { // the rest can only come from a replaced store
 		list.add("merged", merged+"; later changes to sender lists and held items are unknown")
 	} else {
-		list.add("merged", fmt.Sprintf("%s, %d sender lists, %d v1 and %d v2 encryption keys,", merged, c.SenderLists, c.EncAds, c.EncAdRecords))
-		list.add("", fmt.Sprintf("%d sequence floors, %d held items, %d discarded items (held now), %d log entries, %d restored paths",
-			c.SeqFloors, c.Held, c.Discarded, c.LogLines, c.RestoredPaths))
+		list.add("merged", fmt.Sprintf("%s, %s, %d v1 and %s,", merged, display.Plural(c.SenderLists, "sender list"), c.EncAds, display.Plural(c.EncAdRecords, "v2 encryption key")))
+		list.add("", join(", ", display.Plural(c.SeqFloors, "sequence floor"), display.Plural(c.Held, "held item"),
+			display.Plural(c.Discarded, "discarded item")+" (held now)", display.PluralOf(c.LogLines, "log entry", "log entries"),
+			countIfAny(int64(c.RestoredPaths), display.Agree(c.RestoredPaths, "restored path", "restored paths"))))
 	}
 	for _, warning := range r.Warnings {
 		list.addAs(admin.SeverityWarning, "WARNING", warning)
@@ -66,7 +67,7 @@ func storeContents(t *store.Totals) string {
 	if t == nil {
 		return "no readable store"
 	}
-	return fmt.Sprintf("%d hosts, %d items, %s", t.Enrolments, t.Items, display.Size(t.Bytes))
+	return fmt.Sprintf("%s, %s, %s", display.Plural(t.Enrolments, "host"), display.Plural(t.Items, "item"), display.Size(t.Bytes))
 }
 
 func newerMail(r backup.RestoreReceipt) string {

@@ -34,7 +34,7 @@ func (d Describer) Status(st admin.Status, running bool) (list Facts) {
 		list.addAs(admin.SeverityWarning, "moving to", m.URL+" since "+display.Time(m.Since))
 	}
 	if st.Edge != nil {
-		list.add("cloudflare", fmt.Sprintf("%d of %d host requests had the CF-Connecting-IP header", st.Edge.Cloudflare, st.Edge.Calls))
+		list.add("cloudflare", fmt.Sprintf("%d of %s had the CF-Connecting-IP header", st.Edge.Cloudflare, display.Plural(st.Edge.Calls, "host request")))
 	}
 	list.addEnrolment(st)
 	d.addIssuer(&list, st.Issuer)
@@ -147,7 +147,7 @@ func (list *Facts) addForecast(f *admin.Forecast) {
 	if f.Backups > 0 {
 		text += " and " + display.Size(int64(f.Backups)*f.Backup) + " of backups"
 	}
-	text += " at " + display.Count(f.ItemsPerDay) + " items a day"
+	text += " at " + display.Count(f.ItemsPerDay) + " " + display.Agree(f.ItemsPerDay, "item", "items") + " a day"
 	fits := true
 	for _, v := range f.Volumes {
 		subject := "the volume"

@@ -97,7 +97,7 @@ func Decide(ctx context.Context, svc admin.API, state string, a admin.ApprovalAc
 		maps.DeleteFunc(part.Names, func(key wire.PublicKey, _ string) bool { return !slices.Contains(batch, key.String()) })
 		r, err := decide(ctx, part)
 		if err != nil && len(all.Hosts) > 0 && !a.DryRun {
-			return all, fmt.Errorf("stopped after %d of %d hosts: %v", len(all.Hosts), len(a.Hosts), err) // not wrapped: its kind would imply that nothing changed
+			return all, fmt.Errorf("stopped after %d of %s: %v", len(all.Hosts), display.Plural(len(a.Hosts), "host"), err) // not wrapped: its kind would imply that nothing changed
 		} else if err != nil {
 			return all, err
 		}

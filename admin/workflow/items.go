@@ -57,7 +57,7 @@ func ChangeItems(ctx context.Context, svc admin.API, op relay.MailOp, a admin.It
 				r.Unknown, r.NotTried = len(a.Items), len(rest)-len(a.Items)
 			}
 			if done := total - len(rest); done > 0 {
-				err = fmt.Errorf("%w; %d of %d items were processed before the error", err, done, total)
+				err = fmt.Errorf("%w; %d of %s %s processed before the error", err, done, display.Plural(total, "item"), display.Agree(done, "was", "were"))
 			}
 			return r, err
 		}
@@ -136,7 +136,7 @@ func (r ItemsResult) Err() error {
 	case r.Failed == 0:
 		return nil
 	case r.Done > 0:
-		return fmt.Errorf("%d of %d items were not %s", r.Failed, r.Done+r.Failed, r.change.past)
+		return fmt.Errorf("%d of %s %s not %s", r.Failed, display.Plural(r.Done+r.Failed, "item"), display.Agree(r.Failed, "was", "were"), r.change.past)
 	case refused < 0:
 		return errorOf(admin.ErrNotFound, "%s gone: nothing was done; list the items again", display.PluralOf(r.Failed, "item is", "items are"))
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
@@ -42,10 +43,10 @@ func (d *drill) compareContents(ctx context.Context) error {
 		same, text := samePart(d.report.Read.Parts[part], got.Parts[part])
 		d.addCheck("same "+part, same, "%s", text)
 	}
-	d.addCheck("revoked stay revoked", got.Revoked == d.report.Read.Revoked, "%d revoked and %d live hosts; the backup has %d and %d",
-		got.Revoked, got.Live, d.report.Read.Revoked, d.report.Read.Live)
+	d.addCheck("revoked stay revoked", got.Revoked == d.report.Read.Revoked, "%d revoked and %s; the backup has %d and %d",
+		got.Revoked, display.Plural(got.Live, "live host"), d.report.Read.Revoked, d.report.Read.Live)
 	if got.BadWires > 0 {
-		d.failCheck("wire bytes", "%d items do not match their stored hashes; the first is %s", got.BadWires, got.BadWire)
+		d.failCheck("wire bytes", "%s; the first is %s", display.PluralOf(got.BadWires, "item does not match its stored hash", "items do not match their stored hashes"), got.BadWire)
 	} else {
 		d.passCheck("wire bytes", "every item matches its stored hash")
 	}
@@ -58,11 +59,11 @@ func (d *drill) compareContents(ctx context.Context) error {
 func samePart(want, got sqlite.Part) (same bool, text string) {
 	switch {
 	case want == got:
-		return true, fmt.Sprintf("%d rows, as in the backup", want.Rows)
+		return true, fmt.Sprintf("%s, as in the backup", display.Plural(want.Rows, "row"))
 	case want.Rows != got.Rows:
-		return false, fmt.Sprintf("%d rows in the backup, %d in the restored store", want.Rows, got.Rows)
+		return false, fmt.Sprintf("%s in the backup, %d in the restored store", display.Plural(want.Rows, "row"), got.Rows)
 	}
-	return false, fmt.Sprintf("%d rows in both, but their contents differ", want.Rows)
+	return false, fmt.Sprintf("%s in both, but their contents differ", display.Plural(want.Rows, "row"))
 }
 
 // readContents returns the restored store's contents, excluding the test hosts.

@@ -122,7 +122,7 @@ func TestEveryCheckCanFail(t *testing.T) {
 		{false, "compare", "same rotations", "", []string{"DELETE FROM rotations"}},
 		{false, "compare", "same acks", "", []string{"UPDATE acked SET acked_through = 0"}},
 		{false, "compare", "same heads", "", []string{"UPDATE seqs SET next_seq = next_seq - 1"}},
-		{true, "compare", "wire bytes", "1 items", []string{"UPDATE items SET wire = zeroblob(bytes) WHERE rowid = " + first}},
+		{true, "compare", "wire bytes", "1 item does not", []string{"UPDATE items SET wire = zeroblob(bytes) WHERE rowid = " + first}},
 		{true, "pull", "pull", "did not arrive", []string{"DELETE FROM items WHERE seq = (SELECT max(seq) FROM items WHERE target_pubkey = " + own("drill-b") + ")"}},
 		{false, "pull", "pull", "changed bytes", []string{ // With the hash of the new bytes, or the relay would not serve them.
 			fmt.Sprintf("UPDATE items SET wire = x'00', bytes = 1, wire_hash = x'%x' WHERE target_pubkey = %s", wire.Hash([]byte{0}), own("drill-c"))}},

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -29,7 +30,7 @@ func (d *drill) checkPush(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	d.passCheck("push", "%d items accepted, each with a signed accept statement", len(d.mail))
+	d.passCheck("push", "%s accepted, each with a signed accept statement", display.Plural(len(d.mail), "item"))
 
 	unlisted, err := d.newMessage(d.hosts[2], d.hosts[1], "from a host that is not on the list")
 	if err != nil {
@@ -61,7 +62,7 @@ func (d *drill) checkDuplicates(ctx context.Context, check string) error {
 	}); err != nil {
 		return d.failUnlessCancelled(ctx, check, err)
 	}
-	d.passCheck(check, "%d of %d items recognised as duplicates, with their original sequence numbers", len(d.mail), len(d.mail))
+	d.passCheck(check, "%d of %s recognised as duplicates, with their original sequence numbers", len(d.mail), display.Plural(len(d.mail), "item"))
 	return nil
 }
 
@@ -79,7 +80,7 @@ func (d *drill) checkPull(ctx context.Context) error {
 	if err := d.pullAll(ctx); err != nil {
 		return err
 	}
-	d.passCheck("pull", "%d of %d items received unchanged, without duplicates", len(d.mail), len(d.mail))
+	d.passCheck("pull", "%d of %s received unchanged, without duplicates", len(d.mail), display.Plural(len(d.mail), "item"))
 	if err := d.pullAll(ctx); err != nil {
 		return d.failUnlessCancelled(ctx, "pull again", err)
 	}
@@ -110,7 +111,7 @@ func (d *drill) pullAll(ctx context.Context) error {
 			}
 		}
 		if len(want) > 0 {
-			return fmt.Errorf("%d of %d items for %s did not arrive", len(want), len(want)+len(items), h.caller.Host)
+			return fmt.Errorf("%d of %s for %s did not arrive", len(want), display.Plural(len(want)+len(items), "item"), h.caller.Host)
 		}
 	}
 	return nil
@@ -151,13 +152,13 @@ func (d *drill) checkAck(ctx context.Context) error {
 			return err
 		}
 		if a.AckedThrough != through || a.Deleted != n {
-			return fmt.Errorf("%s acknowledged %d items through seq %d, but the relay reported %d through %d", h.caller.Host, n, through, a.Deleted, a.AckedThrough)
+			return fmt.Errorf("%s acknowledged %s through seq %d, but the relay reported %d through %d", h.caller.Host, display.Plural(n, "item"), through, a.Deleted, a.AckedThrough)
 		}
 	}
 	if err := d.checkQueuesEmpty(ctx); err != nil {
 		return err
 	}
-	d.passCheck("ack", "%d items acknowledged, and the queues are empty", len(d.mail))
+	d.passCheck("ack", "%s acknowledged, and the queues are empty", display.Plural(len(d.mail), "item"))
 	if err := d.checkDuplicates(ctx, "push after ack"); err != nil {
 		return err
 	}
@@ -175,7 +176,7 @@ func (d *drill) checkQueuesEmpty(ctx context.Context) error {
 			return err
 		}
 		if len(items) > 0 {
-			return fmt.Errorf("%d items are still queued for %s after it acknowledged all of them", len(items), h.caller.Host)
+			return fmt.Errorf("%s for %s after it acknowledged everything", display.PluralOf(len(items), "item is still queued", "items are still queued"), h.caller.Host)
 		}
 	}
 	return nil
@@ -222,10 +223,10 @@ func (d *drill) checkSequence(ctx context.Context) error {
 		return err
 	}
 	if m.seq <= d.report.Read.Head { // a new queue's first number comes from the clock
-		d.passCheck("sequence", "sequence numbers keep increasing in %d queues; the clock is behind the backup's highest number", len(d.report.Read.Queues))
+		d.passCheck("sequence", "sequence numbers keep increasing in %s; the clock is behind the backup's highest number", display.Plural(len(d.report.Read.Queues), "queue"))
 		return nil
 	}
-	d.passCheck("sequence", "sequence numbers keep increasing in %d queues, and new queues start above the backup's highest number", len(d.report.Read.Queues))
+	d.passCheck("sequence", "sequence numbers keep increasing in %s, and new queues start above the backup's highest number", display.Plural(len(d.report.Read.Queues), "queue"))
 	return nil
 }
 

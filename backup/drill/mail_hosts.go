@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -78,7 +79,7 @@ func (d *drill) enrolHosts(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("check the encryption key served for %s: %w", b.caller.Host, err)
 	}
-	d.passCheck("enrol", "%d test hosts enrolled and published their keys", len(d.hosts))
+	d.passCheck("enrol", "%s enrolled and published their keys", display.Plural(len(d.hosts), "test host"))
 	return nil
 }
 

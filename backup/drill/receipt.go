@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // Receipt is the result of a drill. It is stored in the relay log under "drill".
@@ -54,7 +55,7 @@ func (r Receipt) FirstFault() string { return backup.Report{Checks: r.Checks}.Fa
 // Verdict summarises the drill in one line.
 func (r Receipt) Verdict() string {
 	if failed := r.Failed(); len(failed) > 0 {
-		return fmt.Sprintf("failed: %d of %d checks: %s", len(failed), len(r.Checks), strings.Join(failed, ", "))
+		return fmt.Sprintf("failed: %d of %s: %s", len(failed), display.Plural(len(r.Checks), "check"), strings.Join(failed, ", "))
 	}
 	if !r.Passed {
 		return "not finished"
@@ -62,7 +63,7 @@ func (r Receipt) Verdict() string {
 	if r.Source == FromOffsiteHash {
 		return "checked only the hash of the off-site copy: set MBX_BACKUP_AGE_IDENTITY to rehearse its restore"
 	}
-	return fmt.Sprintf("passed: %d checks; the backup is %s old and took %s to restore", len(r.Checks), FormatSeconds(r.RPO), FormatSeconds(r.RTO))
+	return fmt.Sprintf("passed: %s; the backup is %s old and took %s to restore", display.Plural(len(r.Checks), "check"), FormatSeconds(r.RPO), FormatSeconds(r.RTO))
 }
 
 // FormatSeconds formats a number of seconds for display.

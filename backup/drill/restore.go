@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -65,7 +66,7 @@ func (d *drill) restoreBackup(ctx context.Context) (err error) {
 	age := d.receipt.At.Sub(d.receipt.TakenAt)
 	d.receipt.RPO = max(age, 0).Seconds()
 	d.receipt.Items = d.restored.After.Items
-	d.passCheck("restore", "%d items and %d hosts, into an empty folder", d.restored.After.Items, d.restored.After.Enrolments)
+	d.passCheck("restore", "%s and %s, into an empty folder", display.Plural(d.restored.After.Items, "item"), display.Plural(d.restored.After.Enrolments, "host"))
 	if age < -time.Minute {
 		d.passCheck("age", "the backup is dated %s in the future: a clock was or is wrong", FormatSeconds(-age.Seconds()))
 	} else {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -80,7 +81,7 @@ func (c *Client) Resolve(ctx context.Context, at Location, key wire.PublicKey) (
 	case len(folders) == 0:
 		return nil, "", notFoundError(fmt.Sprintf("there are no backups in %s", at))
 	case len(folders) > 1:
-		return nil, "", fmt.Errorf("%w: %s has the backups of %d relays: set MBX_RELAY_KEY to choose one, or use a URL from agentmbx relay backups", backup.ErrRefused, at, len(folders))
+		return nil, "", fmt.Errorf("%w: %s has the backups of %s: set MBX_RELAY_KEY to choose one, or use a URL from agentmbx relay backups", backup.ErrRefused, at, display.Plural(len(folders), "relay"))
 	}
 	return folders[0], name, nil
 }

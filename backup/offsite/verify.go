@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -111,7 +112,7 @@ func (f *Folder) checkRecords(ctx context.Context, b Backup, o drill.Options) (b
 	}
 	for _, r := range records {
 		err = errors.Join(err, r.Access.Validate())
-		check.Text = fmt.Sprintf("the newest record is readable: %d revoked keys, %d denials", len(r.Access.Revoked), len(r.Access.Denials))
+		check.Text = fmt.Sprintf("the newest record is readable: %s, %s", display.Plural(len(r.Access.Revoked), "revoked key"), display.Plural(len(r.Access.Denials), "denial"))
 	}
 	switch {
 	case err != nil:

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -79,7 +80,7 @@ func (dp *Dispatcher) splitMessage(ch Channel, m Message, d *store.Delivery) (pa
 	case len(parts) == 0 || len(parts) > store.DeliveryParts:
 		return nil, fatal("the channel cannot split the text into parts")
 	case d.Confirmed != 0 && len(parts) != d.Parts:
-		return nil, &SendError{Class: Fatal, Err: fmt.Errorf("the text now splits into %d parts, not %d, so the missing parts are unknown: forward it yourself, then discard the delivery", len(parts), d.Parts)}
+		return nil, &SendError{Class: Fatal, Err: fmt.Errorf("the text now splits into %s, not %d, so the missing parts are unknown: forward it yourself, then discard the delivery", display.Plural(len(parts), "part"), d.Parts)}
 	}
 	return parts, nil
 }

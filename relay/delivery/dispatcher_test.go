@@ -399,7 +399,7 @@ func TestChangedSplitFailsDelivery(t *testing.T) {
 	o.start()
 	o.runFor(time.Minute, 5*time.Second)
 	d := o.onlyDelivery()
-	testkit.Equal(t, "then", c.count()+" "+d.State+": "+d.Error, "p1×1 failed: the text now splits into 1 parts, not 2, so the missing parts are unknown: forward it yourself, then discard the delivery")
+	testkit.Equal(t, "then", c.count()+" "+d.State+": "+d.Error, "p1×1 failed: the text now splits into 1 part, not 2, so the missing parts are unknown: forward it yourself, then discard the delivery")
 }
 
 // A clock that jumps in either direction causes no duplicates and loses no alerts.

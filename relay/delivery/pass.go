@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
@@ -113,7 +114,7 @@ func summarisePass(alerts int, states map[string]int) string {
 			details = append(details, fmt.Sprintf("%d %s", n, what))
 		}
 	}
-	add(alerts, "alerts routed")
+	add(alerts, display.Agree(alerts, "alert routed", "alerts routed"))
 	add(states[store.DeliveryDelivered], "delivered")
 	add(states[store.DeliveryPending], "to be retried")
 	add(states[store.DeliveryReview], "to be reviewed")

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
@@ -198,7 +199,7 @@ func appendAlerts(d store.Delivery, alerts []store.Alert) store.Delivery {
 		lines = append(lines[:min(len(lines), maxLines-1)], alertLine(a.At, a.Text))
 	}
 	d.Alerts += int64(len(alerts))
-	count := fmt.Sprintf("%d alerts since %s UTC", d.Alerts, d.CreatedAt.Format(minuteLayout))
+	count := fmt.Sprintf("%s since %s UTC", display.Plural(d.Alerts, "alert"), d.CreatedAt.Format(minuteLayout))
 	if d.Alerts > maxLines {
 		count += fmt.Sprintf(", the first %d and the last", maxLines-1)
 	}

@@ -180,7 +180,7 @@ func TestOneRejectedRecipient(t *testing.T) {
 		ch := open(t, fmt.Sprintf(mailSettings, s.port, "none"), delivery.ChannelOptions{})
 		o := newRig(t, to(ch))
 		o.alert("backup-failed", "", "x")
-		testkit.Equal(t, "a pass", o.pass(), "1 alerts routed, 1 delivered")
+		testkit.Equal(t, "a pass", o.pass(), "1 alert routed, 1 delivered")
 		reported := "the mail server rejected ann@example.org: " + tt.said
 		d := o.onlyDelivery()
 		testkit.Equal(t, "the delivery", fmt.Sprintf("%s %b: %s", d.State, d.Confirmed, d.Error), "delivered 1: "+reported)

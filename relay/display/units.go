@@ -80,10 +80,15 @@ func Plural[N ~int | ~int64](n N, noun string) string { return PluralOf(n, noun,
 
 // PluralOf formats a count with the given singular or plural: "1 push", "2 pushes".
 func PluralOf[N ~int | ~int64](n N, one, many string) string {
+	return fmt.Sprintf("%d %s", n, Agree(n, one, many))
+}
+
+// Agree returns the words that agree with a count, without the count: "was" or "were".
+func Agree[N ~int | ~int64](n N, one, many string) string {
 	if n == 1 {
-		return "1 " + one
+		return one
 	}
-	return fmt.Sprintf("%d %s", n, many)
+	return many
 }
 
 // Count formats n with thousands separators.

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/google/uuid"
+
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // projection tracks one batch of claimed rows.
@@ -31,7 +33,7 @@ func (r *Relay) projectBatch(ctx context.Context, rows []Row) *projection {
 	for i, row := range rows {
 		p.outcomes[i] = Outcome{ID: row.ID, Attempts: row.Attempts, ClaimedAt: row.ClaimedAt}
 		if row.Attempts > r.options.MaxAttempts {
-			p.markPoison(i, fmt.Errorf("after %d attempts: the relay stopped or crashed during the last one", row.Attempts-1))
+			p.markPoison(i, fmt.Errorf("after %s: the relay stopped or crashed during the last one", display.Plural(row.Attempts-1, "attempt")))
 		} else if why := CheckProjectable(row.Event); why != nil {
 			p.markPoison(i, why)
 		}
@@ -273,7 +275,7 @@ func (p *projection) markPoison(i int, why error) {
 func (p *projection) retryOrPoison(i int, why error) {
 	o := &p.outcomes[i]
 	if o.Attempts >= p.options.MaxAttempts {
-		p.markPoison(i, fmt.Errorf("%d attempts failed; last error: %w", o.Attempts, why))
+		p.markPoison(i, fmt.Errorf("%s failed; last error: %w", display.Plural(o.Attempts, "attempt"), why))
 		return
 	}
 	p.scheduleRetry(i, Failed, why)

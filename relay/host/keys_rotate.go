@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
@@ -78,7 +79,7 @@ func (h *Host) checkRotationBacklog(ctx context.Context) error {
 	url := h.relayURL()
 	unsent, err := hostdb.ReadValue(ctx, h.db, func(t *tx) ([]string, error) { return hostdb.RotationRefusals(t, url) })
 	if url != "" && len(unsent) >= hostdir.MaxRotations {
-		return fmt.Errorf("the relay has not accepted this host's last %d rotations, and %s can hold no more: run agentmbx doctor", len(unsent), hostdir.KeysFile)
+		return fmt.Errorf("the relay has not accepted this host's last %s, and %s can hold no more: run agentmbx doctor", display.Plural(len(unsent), "rotation"), hostdir.KeysFile)
 	}
 	return err
 }

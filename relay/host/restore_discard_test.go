@@ -42,7 +42,7 @@ func TestRestoreDeliversNothingDiscarded(t *testing.T) {
 		if r.Carried.Discarded+r.Carried.Held != 1 {
 			t.Errorf("carried: got %+v; want the one item held", r.Carried)
 		}
-		if r.Carried.Discarded == 1 && !strings.Contains(strings.Join(r.Warnings, "\n"), "1 items that were discarded after the backup are held") {
+		if r.Carried.Discarded == 1 && !strings.Contains(strings.Join(r.Warnings, "\n"), "1 item that was discarded after the backup is held") {
 			t.Errorf("warnings: got %q; want the discarded item named", r.Warnings)
 		}
 	}

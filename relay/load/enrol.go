@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -65,7 +66,7 @@ func (r *loadRun) enrolAll(ctx context.Context) error {
 		err = fmt.Errorf("interrupted while enrolling hosts: %w", ctx.Err())
 	}
 	if err != nil && r.enrolment.hosts > 0 {
-		return fmt.Errorf("%w; %d hosts named %s… remain enrolled", err, r.enrolment.hosts, r.hostPrefix())
+		return fmt.Errorf("%w; %s named %s… %s enrolled", err, display.Plural(r.enrolment.hosts, "host"), r.hostPrefix(), display.Agree(r.enrolment.hosts, "remains", "remain"))
 	}
 	return err
 }

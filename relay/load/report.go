@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // Verdicts, from best to worst. A Report has the worst one that applies.
@@ -224,7 +225,7 @@ func (r *loadRun) chooseVerdict(report Report) (verdict, headline string) {
 	why, _ := r.stopReason.Load().(string)
 	switch {
 	case len(report.Faults) > 0:
-		headline = fmt.Sprintf("FAULTY: %d lost, %d duplicated, %d other faults", t.Lost, t.Duplicated, r.faults.total()-t.Lost-t.Duplicated)
+		headline = fmt.Sprintf("FAULTY: %d lost, %d duplicated, %s", t.Lost, t.Duplicated, display.Plural(r.faults.total()-t.Lost-t.Duplicated, "other fault"))
 		if why != "" {
 			headline += "; stopped: " + why
 		}
@@ -232,11 +233,11 @@ func (r *loadRun) chooseVerdict(report Report) (verdict, headline string) {
 	case why != "":
 		return VerdictStopped, "STOPPED: " + why
 	case t.Unanswered > 0 || report.Left.NotDrained > 0:
-		return VerdictUnanswered, fmt.Sprintf("UNANSWERED: %d items got no response, and %d queues were not emptied", t.Unanswered, report.Left.NotDrained)
+		return VerdictUnanswered, fmt.Sprintf("UNANSWERED: %s got no response, and %s", display.Plural(t.Unanswered, "item"), display.PluralOf(report.Left.NotDrained, "queue was not emptied", "queues were not emptied"))
 	case len(report.Limited) > 0:
 		return VerdictLimited, "LIMITED: the relay's limits rejected part of the load, so the figures do not show its capacity"
 	case refusedItems > 0:
-		return VerdictRefused, fmt.Sprintf("REFUSED: the relay rejected %d items", refusedItems)
+		return VerdictRefused, fmt.Sprintf("REFUSED: the relay rejected %s", display.Plural(refusedItems, "item"))
 	case r.interrupted:
 		return VerdictInterrupted, "interrupted: the report is partial; nothing lost, nothing duplicated"
 	}

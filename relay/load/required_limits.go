@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // requiredLimit is the value that a load needs for one of the relay's limits.
@@ -95,7 +96,7 @@ func (r *loadRun) exceededLimits(served map[string]int64) []requiredLimit {
 func (r *loadRun) fitToLimits(served map[string]int64) (unpublished []string, err error) {
 	const maxBody = 8 << 20 // for any request; not configurable
 	if r.bodySize() > maxBody {
-		return nil, configErrorf("a push of %d items of %d bytes exceeds the request limit of 8 MiB: use --batch %d at most", r.Batch, r.mail.Size(), maxBody/r.itemSize())
+		return nil, configErrorf("a push of %s of %d bytes exceeds the request limit of 8 MiB: use --batch %d at most", display.Plural(r.Batch, "item"), r.mail.Size(), maxBody/r.itemSize())
 	}
 	var short, published []string
 	for _, n := range r.exceededLimits(served) {

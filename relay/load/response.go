@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 )
 
@@ -145,7 +146,7 @@ func (r *loadRun) stopIfTooManyFaults() bool {
 	if r.faults.total() < limit {
 		return false
 	}
-	r.abortRun(fmt.Sprintf("reached the limit of %d faults", limit))
+	r.abortRun(fmt.Sprintf("reached the limit of %s", display.Plural(limit, "fault")))
 	return true
 }
 

@@ -154,7 +154,7 @@ func (m *Manager) createBackup(ctx context.Context, t *jobs.Task, a BackupArgs, 
 	if err := t.Check(ctx); err != nil {
 		return manifest, o, fmt.Errorf("the backup is in %s, but was not recorded: %w", manifest.File, err)
 	}
-	o.result, o.detail = manifest, fmt.Sprintf("%d items, %d hosts, %s", manifest.Items, manifest.Enrolments, display.Size(manifest.Bytes))
+	o.result, o.detail = manifest, fmt.Sprintf("%s, %s, %s", display.Plural(manifest.Items, "item"), display.Plural(manifest.Enrolments, "host"), display.Size(manifest.Bytes))
 	o.addWarning(ctx, "not recorded in the relay log", m.appendLog(ctx, "backup", backupLogEntry{manifest, t.AskedBy}))
 	return manifest, o, nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
@@ -87,7 +88,7 @@ func (v bucketView) listConditions() []health.Condition {
 		c.AlertText = text + alertOnly
 		return c
 	}
-	ahead := fmt.Sprintf("the store lacks %d revocations, denials or other admin changes that the bucket has, so it was rolled back or replaced", v.missing)
+	ahead := fmt.Sprintf("the store lacks %s that the bucket has, so it was rolled back or replaced", display.PluralOf(v.missing, "revocation, denial or other admin change", "revocations, denials or other admin changes"))
 	mergeStuck := v.Error != "" || v.mergeLate
 	waiting := v.suspicion != "" && mergeStuck
 	if waiting {

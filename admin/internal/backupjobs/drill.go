@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -99,7 +100,7 @@ func (m *Manager) runDrill(ctx context.Context, t *jobs.Task, a DrillArgs) (o Ou
 		}
 		return o, err
 	}
-	o.detail = fmt.Sprintf("%s: %d checks passed, restored in %.1f s", filepath.Base(r.File), len(r.Checks), r.RTO)
+	o.detail = fmt.Sprintf("%s: %s passed, restored in %.1f s", filepath.Base(r.File), display.Plural(len(r.Checks), "check"), r.RTO)
 	if r.Source == drill.FromOffsiteHash {
 		o.detail = filepath.Base(r.File) + ": " + r.Verdict()
 	}

@@ -84,7 +84,7 @@ func (m *Manager) planBackup(ctx context.Context, a BackupArgs, newFolder bool) 
 	}
 	errArgs := m.CheckArgs(a)
 	if !f.KeepAll {
-		effect += fmt.Sprintf(" and keep the newest %d scheduled and %[1]d unscheduled backups", f.Keep)
+		effect += fmt.Sprintf(" and keep the newest %d scheduled and %s", f.Keep, display.Plural(f.Keep, "unscheduled backup"))
 		if f.KeepDaily > 0 {
 			effect += ", and each day's last for " + display.Plural(f.KeepDaily, "day")
 		}

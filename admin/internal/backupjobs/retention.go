@@ -28,7 +28,7 @@ func (f *folder) shortfallProblem(s backup.Shortfall) string {
 		if f.Policy().KeepDaily > 0 {
 			keepFewer = "lower MBX_BACKUP_KEEP or MBX_BACKUP_KEEP_DAILY"
 		}
-		return fmt.Sprintf("there is disk space for only %d of %d backups: enlarge the volume, set MBX_BACKUP_DIR to a larger disk, or %s", s.Fit, s.Keep, keepFewer) +
+		return fmt.Sprintf("there is disk space for only %d of %s: enlarge the volume, set MBX_BACKUP_DIR to a larger disk, or %s", s.Fit, display.Plural(s.Keep, "backup"), keepFewer) +
 			f.replacedNote()
 	}
 	return ""

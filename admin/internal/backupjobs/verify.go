@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // VerifyArgs are the arguments of a verification. Package admin documents them.
@@ -55,7 +56,7 @@ func (m *Manager) verifyBackup(ctx context.Context, t *jobs.Task, a VerifyArgs) 
 	if err != nil {
 		return o, err
 	}
-	o.detail = fmt.Sprintf("%s: %s: %d checks passed", filepath.Base(path), report.Verdict(), len(report.Checks))
+	o.detail = fmt.Sprintf("%s: %s: %s passed", filepath.Base(path), report.Verdict(), display.Plural(len(report.Checks), "check"))
 	if report.MarkCleared {
 		o.detail += "; its failure mark was cleared"
 	}

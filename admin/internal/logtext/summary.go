@@ -85,8 +85,5 @@ func knownSummary(kind string, raw json.RawMessage) []string {
 }
 
 func countItems(n int64) string {
-	if n == 1 {
-		return "1 item"
-	}
-	return display.Count(n) + " items"
+	return display.Count(n) + " " + display.Agree(n, "item", "items")
 }

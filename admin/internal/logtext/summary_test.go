@@ -24,8 +24,8 @@ func TestSummary(t *testing.T) {
 	from, to := wire.PublicKey{1}, wire.PublicKey{2}
 	const notAnObject = "no summary: the entry is not a JSON object"
 	for _, tt := range []struct{ in, by, text string }{
-		{string(drillJSON), "", "passed: 1 checks; the backup is 1m0s old and took 2s to restore · a.db"},
-		{`{"type":"relay-drill","file":"a.db","checks":[{"name":"hash"}]}`, "", "failed: 1 of 1 checks: hash · a.db"},
+		{string(drillJSON), "", "passed: 1 check; the backup is 1m0s old and took 2s to restore · a.db"},
+		{`{"type":"relay-drill","file":"a.db","checks":[{"name":"hash"}]}`, "", "failed: 1 of 1 check: hash · a.db"},
 		{`{"type":"relay-backup","file":"/b/a.db","bytes":2048,"items":3,"sha256":"cd34"}`, "", "2.0 KiB, 3 items · a.db"},
 		{`{"v":1,"type":"relay-hold","at":"2026-03-04T15:06:07.000Z","actor":"cli:ann","reason":"","items":[{},{}]}`, "cli:ann", "items: 2"},
 		{`{"actor":"a","reason":"floods","host":{"key":"AAE=","fingerprint":"24d0-63b9","name":"archive"},"denial":{"id":5,"host_fp":"24d0-63b9","reason":"floods"}}`, "a", "floods · archive 24d0-63b9"},

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -115,7 +116,7 @@ func (i *Issuer) handleDeviceToken(r *request) (any, error) {
 		return nil, refuse(http.StatusBadRequest, codeExpired, "the login was not approved in time: run agentmbx login --base-url URL again")
 	case fast:
 		l.interval += pollInterval
-		return nil, refuse(http.StatusBadRequest, codeSlowDown, "wait %d seconds between requests", seconds(l.interval))
+		return nil, refuse(http.StatusBadRequest, codeSlowDown, "wait %s between requests", display.Plural(seconds(l.interval), "second"))
 	case l.denied:
 		i.dropLogin(l)
 		return nil, refuse(http.StatusBadRequest, codeDenied, "the login was denied")

@@ -16,6 +16,7 @@ import (
 	"github.com/lestrrat-go/jwx/v2/jwk"
 	"github.com/lestrrat-go/jwx/v2/jws"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -143,7 +144,7 @@ func (i *Issuer) Rotate(drop bool) (r Rotated, err error) {
 			s.Keys, i.keys = s.Keys[:1], i.keys[:1]
 			return nil
 		case len(s.Keys) >= maxKeys:
-			return adminError{ErrRefused, fmt.Sprintf("the key set is full (%d keys): remove the old keys with agentmbx accounts rotate --drop --dir DIR", len(s.Keys))}
+			return adminError{ErrRefused, fmt.Sprintf("the key set is full (%s): remove the old keys with agentmbx accounts rotate --drop --dir DIR", display.Plural(len(s.Keys), "key"))}
 		}
 		return i.addKey(s)
 	})

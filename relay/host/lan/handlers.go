@@ -3,6 +3,8 @@ package lan
 import (
 	"context"
 	"fmt"
+
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // handleEnvelopes serves POST /v2/envelopes.
@@ -37,7 +39,7 @@ func handleList[T any](r *request, member string, limit int, do func(context.Con
 		return nil, err
 	}
 	if len(got) != len(list) {
-		return nil, fmt.Errorf("%d results for %d %s", len(got), len(list), member)
+		return nil, fmt.Errorf("%s for %d %s", display.Plural(len(got), "result"), len(list), member)
 	}
 	if got == nil {
 		got = []T{} // encode as [], not null

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -70,7 +71,7 @@ func (e Entry) Validate() error {
 		listed += len(g.Items)
 	}
 	if listed != e.Items {
-		return fmt.Errorf("the entry lists %d items, expected %d", listed, e.Items)
+		return fmt.Errorf("the entry lists %s, expected %d", display.Plural(listed, "item"), e.Items)
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 
 	driverpkg "modernc.org/sqlite"
 
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/internal/claim"
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/internal/walvfs"
@@ -245,7 +246,7 @@ func Exists(dir string) (bool, error) {
 }
 
 func noStoreError(dir string) error {
-	return fmt.Errorf("%s: %w; set one up with: agentmbx relay init --store-dir %s", dir, ErrNoStore, dir)
+	return fmt.Errorf("%s: %w; set one up with: agentmbx relay init --store-dir %s", dir, ErrNoStore, input.ShellQuote(dir))
 }
 
 // createFile creates a new store's file with mode 0600, so that SQLite never creates one

@@ -75,8 +75,8 @@ func (e Env) DrawFacts(facts describe.Facts) (lines []string) {
 	for _, f := range facts {
 		indent = max(indent, min(len(f.Label), maxLabelWidth)+2)
 	}
-	for _, f := range facts {
-		rows := widget.Wrap(e.WithContextFlag(f.Value), max(1, e.Width-indent), maxValueLines)
+	for _, f := range facts.MapAdvice(e.Suggest) {
+		rows := widget.Wrap(f.Value, max(1, e.Width-indent), maxValueLines)
 		rows = Map(rows, func(row string) string { return e.Paint(f.Severity, row) })
 		lines = append(lines, widget.HangingIndent(e.Theme.Faint(widget.Fit(f.Label, indent)), rows)...)
 	}

@@ -202,13 +202,13 @@ func FindByID[T any](rows []T, want string, id func(T) string) (row T, ok bool) 
 func (p pager[T]) progressText() string {
 	switch {
 	case !p.loaded && p.scan.Next != "":
-		return "sorting: " + display.Count(p.scan.Looked) + " rows read"
+		return "sorting: " + display.Count(p.scan.Looked) + display.Agree(p.scan.Looked, " row read", " rows read")
 	case !p.loaded:
 		return ""
 	case p.needsMore():
-		return "searching: " + display.Count(p.scanned) + " rows scanned (esc stops)"
+		return "searching: " + display.Count(p.scanned) + display.Agree(p.scanned, " row", " rows") + " scanned (esc stops)"
 	case p.stopped:
-		return "stopped after " + display.Count(p.scanned) + " rows (G continues)"
+		return "stopped after " + display.Count(p.scanned) + display.Agree(p.scanned, " row", " rows") + " (G continues)"
 	case p.capped, len(p.rows) >= MaxRows && p.next != "":
 		return "more rows exist: filter with /"
 	}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
-	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
@@ -45,6 +44,8 @@ type Env struct {
 	RelayLabel  string        // names the relay to the operator: its context, or else its public URL
 	ContextFlag string        // selects this relay in a shell; "" if it has no saved context
 	Theme       *widget.Theme // nil draws without colour
+
+	AddTarget func(text string) string // see Suggest; may be nil
 
 	Now           time.Time
 	Width, Height int
@@ -87,15 +88,12 @@ func (e Env) RowDescriber() describe.Describer {
 	return describe.Describer{Now: e.Now, TimeFormat: e.Ago}
 }
 
-// contextCommand matches the suggested commands that act on the shell's current context.
-var contextCommand = lazyregexp.New(`agentmbx relay (admin|backup|config reload|drill|log|restore latest|status|verify)\b`)
-
-// WithContextFlag adds the flag that selects this relay to a text that suggests a command.
-func (e Env) WithContextFlag(text string) string {
-	if e.ContextFlag == "" || !contextCommand().MatchString(text) {
+// Suggest adds the flags that select this relay to the commands that text suggests.
+func (e Env) Suggest(text string) string {
+	if e.AddTarget == nil {
 		return text
 	}
-	return text + " (use " + e.ContextFlag + ")"
+	return e.AddTarget(text)
 }
 
 // Effect is what a screen asks of the app. The app carries it out before the next key, so a

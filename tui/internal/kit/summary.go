@@ -20,7 +20,7 @@ func (e Env) DrawSummary(s describe.Summary, height int) []string {
 		layout.Height = max(1, height-len(title))
 	}
 	s.Warnings = Map(s.Warnings, func(f describe.Fact) describe.Fact {
-		f.Value = e.WithContextFlag(f.Value)
+		f.Value = e.Suggest(f.Value)
 		return f
 	})
 	rowFacts, warningFacts := s.Lines(layout)

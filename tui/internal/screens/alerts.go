@@ -129,7 +129,7 @@ func resendAlertsDialog(e kit.Env, list []admin.Delivery) kit.Dialog {
 func discardAlertsDialog(e kit.Env, list []admin.Delivery) kit.Dialog {
 	return kit.Dialog{
 		Title: "Discard " + display.Plural(len(list), "alert") + "?", ConfirmWord: "discard", Reason: kit.RequiredReason,
-		Lines: dialogText(list, alertLine, oneOrMany(list, "The alert will never be sent.", "The alerts will never be sent.")),
+		Lines: dialogText(list, alertLine, display.Agree(len(list), "The alert will never be sent.", "The alerts will never be sent.")),
 		Apply: resolveAlerts(e, list, "discard", "discarded"),
 	}
 }

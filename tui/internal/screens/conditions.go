@@ -17,7 +17,7 @@ func newConditions(filter string) kit.Screen {
 		Title: "Conditions", Caption: "of all replicas", Empty: "no conditions are active", ID: conditionID, WrapLast: true,
 		Columns: []widget.Column{{Title: "CONDITION"}, {Title: "SEVERITY", Drop: 1}, {Title: "FOR", AlignRight: true}, {Title: "CAUSE", IsText: true}},
 		Row: func(e kit.Env, c admin.Condition) widget.Row {
-			return widget.Row{Alarm: c.Severity != admin.SeverityNotice, Cells: []string{c.ID, c.Severity, e.Age(c.Since), e.WithContextFlag(c.Cause)}}
+			return widget.Row{Alarm: c.Severity != admin.SeverityNotice, Cells: []string{c.ID, c.Severity, e.Age(c.Since), e.Suggest(c.Cause)}}
 		},
 		Fetch: func(e kit.Env, _ kit.Query) kit.Fetch[admin.Condition] { return kit.OnePage(e.Service.Conditions) },
 		Actions: []kit.Action[admin.Condition]{

@@ -66,7 +66,7 @@ func fenceText(f evidence.Fence) string {
 func resendEventsDialog(e kit.Env, list []evidence.Row) kit.Dialog {
 	return kit.Dialog{
 		Title: "Send " + display.Plural(len(list), "event") + " again?",
-		Lines: dialogText(list, eventLine, oneOrMany(list, "It is retried now, with its attempt count reset.", "They are retried now, with their attempt counts reset.")),
+		Lines: dialogText(list, eventLine, display.Agree(len(list), "It is retried now, with its attempt count reset.", "They are retried now, with their attempt counts reset.")),
 		Apply: resolveEvents(e, list, admin.EvidenceRequeue, "queued again"),
 	}
 }
@@ -74,7 +74,7 @@ func resendEventsDialog(e kit.Env, list []evidence.Row) kit.Dialog {
 func discardEventsDialog(e kit.Env, list []evidence.Row) kit.Dialog {
 	return kit.Dialog{
 		Title: "Discard " + display.Plural(len(list), "event") + "?", ConfirmWord: "discard", Reason: kit.RequiredReason,
-		Lines: dialogText(list, eventLine, oneOrMany(list, "The event is deleted and never reaches the evidence sink.", "The events are deleted and never reach the evidence sink.")),
+		Lines: dialogText(list, eventLine, display.Agree(len(list), "The event is deleted and never reaches the evidence sink.", "The events are deleted and never reach the evidence sink.")),
 		Apply: resolveEvents(e, list, admin.EvidenceDiscard, "discarded"),
 	}
 }

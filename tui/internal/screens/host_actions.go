@@ -141,7 +141,7 @@ func unblockDialog(e kit.Env, hosts []admin.Enrolment) kit.Dialog {
 				}
 				r.Lines = append(r.Lines, kit.NonEmpty(note)...)
 			}
-			r.Text = "unblocked " + oneOrMany(hosts, describe.HostLabel(hosts[0].Host), fmt.Sprintf("%d of %d hosts", done, len(hosts)))
+			r.Text = "unblocked " + display.Agree(len(hosts), describe.HostLabel(hosts[0].Host), fmt.Sprintf("%d of %s", done, display.Plural(len(hosts), "host")))
 			return r, nil
 		},
 	}

@@ -107,7 +107,7 @@ func (v hostsView) captionTexts() (caption, empty string) {
 	}
 	switch {
 	case v.idleDays != 0:
-		return fmt.Sprintf("not seen for %dd: %s", v.idleDays, caption), fmt.Sprintf("no matching host has been idle for %d days", v.idleDays)
+		return fmt.Sprintf("not seen for %dd: %s", v.idleDays, caption), fmt.Sprintf("no matching host has been idle for %s", display.Plural(v.idleDays, "day"))
 	case v.state == admin.StateAll:
 		return caption, "no hosts are enrolled yet; :invites makes a link for one"
 	}

@@ -45,7 +45,7 @@ func discardDialog(e kit.Env, list []admin.Item) kit.Dialog {
 	return kit.Dialog{
 		Title:       "Discard " + display.Plural(len(list), "item") + "?",
 		TakesAccess: true,
-		Lines:       dialogText(list, itemLine, oneOrMany(list, "The item is deleted, and its sender gets", "The items are deleted, and their senders get")+" a signed notice."),
+		Lines:       dialogText(list, itemLine, display.Agree(len(list), "The item is deleted, and its sender gets", "The items are deleted, and their senders get")+" a signed notice."),
 		ConfirmWord: "discard",
 		Reason:      kit.RequiredReason,
 		Apply:       changeItems(e, relay.MailDiscardHeld, list),

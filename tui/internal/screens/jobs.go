@@ -67,7 +67,7 @@ func runDialog(e kit.Env, job string) kit.Dialog {
 	if clock := e.Status.Clock; suspended {
 		d.ConfirmWord = job
 		d.Lines = []string{
-			fmt.Sprintf("The sweep is suspended: %s. Running it would expire %s of %s items.", clock.Why, display.Count(clock.Expire), display.Count(clock.Of)),
+			fmt.Sprintf("The sweep is suspended: %s. Running it would expire %s of %s %s.", clock.Why, display.Count(clock.Expire), display.Count(clock.Of), display.Agree(clock.Of, "item", "items")),
 			"Check the relay's clock first: expired mail cannot be recovered.",
 		}
 	}

@@ -27,7 +27,7 @@ func (m overview) isRejecting() bool {
 func (m overview) needs() (list []need) {
 	v := m.data
 	add := func(c admin.Condition, isAlarm bool) {
-		list = append(list, need{kit.Link{ID: conditionID(c), Open: openSubject(m.Env, c)}, m.WithContextFlag(c.Text), isAlarm})
+		list = append(list, need{kit.Link{ID: conditionID(c), Open: openSubject(m.Env, c)}, m.Suggest(c.Text), isAlarm})
 	}
 	for _, text := range v.Problems {
 		c, ok := kit.FindByID(v.Conditions, text, func(c admin.Condition) string { return c.Text })

@@ -177,8 +177,8 @@ func (r *restore) result(receipt backup.RestoreReceipt) kit.Result {
 	}
 	result.Lines = []string{"", "To go back, press R on the newest replaced store in Backups, or run:"}
 	// The relay's own command may not work from here.
-	result.Value = describe.RestartCommand(receipt.Rollback, relayFlags(r.Env))
-	if r.StoreDir+r.ContextFlag == "" {
+	result.Value = r.Suggest(describe.RestartCommand(receipt.Rollback, relayFlags(r.Env)))
+	if lacksToken(r.Env, result.Value) {
 		result.Value += " --token-file TOKEN_FILE"
 	}
 	if r.action.Identity != "" { // a rollback copy needs it too, for the revocations in the bucket
@@ -195,6 +195,11 @@ func relayFlags(e kit.Env) string {
 	return cmp.Or(e.ContextFlag, "--url "+input.ShellQuote(e.RelayName))
 }
 
+// lacksToken reports whether the operator must add a token to a command that has [relayFlags].
+func lacksToken(e kit.Env, command string) bool {
+	return e.StoreDir+e.ContextFlag == "" && !strings.Contains(command, " --token-file ")
+}
+
 // howToRestore is describe.HowToRestore for a listed backup. command is "" if there is none.
 func howToRestore(e kit.Env, b backup.Entry) (command, step string) {
 	m := b.Receipt
@@ -202,7 +207,8 @@ func howToRestore(e kit.Env, b backup.Entry) (command, step string) {
 	if e.StoreDir != "" || m.Restore == "" { // for a remote relay, only the manifest knows the store's folder
 		m.Restore = backup.RestoreCommand(b.Path, cmp.Or(e.StoreDir, "DIR"), m.Encrypted)
 	}
-	return describe.HowToRestore(e.Status, m, relayFlags(e))
+	command, step = describe.HowToRestore(e.Status, m, relayFlags(e))
+	return e.Suggest(command), step
 }
 
 // restoreSteps draws how to restore b from a shell.
@@ -221,7 +227,7 @@ func restoreSteps(e kit.Env, b backup.Entry) []string {
 	}
 	advice := "Revocations and readable queued mail are preserved."
 	switch {
-	case step == "" && e.StoreDir+e.ContextFlag == "":
+	case step == "" && lacksToken(e, command):
 		advice = "Add your --token-file. It shows the plan and asks. " + advice
 	case step == "":
 		advice = "It shows the plan and asks. " + advice

@@ -45,14 +45,14 @@ func (v revocation) dialog(e kit.Env, hosts []admin.Enrolment) kit.Dialog {
 		TakesAccess: true,
 		Lines:       text,
 		More:        func(ctx context.Context) ([]string, error) { return sentMailLines(ctx, e.Service, hosts, sentMail) },
-		ConfirmWord: oneOrMany(hosts, typeable(current.Name, current.Fingerprint), fmt.Sprintf("revoke %d", len(hosts))),
+		ConfirmWord: display.Agree(len(hosts), typeable(current.Name, current.Fingerprint), fmt.Sprintf("revoke %d", len(hosts))),
 		Reason:      kit.RequiredReason,
 		Apply: func(ctx context.Context, a admin.Action, _ kit.Form) (kit.Result, error) {
 			var lines []string
 			r, err := changeHosts(hosts, "revoke", "revoked", func(key wire.PublicKey) (admin.HostResult, error) {
 				done, notes, err := v.revoke(ctx, e.Service, a, key)
 				for _, note := range notes {
-					lines = append(lines, oneOrMany(hosts, note, hostName(done.Enrolment.Host)+": "+note))
+					lines = append(lines, display.Agree(len(hosts), note, hostName(done.Enrolment.Host)+": "+note))
 				}
 				return done.HostResult, err
 			})

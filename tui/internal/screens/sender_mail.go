@@ -36,7 +36,7 @@ func senderMailDialog(e kit.Env, senders []admin.Host, plan admin.SenderMailPlan
 		d.TakesAccess = true
 	}
 	if plan.Block {
-		d.Title = fmt.Sprintf("Block %s and %s all %s mail?", count, strings.ToLower(texts.verb), oneOrMany(senders, "its", "their"))
+		d.Title = fmt.Sprintf("Block %s and %s all %s mail?", count, strings.ToLower(texts.verb), display.Agree(len(senders), "its", "their"))
 		d.Lines = append(d.Lines, "To end the block early, use unblock (u) in Hosts (3).")
 		d.Fields, d.Reason, d.Validate = []kit.Field{durationField}, blockReason, validWith(parseBlockEnd)
 		texts.past = "blocked; " + texts.past
@@ -95,7 +95,7 @@ func senderMailDialog(e kit.Env, senders []admin.Host, plan admin.SenderMailPlan
 				return kit.Result{}, err
 			}
 		}
-		return kit.Result{Text: oneOrMany(lines, lines[0], texts.past+" the "+texts.mail+" of "+count)}, nil
+		return kit.Result{Text: display.Agree(len(lines), lines[0], texts.past+" the "+texts.mail+" of "+count)}, nil
 	}
 	return d.FocusOnReason()
 }

@@ -52,13 +52,6 @@ var stateTones = map[string]widget.Tone{
 
 func stateTone(text string) widget.Tone { return stateTones[text] }
 
-func oneOrMany[T any](list []T, one, many string) string {
-	if len(list) == 1 {
-		return one
-	}
-	return many
-}
-
 // maxListedRows limits how many of the affected rows a dialog lists.
 const maxListedRows = 6
 

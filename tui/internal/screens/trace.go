@@ -40,7 +40,7 @@ func newTrace(id string) kit.Screen {
 // traceLines puts the diagnosis first, so that it is visible in a small window.
 func traceLines(e kit.Env, d kit.Detail[admin.Trace]) []string {
 	t := d.Value
-	text := []string{e.WithContextFlag(t.Diagnosis)}
+	text := []string{e.Suggest(t.Diagnosis)}
 	if !t.Found() {
 		text = append(text, "", "To search without an ID, use any of these filters:", ":trace from:HOST to:HOST since:12h until:1h")
 	}

@@ -67,7 +67,7 @@ func TestComplete(t *testing.T) {
 }
 
 func TestEveryFlagHasACompletion(t *testing.T) {
-	root := docsRoot()
+	root := Tree()
 	addCompletions(root)
 	for _, cmd := range clidoc.Commands(root) {
 		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {

@@ -56,16 +56,16 @@ func newGenerate(e cmdutil.Streams) *cobra.Command {
 	return cmd
 }
 
-// docsRoot returns a command tree for generating documentation, not for running.
-func docsRoot() *cobra.Command {
+// Tree returns the whole tree of commands, for reading and not for running.
+func Tree() *cobra.Command {
 	var in bytes.Buffer
 	return newRoot(cmdutil.Streams{In: &in, Out: &in, Err: &in})
 }
 
-func cliPages() []clidoc.Page { return clidoc.Markdown(docsRoot(), config.GeneratedMark) }
+func cliPages() []clidoc.Page { return clidoc.Markdown(Tree(), config.GeneratedMark) }
 
 func manPages() []clidoc.Page {
-	return clidoc.Man(docsRoot(), clidoc.About{
+	return clidoc.Man(Tree(), clidoc.About{
 		Source: "agentmbx " + cmdutil.Version, Manual: "agentmbx manual", Date: manDate, Exit: cmdutil.ExitCodes,
 	})
 }

@@ -57,7 +57,7 @@ func TestConnectionOptionsAreDescribedOnce(t *testing.T) {
 	for _, p := range manPages() {
 		pages[p.Name] = string(p.Text)
 	}
-	status, _, err := docsRoot().Find([]string{"relay", "status"})
+	status, _, err := Tree().Find([]string{"relay", "status"})
 	if err != nil {
 		t.Fatal(err)
 	}

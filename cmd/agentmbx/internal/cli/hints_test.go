@@ -1,24 +1,18 @@
 package cli
 
 import (
-	"errors"
 	"go/ast"
 	"go/parser"
 	"go/token"
 	"go/types"
-	"io"
 	"io/fs"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
-	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
-
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
@@ -32,9 +26,9 @@ func TestHintedCommands(t *testing.T) {
 		if text == relay.DamageProblem { // a released constant, whose value must not change
 			text += " FILE"
 		}
-		for _, words := range findHints(text) {
+		for _, words := range clitest.FindHints(text) {
 			found++
-			if err := checkHint(words); err != nil {
+			if _, _, err := clitest.ParseHint(Tree(), words); err != nil {
 				t.Errorf("%s: agentmbx %s: %v", position, strings.Join(words, " "), err)
 			}
 		}
@@ -56,82 +50,11 @@ func TestHintCheckFindsMistakes(t *testing.T) {
 		"run agentmbx relay admin backup-now":                    false,
 		"run agentmbx relay backup --now":                        false,
 	} {
-		hints := findHints(text)
-		testkit.Equal(t, text, len(hints) == 1 && checkHint(hints[0]) == nil, valid)
+		hints := clitest.FindHints(text)
+		testkit.Equal(t, "the hints in "+text, len(hints), 1)
+		_, _, err := clitest.ParseHint(Tree(), hints[0])
+		testkit.Equal(t, text, err == nil, valid)
 	}
-}
-
-// placeholder replaces a value that is known only at run time.
-const placeholder = "17"
-
-var (
-	hintStart = regexp.MustCompile(`(?:^|[\s("'` + "`" + `])agentmbx ([a-z][^\n]*)`)
-	hintEnd   = regexp.MustCompile("[,;:)`|<>]( .*)?$|[.'\"]+,?( .*)?$|[)`].*$| [(#|<>&{].*$|  .*$")
-	// A variable is a formatting verb, a quoted value or a word in capitals.
-	hintVariable = regexp.MustCompile(`%[-.0-9]*[a-z]|"[^" ]+[^"]*"|\b[A-Z][A-Z_]*\b`)
-	// Text that is appended to a word is a suffix of the message, not an argument.
-	appendedText = regexp.MustCompile(`([a-z])%s$`)
-	// The sentence continues after a command with one of these words.
-	proseWords = strings.Fields(`after afterwards again and as at before clears does first for from here if in instead is lists may
-		needs now on once or prints regularly shows so that the then there to when which will with`)
-	// These name the program or a command without asking the reader to run anything.
-	notHint = regexp.MustCompile(`(an|by|replaces) agentmbx |'agentmbx evidence'|` +
-		`^agentmbx (off-site|manual$|relay (writer|copy|·|\w+  )|evidence relay %s\n)`)
-)
-
-// findHints returns the arguments of each command in text.
-func findHints(text string) (hints [][]string) {
-	text = appendedText.ReplaceAllString(notHint.ReplaceAllString(text, ""), "$1")
-	for {
-		at := hintStart.FindStringSubmatchIndex(text)
-		if at == nil {
-			return hints
-		}
-		line := hintEnd.ReplaceAllString(hintVariable.ReplaceAllString(text[at[2]:at[3]], placeholder), "")
-		words := strings.Fields(line)
-		if end := slices.IndexFunc(words, func(word string) bool { return slices.Contains(proseWords, word) }); end >= 0 {
-			words = words[:end]
-		}
-		if len(words) > 0 {
-			hints = append(hints, words)
-		}
-		text = text[at[2]:]
-	}
-}
-
-func checkHint(words []string) error {
-	root := newRoot(cmdutil.Streams{In: strings.NewReader(""), Out: io.Discard, Err: io.Discard})
-	root.InitDefaultHelpCmd()
-	root.InitDefaultCompletionCmd()
-	cmd, rest, err := root.Find(words)
-	if err != nil {
-		return err
-	}
-	cmd.InitDefaultHelpFlag()
-	var given []string
-	// A placeholder is no valid value for every flag, so only the names are parsed.
-	if err := cmd.Flags().ParseAll(rest, func(flag *pflag.Flag, _ string) error { given = append(given, flag.Name); return nil }); err != nil {
-		return err
-	}
-	args := cmd.Flags().Args()
-	switch {
-	case slices.Contains(given, "help"):
-		return nil
-	case cmd.HasSubCommands() && len(args) > 0 && args[0] == placeholder: // the subcommand is a variable
-		return nil
-	case cmd.HasSubCommands() && len(args) > 0:
-		return errors.New(cmd.CommandPath() + " has no command " + args[0])
-	}
-	return errors.Join(cmd.ValidateArgs(args), checkHintedFlags(cmd, given))
-}
-
-func checkHintedFlags(cmd *cobra.Command, given []string) (err error) {
-	cmd.Flags().VisitAll(func(flag *pflag.Flag) {
-		if _, required := flag.Annotations[cobra.BashCompOneRequiredFlag]; required && !slices.Contains(given, flag.Name) {
-			err = errors.Join(err, errors.New("it requires --"+flag.Name))
-		}
-	})
-	return err
 }
 
 // programTexts returns the program's strings by their position. It joins concatenations, and

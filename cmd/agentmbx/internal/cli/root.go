@@ -70,7 +70,7 @@ and docs/reference/cli, also lists the tools for testing and integration.
 	root.SetOut(e.Out)
 	root.SetErr(e.Err)
 	addVersionFlag(e, root)
-	finishCommand(root)
+	finishCommand(e, root)
 	return root
 }
 
@@ -127,7 +127,7 @@ func newHelp() *cobra.Command {
 // finishCommand makes every error that cobra itself finds, in arguments, flags and
 // required flags alike, a usage error. A command that sets no Args takes none.
 // Arguments are words, unless the command declares their types.
-func finishCommand(cmd *cobra.Command) {
+func finishCommand(e cmdutil.Streams, cmd *cobra.Command) {
 	addListAlias(cmd)
 	cmd.Flags().VisitAll(cmdutil.AcceptCommonForms)
 	cmd.SetFlagErrorFunc(explainFlagError)
@@ -138,7 +138,10 @@ func finishCommand(cmd *cobra.Command) {
 		cmdutil.Takes(cmd, cmdutil.Word)
 	}
 	args := cmd.Args
-	cmd.Args = func(cmd *cobra.Command, a []string) error { return errkind.Usage(args(cmd, a)) }
+	cmd.Args = func(cmd *cobra.Command, a []string) error {
+		e.Target.Record(cmd) // this is the first hook that runs
+		return errkind.Usage(args(cmd, a))
+	}
 	pre := cmd.PreRunE // cobra checks required flags after PreRunE, and not as a usage error
 	cmd.PreRunE = func(cmd *cobra.Command, a []string) error {
 		if err := cmdutil.CheckFlags(cmd); err != nil {
@@ -154,6 +157,6 @@ func finishCommand(cmd *cobra.Command) {
 		return errkind.Usage(err)
 	}
 	for _, c := range cmd.Commands() {
-		finishCommand(c)
+		finishCommand(e, c)
 	}
 }

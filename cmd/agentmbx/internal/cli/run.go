@@ -20,6 +20,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/suggest"
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/tui"
 )
@@ -37,7 +38,8 @@ func Main(args []string, in io.Reader, out, errw io.Writer) int {
 	// out of the output.
 	log.SetOutput(io.Discard)
 
-	root := newRootFor(cmdutil.Streams{In: cmdutil.Interruptible(ctx, in, errw), Out: out, Err: errw}, args)
+	e := cmdutil.Streams{In: cmdutil.Interruptible(ctx, in, errw), Out: out, Err: errw, Target: suggest.New(Tree)}
+	root := newRootFor(e, args)
 	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) { // only when completing, as cobra never frees registrations
 		addCompletions(root)
 	} else {
@@ -47,7 +49,7 @@ func Main(args []string, in io.Reader, out, errw io.Writer) int {
 	cmd, err := root.ExecuteContextC(ctx)
 	if err != nil {
 		cmdutil.PrintHeldOutput(cmp.Or(cmd, root))
-		printError(errw, errorLine(err, wantsJSON(cmd, args, err)), errorTimeout(cmd, err))
+		printError(errw, errorLine(e, err, wantsJSON(cmd, args, err)), errorTimeout(cmd, err))
 	}
 	return cmdutil.ExitCode(err)
 }
@@ -78,14 +80,15 @@ func printError(w io.Writer, text string, timeout time.Duration) {
 }
 
 // errorLine formats err as one line for stderr.
-func errorLine(err error, asJSON bool) string {
+func errorLine(e cmdutil.Streams, err error, asJSON bool) string {
+	text := e.Suggest(cmdutil.OneLine(err))
 	if asJSON {
-		doc, bad := json.Marshal(errorOutput{cmdutil.OneLine(err), cmdutil.ExitCode(err)})
+		doc, bad := json.Marshal(errorOutput{text, cmdutil.ExitCode(err)})
 		if bad == nil {
 			return string(cmdutil.EscapeJSON(doc))
 		}
 	}
-	return "agentmbx: " + cmdutil.Printable(cmdutil.OneLine(err))
+	return "agentmbx: " + cmdutil.Printable(text)
 }
 
 // errorOutput is what a failed command prints on stderr with --json or --json-lines.

@@ -126,7 +126,7 @@ func TestPermanentActionsAreNeverSuggested(t *testing.T) {
 func TestUnlistedCommandsStayInTheReference(t *testing.T) {
 	var help, reference bytes.Buffer
 	Main([]string{"-h"}, nil, &help, io.Discard)
-	for _, cmd := range clidoc.Commands(docsRoot()) {
+	for _, cmd := range clidoc.Commands(Tree()) {
 		fmt.Fprintln(&reference, cmd.CommandPath())
 	}
 	for _, name := range []string{"bench", "evidence", "accounts", "railway", "demo"} {

@@ -311,5 +311,5 @@ func PrintFacts(out io.Writer, facts describe.Facts) error {
 
 // Describe returns a result whose text is a description.
 func Describe[T any](value T, facts func(describe.Describer, T) describe.Facts) *Result {
-	return Render(value, func(e Streams, value T) error { return PrintFacts(e.Out, facts(Describer(), value)) })
+	return Render(value, func(e Streams, value T) error { return PrintFacts(e.Out, e.SuggestInFacts(facts(Describer(), value))) })
 }

@@ -4,13 +4,14 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync/atomic"
 )
 
 // NewLog returns the logger of a serving process. It never blocks for long; see [LogWriter].
-func NewLog(format string, out, errw io.Writer) *slog.Logger {
-	return NewLevelLog(format, NewLogWriter(LogStream(format, out, errw)), slog.LevelInfo)
+func (e Streams) NewLog(format string, out, errw io.Writer) *slog.Logger {
+	return e.NewLevelLog(format, NewLogWriter(LogStream(format, out, errw)), slog.LevelInfo)
 }
 
 // LogStream returns errw for a text log. A JSON log goes to out, to suit log collectors that
@@ -24,9 +25,10 @@ func LogStream(format string, out, errw io.Writer) io.Writer {
 
 // NewLevelLog returns a logger that writes the lines of at least the given level to w. JSON
 // uses the key "message".
-func NewLevelLog(format string, w *LogWriter, level slog.Leveler) *slog.Logger {
+func (e Streams) NewLevelLog(format string, w *LogWriter, level slog.Leveler) *slog.Logger {
 	if format == "json" {
 		return slog.New(slog.NewJSONHandler(w, &slog.HandlerOptions{Level: level, ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {
+			a = e.suggestInLog(groups, a)
 			if len(groups) > 0 {
 				return a
 			}
@@ -39,7 +41,21 @@ func NewLevelLog(format string, w *LogWriter, level slog.Leveler) *slog.Logger {
 			return a
 		}}))
 	}
-	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: level}))
+	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: level, ReplaceAttr: e.suggestInLog}))
+}
+
+// adviceKeys name the attributes of a log line that may suggest a command.
+var adviceKeys = []string{slog.MessageKey, "err", "see", "check", "fix", "next", "problem", "cause", "warning"}
+
+func (e Streams) suggestInLog(_ []string, a slog.Attr) slog.Attr {
+	if !slices.Contains(adviceKeys, a.Key) {
+		return a
+	}
+	text := a.Value.String()
+	if suggested := e.Suggest(text); suggested != text {
+		a.Value = slog.StringValue(suggested)
+	}
+	return a
 }
 
 // muteHandler is a handler that can be silenced, so that a retry loop logs only its first attempt.

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 const (
@@ -136,7 +138,7 @@ func (w *LogWriter) Check(context.Context) error {
 		err = errLogStalled
 	}
 	if err != nil {
-		return fmt.Errorf("%w; %d lines were dropped", err, w.Dropped())
+		return fmt.Errorf("%w; %s", err, display.PluralOf(w.Dropped(), "line was dropped", "lines were dropped"))
 	}
 	return nil
 }

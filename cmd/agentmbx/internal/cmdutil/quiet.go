@@ -31,7 +31,7 @@ func WarnEvenIfQuiet(e Streams, warning string) {
 	if q, ok := w.(quietWriter); ok {
 		w = q.to
 	}
-	fmt.Fprintln(w, "agentmbx: warning:", Printable(warning))
+	fmt.Fprintln(w, "agentmbx: warning:", Printable(e.Suggest(warning)))
 }
 
 // PrintHeldOutput prints what --quiet has held back, once cmd has failed.

@@ -58,7 +58,7 @@ func (r *Result) Err() error {
 
 // Warn prints a warning on stderr, and adds it to the result's JSON object as field. r may be nil.
 func (r *Result) Warn(e Streams, field, text string) {
-	fmt.Fprintln(e.Err, "warning: "+Printable(text))
+	e.Advise("warning: " + Printable(text))
 	if r != nil {
 		r.value = extendedObject{r.value, map[string]string{field: text}}
 	}

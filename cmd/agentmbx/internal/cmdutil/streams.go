@@ -9,6 +9,7 @@ import (
 
 	"github.com/charmbracelet/x/term"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/suggest"
 	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
@@ -88,4 +89,6 @@ type Streams struct {
 	In  io.Reader
 	Out io.Writer // results
 	Err io.Writer // errors, prompts and progress
+
+	Target *suggest.Target // see Suggest; may be nil
 }

@@ -84,7 +84,7 @@ func openLocal(ctx context.Context, e cmdutil.Streams, s config.Settings) (_ *ad
 	if err != nil || key.Public() != in.RelayKey {
 		key = wire.PrivateKey{}
 	}
-	log := cmdutil.NewLog(s.LogFormat, io.Discard, io.Discard)
+	log := e.NewLog(s.LogFormat, io.Discard, io.Discard)
 	// This process holds the store's lock, so any delivery in progress was left by a relay
 	// that crashed, and the operator must resolve it. If Recover fails, the next start
 	// retries.
@@ -100,13 +100,13 @@ func openLocal(ctx context.Context, e cmdutil.Streams, s config.Settings) (_ *ad
 	return local, func() error {
 		err := local.Close()
 		if warning := local.BackupWarning(); warning != "" {
-			fmt.Fprintf(e.Err, "agentmbx: warning: %s\n", cmdutil.Printable(warning))
+			e.Advise("agentmbx: warning: " + cmdutil.Printable(warning))
 		}
 		if local.MissedBucket() {
 			return errors.Join(err, st.Close())
 		}
 		if err := flushRevocations(local); err != nil {
-			fmt.Fprintf(e.Err, "agentmbx: warning: cannot upload revocations to the bucket; the relay will retry at its next start: %s\n", cmdutil.Printable(err.Error()))
+			e.Advise("agentmbx: warning: cannot upload revocations to the bucket; the relay will retry at its next start: " + cmdutil.Printable(err.Error()))
 		}
 		return errors.Join(err, st.Close())
 	}, nil

@@ -19,7 +19,7 @@ type processLog struct {
 func newProcessLog(e cmdutil.Streams, s config.Settings) *processLog {
 	p := &processLog{writer: cmdutil.NewLogWriter(cmdutil.LogStream(s.LogFormat, e.Out, e.Err))}
 	p.applySettings(s)
-	p.Logger = p.faults.Logger(cmdutil.NewLevelLog(s.LogFormat, p.writer, &p.level))
+	p.Logger = p.faults.Logger(e.NewLevelLog(s.LogFormat, p.writer, &p.level))
 	return p
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host"
 )
 
@@ -87,8 +88,8 @@ func (c Counts) checkDelivery() error {
 	if c.Lost == 0 && c.Duplicated == 0 && c.allConfirmed() {
 		return nil
 	}
-	return errkind.Unhealthy(fmt.Errorf("of %d messages, %d were lost, %d duplicated and %d not confirmed: run agentmbx demo --keep and read the logs in its folder",
-		c.Sent, c.Lost, c.Duplicated, c.Sent-c.Confirmed))
+	return errkind.Unhealthy(fmt.Errorf("of %s, %d lost, %d duplicated and %d not confirmed: run agentmbx demo --keep and read the logs in its folder",
+		display.Plural(c.Sent, "message"), c.Lost, c.Duplicated, c.Sent-c.Confirmed))
 }
 
 // String returns the demo's closing summary.
@@ -111,7 +112,7 @@ func timesText(n int) string {
 	case 2:
 		return "twice"
 	}
-	return fmt.Sprintf("%d times", n)
+	return display.Plural(n, "time")
 }
 
 // readMail reads both hosts' received and sent mail.
@@ -164,7 +165,7 @@ func (d *demo) diagnoseTimeout(ctx context.Context) string {
 			continue
 		}
 		r := m.Routes[0]
-		text := fmt.Sprintf("%q from %s is %s after %d attempts", w.subject, w.from, r.State, r.Attempts)
+		text := fmt.Sprintf("%q from %s is %s after %s", w.subject, w.from, r.State, display.Plural(r.Attempts, "attempt"))
 		if r.Error != "" {
 			text += ": " + r.Error
 		}

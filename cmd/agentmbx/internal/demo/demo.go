@@ -19,6 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
@@ -168,7 +169,7 @@ func (d *demo) cleanUp() (err error) {
 		}
 	}
 	if d.keep {
-		d.printLine("\nKept in %s: the relay's store, both hosts' folders and three logs.\nRead the mail with: agentmbx inbox --all --home %s", d.dir, filepath.Join(d.dir, "work"))
+		d.printLine("\nKept in %s: the relay's store, both hosts' folders and three logs.\nRead the mail with: agentmbx inbox --all --home %s", d.dir, input.ShellQuote(filepath.Join(d.dir, "work")))
 		if d.json {
 			fmt.Fprintln(d.Err, "kept in", d.dir) // a failed run prints no JSON to name the folder
 		}

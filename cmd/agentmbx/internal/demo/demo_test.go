@@ -122,11 +122,11 @@ func TestDemoCounts(t *testing.T) {
 		{"other mail does not count", func(l mailSnapshot) {
 			l.inbox["work"] = append(l.inbox["work"], host.Message{ID: "id9", Subject: "Undelivered to home: x"})
 		}, Counts{3, 3, 0, 0, 3}, ""},
-		{"lost", func(l mailSnapshot) { l.inbox["work"] = l.inbox["work"][1:] }, Counts{3, 2, 1, 0, 3}, "1 were lost"},
+		{"lost", func(l mailSnapshot) { l.inbox["work"] = l.inbox["work"][1:] }, Counts{3, 2, 1, 0, 3}, "1 lost"},
 		{"at the wrong host", func(l mailSnapshot) {
 			l.inbox["home"] = append(l.inbox["home"], l.inbox["work"][0])
 			l.inbox["work"] = l.inbox["work"][1:]
-		}, Counts{3, 2, 1, 0, 3}, "1 were lost"},
+		}, Counts{3, 2, 1, 0, 3}, "1 lost"},
 		{"twice", func(l mailSnapshot) { l.inbox["work"] = append(l.inbox["work"], l.inbox["work"][0]) }, Counts{3, 3, 0, 1, 3}, "1 duplicated"},
 		{"three times", func(l mailSnapshot) {
 			l.inbox["home"] = append(l.inbox["home"], l.inbox["home"][0], l.inbox["home"][0])
@@ -134,11 +134,11 @@ func TestDemoCounts(t *testing.T) {
 		{"twice, under another id", func(l mailSnapshot) {
 			l.inbox["work"] = append(l.inbox["work"], host.Message{ID: "id8", Subject: "one"})
 		}, Counts{3, 3, 0, 1, 3}, "1 duplicated"},
-		{"one lost, one twice", func(l mailSnapshot) { l.inbox["work"][0] = l.inbox["work"][1] }, Counts{3, 2, 1, 1, 3}, "1 were lost, 1 duplicated"},
+		{"one lost, one twice", func(l mailSnapshot) { l.inbox["work"][0] = l.inbox["work"][1] }, Counts{3, 2, 1, 1, 3}, "1 lost, 1 duplicated"},
 		{"no receipt", func(l mailSnapshot) { l.sent["home"][0].Confirmations = nil }, Counts{3, 3, 0, 0, 2}, "1 not confirmed"},
 		{"still in flight", func(l mailSnapshot) { l.sent["home"][0].Routes[0].State = "relay-accepted" }, Counts{3, 3, 0, 0, 2}, "1 not confirmed"},
 		{"missing from the sender's records", func(l mailSnapshot) { l.sent["work"] = nil }, Counts{3, 3, 0, 0, 2}, "1 not confirmed"},
-		{"nothing there", func(l mailSnapshot) { clear(l.inbox); clear(l.sent) }, Counts{3, 0, 3, 0, 0}, "3 were lost"},
+		{"nothing there", func(l mailSnapshot) { clear(l.inbox); clear(l.sent) }, Counts{3, 0, 3, 0, 0}, "3 lost"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // singleMessages is the number of messages that the demo sends outside injectFailures.
@@ -55,7 +57,8 @@ func (d *demo) injectFailures(ctx context.Context) error {
 		}
 	}
 	open, err := d.countInFlight(ctx)
-	d.printDetail("All %d are sent; %d are not confirmed yet. A host keeps the messages and receipts\nthat it could not push, and retries after 5 seconds, then 10, 20 and so on.", n, open)
+	d.printDetail("All %s are sent; %s not confirmed yet. A host keeps the messages and receipts\nthat it could not push, and retries after 5 seconds, then 10, 20 and so on.",
+		display.Plural(n, "message"), display.PluralOf(open, "is", "are"))
 	d.printDetail("If the relay's response is lost, the host resends the message. It is stored once.")
 	return err
 }

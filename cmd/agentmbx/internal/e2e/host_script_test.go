@@ -43,7 +43,7 @@ func startScript(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 	cmd := exec.Command(path, args[1:]...)
 	cmd.Dir = ts.MkAbs(".")
-	for _, name := range []string{"HOME", "PATH", "MBX_HOME", "MBX_RELAY_URL", "MBX_RELAY_KEY_FILE", "MBX_LOG_FORMAT", "GORACE", config.EnvTokenCommand, config.EnvTokenFile} {
+	for _, name := range []string{"HOME", "PATH", "MBX_HOME", "MBX_RELAY_URL", "MBX_RELAY_KEY_FILE", "MBX_LOG_FORMAT", "GORACE", wordingReport, config.EnvTokenCommand, config.EnvTokenFile} {
 		if v := ts.Getenv(name); v != "" {
 			cmd.Env = append(cmd.Env, name+"="+v)
 		}

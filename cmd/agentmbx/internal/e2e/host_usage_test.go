@@ -89,7 +89,7 @@ func TestHostUsage(t *testing.T) {
 		{args: "join|127.0.0.1:1|nonsense", want: "not a pairing token: expected XXXX-XXXX-XXXX"},
 		{args: "join|127.0.0.1:1", want: "no token: give it on standard input, or after the address"},
 		{args: "join|127.0.0.1:1|-", in: "nonsense\n", want: "not a pairing token"},
-		{args: "join|127.0.0.1:1|" + token, want: "agentmbx: cannot reach 127.0.0.1:1: connect: connection refused: check the address, and that agentmbx daemon is running there", code: 1},
+		{args: "join|127.0.0.1:1|" + token, want: "agentmbx: cannot reach 127.0.0.1:1: connect: connection refused: check the address, and that the daemon is running there", code: 1},
 		{args: "peers|remove", want: "the name of a host is missing"},
 		{args: "peers|remov|x", want: `unknown command "remov" for "agentmbx peers": see agentmbx peers -h`}, // remove is permanent
 		{args: "peers|remove|beta", want: "beta: not paired", code: 4},
@@ -104,7 +104,7 @@ func TestHostUsage(t *testing.T) {
 		{args: "prune|--older-than|soon", want: `--older-than is "soon": expected a duration such as 90m, 12h or 14d`},
 		{args: "prune|--older-than|-1h", want: "--older-than"},
 
-		{args: "relay|set", want: "missing the relay's URL: run agentmbx relay set URL, or sign in first with agentmbx login"},
+		{args: "relay|set", want: "missing the relay's URL: run agentmbx relay set URL --home " + home + ", or sign in first with agentmbx login"},
 		{args: "relay|set|https://a.example|https://b.example", want: "unexpected argument"},
 		{args: "login", want: `--base-url is required: see agentmbx login -h`},
 		{args: "login|--base-url|accounts.example", want: "--base-url is not a valid issuer URL: use https://HOST"},

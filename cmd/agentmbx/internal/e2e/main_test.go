@@ -24,7 +24,7 @@ import (
 func TestMain(m *testing.M) {
 	testscript.Main(suite{m}, map[string]func(){"agentmbx": func() {
 		buildinfo.SetVersion("")
-		os.Exit(runMain(os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
+		os.Exit(runCheckedMain(os.Args[1:]))
 	}})
 }
 
@@ -38,7 +38,8 @@ func (s suite) Run() int {
 
 // TestScripts runs the scripts in testdata/script against the real Main, in separate
 // processes. Scripts can use `exits CODE COMMAND...`, the commands defined in
-// *_script_test.go, and the condition [race], which is true under the race detector.
+// *_script_test.go, and the condition [race], which is true under the race detector. A script also fails
+// if [wordingCheck] finds a fault in the output of any of its commands.
 //
 //test:gate
 func TestScripts(t *testing.T) {
@@ -61,6 +62,7 @@ func TestScripts(t *testing.T) {
 			env.Setenv("future_year", strconv.Itoa(time.Now().Year()+10))
 			env.Values[testKey{}] = env.T()
 			env.Setenv("port", quietPort(t)) // for a process that restarts
+			collectWordingFaults(env)
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){

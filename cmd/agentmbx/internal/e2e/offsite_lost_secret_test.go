@@ -86,7 +86,7 @@ func TestLostKeyAndStoreAreRecoveredFromTheBucket(t *testing.T) {
 
 		restored := r.run("restore", folder, "--key-lost")
 		restored.want(t, 0, "agentmbx relay rekey --confirm "+old)
-		wantSubstrings(t, restored.out, "1 revocations", "unknown: senders resend")
+		wantSubstrings(t, restored.out, "1 revocation,", "unknown: senders resend")
 		if !strings.HasSuffix(t.Name(), "postgres") {
 			r.runWith([]string{"MBX_RELAY_KEY="}, "serve").want(t, 3, "agentmbx relay rekey")
 		}
@@ -154,7 +154,7 @@ func TestRekeyWarnsOfAnUnreadableRecord(t *testing.T) {
 		got.want(t, 0, wantText)
 		wantSubstrings(t, got.out, "cannot read the revocations in the bucket", "agentmbx relay restore "+folder)
 	}
-	r.run("restore", folder).want(t, 0, "1 revocations")
+	r.run("restore", folder).want(t, 0, "1 revocation,")
 	r.serve()
 	r.wantKeptOut(r.alpha)
 }

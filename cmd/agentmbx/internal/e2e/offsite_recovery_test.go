@@ -340,7 +340,7 @@ func TestRestoreOfAFileMergesTheBucketsRevocations(t *testing.T) {
 	r.run("restore", file).want(t, 1, "--force")
 	r.run("restore", file, "--force", "--dry-run").want(t, 0, "were not merged")
 	r.bucket.SetFault(nil)
-	r.run("restore", file).want(t, 0, "1 revocations")
+	r.run("restore", file).want(t, 0, "1 revocation,")
 	r.serve()
 	r.wantKeptOut(r.alpha)
 }

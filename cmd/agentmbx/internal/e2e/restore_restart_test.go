@@ -157,7 +157,7 @@ func TestRestoreWithRestartOfADamagedStore(t *testing.T) {
 	eraseTables(t, filepath.Join(dir, "relay.db"), "dedup", "ops")
 	p = serve(t, dir)
 	run("restore", file, "--restart", "--yes").want(t, cmdutil.CodeRefused, "use --force")
-	run("restore", file, "--dry-run", "--force").want(t, 0, "1 revocations")
+	run("restore", file, "--dry-run", "--force").want(t, 0, "1 revocation,")
 	if strings.Contains(p.Output.String(), "restarting") {
 		t.Errorf("the relay has restarted without --force:\n%s", p.Output)
 	}

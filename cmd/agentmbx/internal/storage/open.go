@@ -43,7 +43,7 @@ func (o OpenOptions) reportMigration(from, to int) {
 
 // upgradeLog returns the log for a schema migration or a repair, because o.Log is muted while a start is retried.
 func (o OpenOptions) upgradeLog(s config.Settings) *slog.Logger {
-	return cmdutil.NewLog(s.LogFormat, o.Streams.Out, o.Streams.Err)
+	return o.Streams.NewLog(s.LogFormat, o.Streams.Out, o.Streams.Err)
 }
 
 var storeLostHint = "if it was lost, set the relay's variables, such as MBX_BACKUP_URL, and " +

@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -153,7 +154,8 @@ func (r *restorer) restoreNewest(ctx context.Context, folder *offsite.Folder) (b
 			return receipt, err
 		}
 	}
-	return backup.RestoreReceipt{}, fmt.Errorf("%s: %w: all %d backups in it are damaged; nothing was restored: run agentmbx relay verify URL on each for details", folder.URL(), backup.ErrBad, len(list))
+	return backup.RestoreReceipt{}, fmt.Errorf("%s: %w: %s; nothing was restored: for details, check each with agentmbx relay verify URL", folder.URL(), backup.ErrBad,
+		display.Agree(len(list), "its only backup is damaged", "all "+display.Plural(len(list), "backup")+" in it are damaged"))
 }
 
 func (r *restorer) restoreObject(ctx context.Context, folder *offsite.Folder, b offsite.Backup) (backup.RestoreReceipt, error) {

@@ -58,7 +58,7 @@ func (r *restorer) readRevocations(ctx context.Context, in store.Info) (list []r
 		case err == nil:
 			r.lastRecords[f.URL()] = read
 		case required || ctx.Err() != nil:
-			step := "run agentmbx relay restore FILE with --force"
+			step := "run agentmbx relay restore FILE --force"
 			if _, onPlatform := config.Platform(); onPlatform && r.o.ForceHint != "" {
 				step = r.o.ForceHint
 			}

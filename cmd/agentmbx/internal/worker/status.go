@@ -60,7 +60,7 @@ func (s Status) Problems() (list []Problem) {
 			"see its log for the cause; it resumes by itself, or when you restart it",
 		})
 	case s.Failures >= manyFailures:
-		list = append(list, Problem{fmt.Sprintf("the last %d commands of %s have failed", s.Failures, name), "see its log for the cause"})
+		list = append(list, Problem{fmt.Sprintf("the last %s of %s have failed", display.Plural(s.Failures, "command"), name), "see its log for the cause"})
 	}
 	if s.MailProblem != "" {
 		list = append(list, Problem{name + " " + s.MailProblem, "check the free disk space and the permissions of the host's folder; the worker keeps trying"})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host"
 )
 
@@ -84,7 +85,7 @@ func (t *task) run(ctx context.Context) error {
 		return t.sendOutput(ctx, failure, out)
 	}
 	if t.Failures >= t.worker.Retries {
-		return t.sendOutput(ctx, fmt.Sprintf("%s That was the last of %d attempts.", failure, t.attempt()), out)
+		return t.sendOutput(ctx, fmt.Sprintf("%s That was the last of %s.", failure, display.Plural(t.attempt(), "attempt")), out)
 	}
 	stopWatching() // a renewal would shorten the delay
 	if postponed, err := t.postpone(ctx, failure); postponed || err != nil {

@@ -103,10 +103,10 @@ func isListed(t *hostdb.Tx, g *group.State, p *hostdb.Peer) (bool, error) {
 
 func (c *checker) checkMembership(t *hostdb.Tx, m *group.Membership) error {
 	if m.List.Number == 0 {
-		c.warn("group", "no member list has arrived from "+m.Introducer+" yet", "run agentmbx daemon on both hosts")
+		c.warn("group", "no member list has arrived from "+m.Introducer+" yet", "run agentmbx daemon here, and have that host's daemon run too")
 		return nil
 	}
-	c.ok("group", fmt.Sprintf("in the group of %s, which has %d hosts", m.Introducer, len(m.List.Members)+1))
+	c.ok("group", fmt.Sprintf("in the group of %s, which has %s", m.Introducer, display.Plural(len(m.List.Members)+1, "host")))
 	var removed, conflicts []string
 	for _, member := range m.List.Members {
 		p, errPeer := hostdb.PeerOf(t, member)
@@ -126,7 +126,7 @@ func (c *checker) checkMembership(t *hostdb.Tx, m *group.Membership) error {
 	}
 	if len(conflicts) > 0 {
 		c.warn("group", m.Introducer+" lists hosts whose name or key belongs to another peer here: "+JoinNames(conflicts),
-			"compare the fingerprints in agentmbx peers on both hosts; if the peer here is lost, run agentmbx peers remove NAME")
+			"compare the fingerprints in agentmbx peers with those on the other host; if the peer here is lost, run agentmbx peers remove NAME")
 	}
 	return nil
 }

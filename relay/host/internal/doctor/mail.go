@@ -78,7 +78,7 @@ func (c *checker) checkPeers(t *hostdb.Tx) error {
 			continue
 		}
 		warnings = append(warnings, Check{
-			Text: fmt.Sprintf("%s for %s, whose encryption key is not known yet", describeQueued(n, "message"), p.Name),
+			Text: fmt.Sprintf("%s for %s, whose encryption key is not known yet", describeQueued(n), p.Name),
 			Fix:  "start the daemon on that host; it must be on the same LAN or use the same relay",
 		})
 	}
@@ -94,11 +94,8 @@ func (c *checker) checkPeers(t *hostdb.Tx) error {
 	return nil
 }
 
-func describeQueued(n int64, what string) string {
-	if n == 1 {
-		return "1 " + what + " is queued"
-	}
-	return display.Plural(n, what) + " are queued"
+func describeQueued(n int64) string {
+	return display.PluralOf(n, "message is", "messages are") + " queued"
 }
 
 func (c *checker) checkTokens(t *hostdb.Tx) error {
@@ -119,7 +116,7 @@ func (c *checker) checkTokens(t *hostdb.Tx) error {
 		c.info("pairing", display.Plural(open, "unused link"), "to make them invalid, run: agentmbx pair --cancel")
 	}
 	for _, join := range p.Joins {
-		c.warn("pairing", join.Host+" has not confirmed the pairing yet, so mail to it waits", "run agentmbx daemon on both hosts before the link expires")
+		c.warn("pairing", join.Host+" has not confirmed the pairing yet, so mail to it waits", "run agentmbx daemon before the link expires, and have that host's daemon run too")
 	}
 	if p.Problem != "" {
 		c.warn("pairing", "pairing through the relay is delayed: "+p.Problem, "if this lasts, pair again with a new link")
@@ -142,7 +139,7 @@ func (c *checker) checkOutbox(t *hostdb.Tx) error {
 	if err != nil {
 		return err
 	}
-	text := describeQueued(n, "message")
+	text := describeQueued(n)
 	if again > 0 {
 		text += fmt.Sprintf(" (%d to be resent to the relay)", again)
 	}
@@ -207,7 +204,7 @@ func (c *checker) checkRotations(t *hostdb.Tx) error {
 		return err
 	}
 	if len(refusing) > 0 {
-		c.warn("rotation", "this host's new key was rejected by "+JoinNames(refusing), "pair again: remove the peer on both sides with agentmbx peers remove NAME, then agentmbx pair and join")
+		c.warn("rotation", "this host's new key was rejected by "+JoinNames(refusing), "pair again: run agentmbx peers remove NAME, have the peer remove this host too, then run agentmbx pair and join")
 	}
 	var oldest int64 // the same in every row
 	names, err := hostdb.Collect(t, func(name *string) []any { return []any{name, &oldest} },

@@ -186,7 +186,7 @@ func (c *checker) reportRefusal(r *hostdb.Relay, row hostdb.Session, waiting, un
 	c.warn("relay", text, fix)
 	refusedByRelay := r.State == hostdb.RelayDenied || r.State == hostdb.RelayEnrolFailed
 	if waiting > 0 {
-		c.fail("relay-mail", describeQueued(waiting, "message")+" for the relay, but this host is not enrolled", fix)
+		c.fail("relay-mail", describeQueued(waiting)+" for the relay, but this host is not enrolled", fix)
 	} else if unconfirmed > 0 && refusedByRelay && !tokenRejected {
 		c.fail("relay-mail", "this host cannot fetch the receipts for "+display.Plural(unconfirmed, "message")+" while the relay refuses it", fix)
 	}

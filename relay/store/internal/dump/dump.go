@@ -8,6 +8,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"strings"
+
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // Sequences is the table of the highest id that each table has assigned. Its rows are
@@ -83,7 +85,7 @@ func Compare(ctx context.Context, tables []Table, file, database Source) (map[st
 			return nil, err
 		}
 		if got != want {
-			return nil, fmt.Errorf("table %s differs between the file (%d rows) and the database (%d rows)", t.Name, want.rows, got.rows)
+			return nil, fmt.Errorf("table %s differs between the file (%s) and the database (%s)", t.Name, display.Plural(want.rows, "row"), display.Plural(got.rows, "row"))
 		}
 		if t.Name != Sequences {
 			rows[t.Name] = got.rows

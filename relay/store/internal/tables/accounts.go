@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -134,7 +135,7 @@ func (t *Tx) MarkPurging(key wire.PublicKey, account string, at time.Time) error
 func (t *Tx) checkQueueEmpty(key wire.PublicKey) error {
 	u, err := t.QueueUsage(key)
 	if err == nil && u.Items > 0 {
-		return fmt.Errorf("the queue of %s still has %d items", key.Fingerprint(), u.Items)
+		return fmt.Errorf("the queue of %s still has %s", key.Fingerprint(), display.Plural(u.Items, "item"))
 	}
 	return err
 }

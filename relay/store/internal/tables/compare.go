@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // A comparison is a query that returns a row for each inconsistency.
@@ -226,10 +228,10 @@ func checkSenderLists(c *Conn) (faults []error, err error) {
 		return nil, err
 	}
 	if missing > 0 {
-		faults = append(faults, fmt.Errorf("%d sender list entries are missing from the index", missing))
+		faults = append(faults, fmt.Errorf("%s missing from the index", display.PluralOf(missing, "sender list entry is", "sender list entries are")))
 	}
 	if extra := rows - (entries - missing); extra > 0 {
-		faults = append(faults, fmt.Errorf("%d indexed senders are not in any sender list", extra))
+		faults = append(faults, fmt.Errorf("%s not in any sender list", display.PluralOf(extra, "indexed sender is", "indexed senders are")))
 	}
 	return faults, nil
 }

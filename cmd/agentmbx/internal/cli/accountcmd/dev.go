@@ -116,7 +116,7 @@ func runAccountsDev(ctx context.Context, e cmdutil.Streams, f issuerFlags) (err 
 	if o.Base == "" {
 		o.Base = "http://" + l.Addr().String()
 	}
-	o.Log = cmdutil.NewLog(f.logFormat, e.Err, e.Err)
+	o.Log = e.NewLog(f.logFormat, e.Err, e.Err)
 	issuer, err := devissuer.New(o)
 	if err != nil {
 		return errors.Join(issuerError(err), l.Close())

@@ -190,6 +190,6 @@ func followPurge(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.
 			r.Changed = true
 			return r, err
 		}
-		show(fmt.Sprintf("%s, %d items removed", p.Stage, p.Sent+p.Received), int64(p.Step), int64(p.Steps))
+		show(fmt.Sprintf("%s, %s removed", p.Stage, display.Plural(p.Sent+p.Received, "item")), int64(p.Step), int64(p.Steps))
 	}
 }

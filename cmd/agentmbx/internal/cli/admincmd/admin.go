@@ -17,8 +17,8 @@ import (
 
 // addCommands adds the subcommands of "relay admin", grouped by task.
 func addCommands(e cmdutil.Streams, cmd *cobra.Command) {
-	cmdutil.AddGroup(cmd, "health", "Check health:", cmdutil.Annotate(newAdminOverview(e), connect.SuggestsCommands),
-		cmdutil.Annotate(newAdminConditions(e), connect.SuggestsCommands), newAdminStats(e), newAdminReplicas(e), cmdutil.Unlisted(newAdminProfile(e)))
+	cmdutil.AddGroup(cmd, "health", "Check health:", newAdminOverview(e),
+		newAdminConditions(e), newAdminStats(e), newAdminReplicas(e), cmdutil.Unlisted(newAdminProfile(e)))
 	cmdutil.AddGroup(cmd, "history", `Find out what happened (see also "relay log"):`, cmdutil.Unlisted(connect.NewAdminLog(e)), newAdminDeliveries(e), newAdminTrace(e), newAdminRejections(e), newAdminEvidence(e))
 	cmdutil.AddGroup(cmd, "mail", "Manage mail:", newAdminQueues(e), newAdminItems(e), newAdminQuarantine(e), newAdminQuotas(e))
 	cmdutil.AddGroup(cmd, "hosts", "Control which hosts have access:", newAdminEnrolments(e), newAdminInvites(e), newAdminDeny(e), newAdminAccounts(e), newAdminSenders(e))

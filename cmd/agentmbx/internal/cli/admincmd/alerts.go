@@ -64,7 +64,7 @@ func listDeliveries(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 				f.Paging = p
 				page, err := svc.Deliveries(ctx, f)
 				if err == nil && len(page.Items) == 0 && p.After+page.Next+f.State+f.Channel == "" {
-					connect.PrintNote(cmd, "only alerts for a configured channel are listed; for all problems, see agentmbx relay admin log")
+					connect.PrintNote(cmd, e.Suggest("only alerts for a configured channel are listed; for all problems, see agentmbx relay admin log"))
 				}
 				return page, err
 			},
@@ -94,8 +94,8 @@ func printDelivery(e cmdutil.Streams, d admin.Delivery) error {
 	if err := cmdutil.PrintFacts(e.Out, cmdutil.Describer().Alert(d)); err != nil || advice == "" {
 		return err
 	}
-	_, err := fmt.Fprintf(e.Err, "%s, then: agentmbx relay admin alerts resolve %s --as %s\n", cmdutil.Printable(advice), cmdutil.Printable(d.ID), strings.Join(Resolutions, "|"))
-	return err
+	resolve := fmt.Sprintf("%s, then: agentmbx relay admin alerts resolve %s --as OUTCOME (%s)", advice, d.ID, strings.Join(Resolutions, ", "))
+	return cmdutil.PrintLines(e.Err, e.Suggest(resolve))
 }
 
 // resolveOutput is what `relay admin alerts resolve --json` prints.

@@ -69,11 +69,11 @@ func (a hostsAction) run(ctx context.Context, e cmdutil.Streams, svc admin.API, 
 	refused := slices.IndexFunc(result.Outcomes, func(o relay.HostOutcome) bool { return !o.Done && o.Problem != relay.ProblemNotEnrolled })
 	switch {
 	case err != nil:
-		err = errkind.With(errkind.KindFailed, fmt.Errorf("stopped after %d of %d hosts: %w; repeat the command for the rest", len(result.Outcomes), total, err))
+		err = errkind.With(errkind.KindFailed, fmt.Errorf("stopped after %d of %s: %w; repeat the command for the rest", len(result.Outcomes), display.Plural(total, "host"), err))
 	case result.Failed == 0:
 		return out, nil
 	case result.Done > 0:
-		err = fmt.Errorf("%d of %d hosts were not %s", result.Failed, total, a.past)
+		err = fmt.Errorf("%d of %s %s not %s", result.Failed, display.Plural(total, "host"), display.Agree(result.Failed, "was", "were"), a.past)
 	case refused < 0:
 		err = errkind.NotFound(errors.New("no such host is enrolled: see agentmbx relay admin hosts"))
 	default:

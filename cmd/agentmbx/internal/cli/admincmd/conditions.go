@@ -36,7 +36,7 @@ func printConditions(e cmdutil.Streams, list []admin.Condition) error {
 		if c.Replica != "" {
 			what += ", on the replica " + c.Replica
 		}
-		fields = append(fields, [2]string{"condition", what}, [2]string{"  cause", c.Cause}, [2]string{"  next", c.Next})
+		fields = append(fields, [2]string{"condition", what}, [2]string{"  cause", e.Suggest(c.Cause)}, [2]string{"  next", e.Suggest(c.Next)})
 	}
 	return cmdutil.PrintFields(e.Out, fields...)
 }
@@ -62,12 +62,12 @@ this notice lists.`,
 		a := admin.AcknowledgeAction{Action: f.Action(), ID: input.Trim(args[0]), DryRun: true}
 		r, err := svc.Acknowledge(ctx, a)
 		if err == nil && !f.DryRun {
-			if err := f.Confirm(e, "acknowledge that "+cmdutil.Printable(r.Condition.Cause)); err != nil {
+			if err := f.Confirm(e, "acknowledge that "+cmdutil.Printable(e.Suggest(r.Condition.Cause))); err != nil {
 				return nil, err
 			}
 			a.DryRun = false
 			r, err = svc.Acknowledge(ctx, a)
 		}
-		return cmdutil.Lines(r, f.Would("acknowledged", "acknowledge")+" that "+r.Condition.Cause), err
+		return cmdutil.Advice(r, f.Would("acknowledged", "acknowledge")+" that "+r.Condition.Cause), err
 	})
 }

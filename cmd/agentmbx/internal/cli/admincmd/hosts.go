@@ -221,6 +221,6 @@ but not removed. Remove it with "agentmbx relay admin deny remove".`,
 		if err != nil || other == "" {
 			return err
 		}
-		return cmdutil.PrintLines(e.Err, describe.HostLabel(h)+" is still "+other)
+		return cmdutil.PrintLines(e.Err, describe.HostLabel(h)+" is still "+e.Suggest(other))
 	})
 }

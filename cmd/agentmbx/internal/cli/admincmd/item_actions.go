@@ -147,8 +147,8 @@ func runItemAction(ctx context.Context, e cmdutil.Streams, svc admin.API, action
 	finish()
 	result.Outcomes, result.Failed = slices.Insert(result.Outcomes, 0, gone...), result.Failed+len(gone)
 	if f.DryRun && result.Batches > 1 {
-		fmt.Fprintf(e.Err, "the dry run used %d batches of at most %d items and %d MiB, each rolled back before the next: later batches may differ in a real run\n",
-			result.Batches, relay.MaxItems, relay.MaxActionBytes>>20)
+		fmt.Fprintf(e.Err, "the dry run used %s of at most %d items and %d MiB, each rolled back before the next: later batches may differ in a real run\n",
+			display.PluralOf(result.Batches, "batch", "batches"), relay.MaxItems, relay.MaxActionBytes>>20)
 	}
 	if failed != nil && len(result.Outcomes) == 0 {
 		return nil, errkind.FromAdmin(failed)

@@ -59,7 +59,7 @@ func listItems(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	})
 	cmd.PostRun = func(*cobra.Command, []string) {
 		if filter.ID != "" && !found {
-			fmt.Fprintln(e.Err, "only queued items are listed; for any other state, run agentmbx relay admin trace ID")
+			e.Advise("only queued items are listed; for any other state, run agentmbx relay admin trace ID")
 		}
 	}
 	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (_ cmdutil.Pager, err error) {

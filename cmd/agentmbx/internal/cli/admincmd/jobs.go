@@ -89,7 +89,7 @@ the clock first: a sweep deletes expired items permanently. For the backup job,
 		case err != nil:
 			return cmdutil.Lines(run).FailWith(err), nil
 		}
-		return cmdutil.Lines(run, describe.Run(run)), nil
+		return cmdutil.Advice(run, describe.Run(run)), nil
 	})
 }
 
@@ -132,7 +132,7 @@ func newAdminJobsRuns(e cmdutil.Streams) *cobra.Command {
 			One: "run", Many: "runs",
 			Heading: "ID\tJOB\tSTARTED\tENDED\tOUTCOME\tASKED BY\tDETAIL",
 			Cells: func(r jobs.Run) []string {
-				return []string{fmt.Sprint(r.ID), r.Job, cmdutil.TimeOrDash(r.StartedAt), cmdutil.TimeOrDash(r.FinishedAt), cmp.Or(r.Outcome, "running"), r.AskedBy, r.Detail}
+				return []string{fmt.Sprint(r.ID), r.Job, cmdutil.TimeOrDash(r.StartedAt), cmdutil.TimeOrDash(r.FinishedAt), cmp.Or(r.Outcome, "running"), r.AskedBy, e.Suggest(r.Detail)}
 			},
 			Page: func(p admin.Paging) (admin.Page[jobs.Run], error) {
 				return cmdutil.PageByID(p, func(r jobs.Run) int64 { return r.ID }, func(before int64, limit int) ([]jobs.Run, bool, error) {

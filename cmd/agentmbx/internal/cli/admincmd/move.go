@@ -2,7 +2,6 @@ package admincmd
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -73,6 +72,6 @@ func newSetMove(e cmdutil.Streams, withdraw bool, cmd *cobra.Command) *cobra.Com
 
 func printMoveWarning(e cmdutil.Streams, warning string) {
 	if warning != "" {
-		fmt.Fprintln(e.Err, "warning:", cmdutil.Printable(warning))
+		e.Advise("warning: " + cmdutil.Printable(warning))
 	}
 }

@@ -49,7 +49,7 @@ func printOverview(e cmdutil.Streams, v admin.Overview, running, details bool) e
 	} else if !cmdutil.IsTerminal(e.Out) { // scripts read this row
 		facts = append(facts, describe.Fact{Label: "epoch", Value: v.Epoch})
 	}
-	if err := cmdutil.PrintFacts(e.Out, facts); err != nil {
+	if err := cmdutil.PrintFacts(e.Out, e.SuggestInFacts(facts)); err != nil {
 		return err
 	}
 	w := cmdutil.NewTable(e.Out)

@@ -97,7 +97,7 @@ func newAdminDismiss(e cmdutil.Streams) *cobra.Command {
 		case gone > 0 && r.Dismissed == 0:
 			out.FailWith(errkind.NotFound(errors.New("no such refused push: see agentmbx relay admin quarantine")))
 		case gone > 0:
-			out.FailWith(fmt.Errorf("%d of %d refused pushes were not found", gone, requested))
+			out.FailWith(fmt.Errorf("%d of %s %s not found", gone, display.PluralOf(requested, "refused push", "refused pushes"), display.Agree(gone, "was", "were")))
 		}
 		return out, err
 	})

@@ -124,6 +124,6 @@ func printQueue(e cmdutil.Streams, f queueOutput) error {
 	if err != nil || f.Next == "" {
 		return err
 	}
-	_, err = fmt.Fprintf(e.Err, "showing the first %d senders; raise --limit for more\n", len(f.Senders))
+	_, err = fmt.Fprintf(e.Err, "showing the first %s; raise --limit for more\n", display.Plural(len(f.Senders), "sender"))
 	return err
 }

@@ -208,7 +208,7 @@ func printQuotaResult(e cmdutil.Streams, verb string, r admin.QuotaResult) error
 		return slices.Contains([]string{"kind", "name", "fingerprint"}, f.Label) // the headline has them
 	}))
 	for _, warning := range r.Warnings {
-		fmt.Fprintln(e.Err, "warning:", cmdutil.Printable(warning))
+		e.Advise("warning: " + cmdutil.Printable(warning))
 	}
 	return err
 }

@@ -67,9 +67,9 @@ func (r revocation) revokeOne(ctx context.Context, svc admin.API, text string) (
 	result, notes, err := r.revokeKey(ctx, svc, h.Key)
 	lines := append([]string{describe.HostChange(result.HostResult, "revoke")}, notes...)
 	if r.stolen {
-		return cmdutil.Lines(result, lines...), err
+		return cmdutil.Advice(result, lines...), err
 	}
-	return cmdutil.Lines(result.HostResult, lines...), err
+	return cmdutil.Advice(result.HostResult, lines...), err
 }
 
 // revokeList prints the notes on stderr, because stdout has the table or its JSON.
@@ -77,7 +77,7 @@ func (r revocation) revokeList(ctx context.Context, svc admin.API, hosts []strin
 	apply := oneByOne(func(key wire.PublicKey) (admin.HostResult, error) {
 		result, notes, err := r.revokeKey(ctx, svc, key)
 		for _, note := range notes {
-			fmt.Fprintln(r.e.Err, cmdutil.Printable(describe.HostLabel(result.Enrolment.Host)+": "+note))
+			r.e.Advise(cmdutil.Printable(describe.HostLabel(result.Enrolment.Host) + ": " + note))
 		}
 		return result.HostResult, err
 	})

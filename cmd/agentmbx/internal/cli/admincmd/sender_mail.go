@@ -59,10 +59,10 @@ func changeSenderMail(ctx context.Context, e cmdutil.Streams, svc admin.API, f *
 	lines := []string{describe.HostChange(*r.Block, "block"), done, "the host is notified once it is unblocked",
 		"before you unblock it, its owner can empty its outbox with agentmbx cancel --all"}
 	if action.verb == holdAction.verb {
-		lines[2] = "next: agentmbx relay admin quarantine {release | discard} --sender " + h.Fingerprint
+		lines[2] = fmt.Sprintf("next: agentmbx relay admin quarantine release --sender %s --reason TEXT, or discard in place of release", h.Fingerprint)
 	}
 	if f.DryRun || r.Items == 0 {
 		lines = lines[:2]
 	}
-	return cmdutil.Lines(blockMailOutput{*r.Block, r}, lines...).StoppedBy(err), nil
+	return cmdutil.Advice(blockMailOutput{*r.Block, r}, lines...).StoppedBy(err), nil
 }

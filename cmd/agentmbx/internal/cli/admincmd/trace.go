@@ -106,9 +106,9 @@ func printTrace(e cmdutil.Streams, t admin.Trace) error {
 		fmt.Fprintln(e.Out) // a failure shows below
 	}
 	if t.Truncated {
-		return cmdutil.PrintLines(e.Out, "More copies or receipts exist than are shown.", "", t.Diagnosis)
+		return cmdutil.PrintLines(e.Out, "More copies or receipts exist than are shown.", "", e.Suggest(t.Diagnosis))
 	}
-	return cmdutil.PrintLines(e.Out, t.Diagnosis)
+	return cmdutil.PrintLines(e.Out, e.Suggest(t.Diagnosis))
 }
 
 func newAdminRejections(e cmdutil.Streams) *cobra.Command {

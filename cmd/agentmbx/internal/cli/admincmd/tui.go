@@ -29,12 +29,12 @@ type tuiOptions struct {
 }
 
 // forService returns the options for a TUI that uses svc.
-func (o tuiOptions) forService(svc admin.Service) tui.Options {
+func (o tuiOptions) forService(e cmdutil.Streams, svc admin.Service) tui.Options {
 	if o.readOnly {
 		svc = admin.ReadOnly(svc)
 	}
 	return tui.Options{Service: svc, Actor: "tui:" + strings.TrimPrefix(cmdutil.Actor(), "cli:"), ReadOnly: o.readOnly, Refresh: o.refresh,
-		Gone: func(err error) bool { return errors.Is(err, api.ErrNotRunning) }, Unsent: api.Unsent}
+		Gone: func(err error) bool { return errors.Is(err, api.ErrNotRunning) }, Unsent: api.Unsent, Suggest: e.Target.ApplyContext}
 }
 
 // printSnapshot prints every screen once.
@@ -44,7 +44,7 @@ func (o tuiOptions) printSnapshot(ctx context.Context, e cmdutil.Streams, target
 		return err
 	}
 	return target.With(ctx, e, func(svc admin.API) error {
-		t := o.forService(svc)
+		t := o.forService(e, svc)
 		t.Where, t.Context = where, target.Context()
 		_, t.ASCII = tui.Terminal(os.Getenv)
 		text, err := tui.Once(ctx, t, onceWidth)
@@ -61,7 +61,7 @@ func (o tuiOptions) runTUI(ctx context.Context, e cmdutil.Streams, target *conne
 		return errkind.Usage(fmt.Errorf("cannot open the TUI because %s: run agentmbx relay admin overview for a summary, or agentmbx relay admin --once to print every screen as text", why))
 	}
 	return target.Session(ctx, e, func(d connect.Relay) error {
-		t := o.forService(d.Service)
+		t := o.forService(e, d.Service)
 		t.Where, t.StoreDir, t.In, t.Out = d.Where, d.StoreDir, cmdutil.RawInput(e.In), e.Out
 		t.Context, t.Contexts = target.Context(), tuiContexts()
 		t.StartCommand = startCommand

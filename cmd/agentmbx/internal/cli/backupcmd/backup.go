@@ -156,7 +156,7 @@ func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			return nil, err
 		}
 		folder.review(ctx, e, svc, m)
-		advice := adviseRestore(ctx, svc, m, cmp.Or(atRelay, m.File), selectionFlags(cmd, target, s.StoreDir))
+		advice := adviseRestore(ctx, svc, m, cmp.Or(atRelay, m.File), e.Target.Pinned(s.StoreDir))
 		if !checkCopy {
 			keepErr := folder.applyKeep(&m)
 			return cmdutil.Render(m, advice.printManifest).FailWith(keepErr), nil
@@ -230,5 +230,5 @@ func parseManifest(run jobs.Run) (m backup.Manifest, err error) {
 }
 
 func (a restoreAdvice) printManifest(e cmdutil.Streams, r backup.Manifest) error {
-	return cmdutil.PrintFacts(e.Out, a.describe(r))
+	return cmdutil.PrintFacts(e.Out, e.SuggestInFacts(a.describe(r)))
 }

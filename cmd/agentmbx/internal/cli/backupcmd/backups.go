@@ -84,7 +84,7 @@ func listBackups(ctx context.Context, e cmdutil.Streams, target *connect.Target,
 // backupListResult prints list, and then fails if the folder or the bucket could not be listed.
 func backupListResult(list []backup.Entry) *cmdutil.Result {
 	if len(list) == 0 {
-		return cmdutil.Lines([]backup.Entry{}, "no backups yet; take one with: agentmbx relay backup")
+		return cmdutil.Advice([]backup.Entry{}, "no backups yet; take one with: agentmbx relay backup")
 	}
 	r := cmdutil.Render(list, printBackups)
 	if i := slices.IndexFunc(list, func(b backup.Entry) bool { return b.Receipt.File == "" }); i >= 0 {
@@ -126,14 +126,14 @@ func printBackups(e cmdutil.Streams, list []backup.Entry) error {
 			fmt.Fprintf(e.Err, "note: %s was taken after a restore\n", name)
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\t%s\n", n, taken, age, display.Size(b.Receipt.Bytes), b.Receipt.Items,
-			cmdutil.YesNo(b.Verified), cmdutil.YesNo(b.Receipt.Encrypted), name, cmdutil.Printable(b.Problem))
+			cmdutil.YesNo(b.Verified), cmdutil.YesNo(b.Receipt.Encrypted), name, cmdutil.Printable(e.Suggest(b.Problem)))
 	}
 	if numbersDiffer(list) {
 		fmt.Fprintln(w, "The folder and the bucket number their backups separately: compare them by TAKEN, not by N.")
 	}
 	for _, b := range list {
 		if b.Receipt.Warning != "" {
-			fmt.Fprintf(w, "WARNING: %s\n", cmdutil.Printable(b.Receipt.Warning))
+			fmt.Fprintf(w, "WARNING: %s\n", cmdutil.Printable(e.Suggest(b.Receipt.Warning)))
 		}
 	}
 	return w.Flush()
@@ -217,7 +217,7 @@ func printPruneOutput(e cmdutil.Streams, p pruneOutput) error {
 		if d.Remove {
 			what = verb
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\n", what, displayName(d.Path), cmdutil.Printable(d.Why))
+		fmt.Fprintf(w, "%s\t%s\t%s\n", what, displayName(d.Path), cmdutil.Printable(e.Suggest(d.Why)))
 	}
 	fmt.Fprintf(w, sum, p.Removed, p.Kept)
 	return w.Flush()

@@ -62,7 +62,7 @@ func findRemote(ctx context.Context, s config.Settings, url string) (b remoteBac
 // recordVerification stores the result of a verification in the bucket, or prints why it could not.
 func (b remoteBackup) recordVerification(ctx context.Context, e cmdutil.Streams, r backup.Report, verifyErr error) {
 	if err := b.folder.Mark(ctx, b.key, b.Backup, r, verifyErr); err != nil {
-		fmt.Fprintf(e.Err, "agentmbx: warning: the result was not recorded: %s\n", cmdutil.Printable(err.Error()))
+		e.Advise("agentmbx: warning: the result was not recorded: " + cmdutil.Printable(err.Error()))
 	}
 }
 

@@ -193,7 +193,11 @@ func (f drillFormat) print(e cmdutil.Streams, r drill.Receipt) error {
 	if f.details || !cmdutil.IsTerminal(e.Out) {
 		return printDrill(e, r)
 	}
-	return printSummary(e.Out, summariseDrill(r), 0)
+	summary := summariseDrill(r)
+	for i, warning := range summary.Warnings {
+		summary.Warnings[i].Value = e.Suggest(warning.Value)
+	}
+	return printSummary(e.Out, summary, 0)
 }
 
 // summariseDrill returns the verdict, which includes the times, and whatever needs the operator.

@@ -47,12 +47,12 @@ func printReplaced(w io.Writer, list []backup.ReplacedStore) error {
 func noteReplaced(ctx context.Context, e cmdutil.Streams, target *connect.Target, s config.Settings) error {
 	list, err := listReplaced(ctx, e, target, s)
 	if err != nil && !errors.Is(err, admin.ErrRefused) { // an older relay refuses
-		return cmdutil.PrintLines(e.Err, "note: "+cmdutil.OneLine(err))
+		return cmdutil.PrintLines(e.Err, "note: "+e.Suggest(cmdutil.OneLine(err)))
 	}
 	if len(list) == 0 {
 		return nil
 	}
-	fmt.Fprintf(e.Err, "\nAlso on the store's disk: %s. To free that space: agentmbx relay backups prune --replaced\n", summariseReplaced(list))
+	e.Advise("\nAlso on the store's disk: " + summariseReplaced(list) + ". To free that space: agentmbx relay backups prune --replaced")
 	return printReplaced(e.Err, list)
 }
 
@@ -104,7 +104,7 @@ func confirmAndPrune(ctx context.Context, e cmdutil.Streams, svc admin.API, name
 		return plan, err
 	}
 	if !flags.Yes {
-		if err := printPruneOutput(cmdutil.Streams{Out: e.Err}, newPruneOutput(plan, true)); err != nil {
+		if err := printPruneOutput(cmdutil.Streams{Out: e.Err, Target: e.Target}, newPruneOutput(plan, true)); err != nil {
 			return nil, err
 		}
 	}

@@ -168,7 +168,7 @@ func (c *restoreCommand) onStore(ctx context.Context, s config.Settings, name st
 	}
 	next := "start the relay, which will take a backup: " + s.StartCommand()
 	if c.KeyLost {
-		next = "replace the lost key: agentmbx relay rekey --store-dir " + s.StoreDir
+		next = "replace the lost key: agentmbx relay rekey --store-dir " + input.ShellQuote(s.StoreDir)
 	}
 	err = storage.Restore(ctx, c.e, s, file, c.RestoreOptions, func(r backup.RestoreReceipt) error { return c.print(r, next) })
 	return errkind.With(errkind.Of(err), err) // it is classified already
@@ -197,7 +197,7 @@ func (c *restoreCommand) refuseRunning(why, name, storeDir string) error {
 
 // restartCommand returns the command that restores a backup into the same running relay.
 func (c *restoreCommand) restartCommand(name, storeDir string) string {
-	command := describe.RestartCommand(name, selectionFlags(c.cmd, c.target, storeDir))
+	command := describe.RestartCommand(name, c.e.Target.Pinned(storeDir))
 	if c.Identity != "" { // a rollback copy needs it too, for the revocations in the bucket
 		command += " --identity " + input.ShellQuote(c.Identity)
 	}

@@ -2,35 +2,12 @@ package backupcmd
 
 import (
 	"context"
-	"strings"
-
-	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/relay/input"
 )
-
-// selectionFlags returns the flags that select the relay of cmd in another command.
-func selectionFlags(cmd *cobra.Command, target *connect.Target, storeDir string) string {
-	if !target.Remote() {
-		return "--store-dir " + input.ShellQuote(storeDir)
-	}
-	selectors := []string{"url", "token-file", "ca-file"}
-	if target.Context() != "" {
-		selectors = []string{"context"}
-	}
-	var flags []string
-	for _, name := range selectors {
-		if value := cmd.Flag(name).Value.String(); value != "" {
-			flags = append(flags, "--"+name, input.ShellQuote(value))
-		}
-	}
-	return strings.Join(flags, " ")
-}
 
 // restoreAdvice says how to restore a new backup. It is only for text: the command in a manifest
 // stays the one for a stopped relay, which scripts and older releases run.

@@ -37,6 +37,7 @@ func (c *restoreCommand) relayLabel(s config.Settings) string {
 
 // confirmPlan shows the plan and asks. effect says what a yes does.
 func (c *restoreCommand) confirmPlan(plan backup.RestoreReceipt, effect string) error {
+	plan.Warnings = c.e.SuggestAll(plan.Warnings)
 	if out, ok := c.e.Out.(*os.File); ok && c.flags.Yes && term.IsTerminal(out.Fd()) {
 		return c.flags.Ask(c.e) // the result will show the same rows and warnings
 	}
@@ -72,6 +73,7 @@ func (c *restoreCommand) printOnTerminal(w io.Writer, s describe.Summary, height
 
 // print prints the result of a restore or a dry run. next is the step that follows a restore.
 func (c *restoreCommand) print(r backup.RestoreReceipt, next string) error {
+	r.Warnings, r.Undo, next = c.e.SuggestAll(r.Warnings), c.e.Suggest(r.Undo), c.e.Suggest(next)
 	onTerminal := cmdutil.IsTerminal(c.e.Out)
 	switch {
 	case c.flags.JSON:

@@ -142,9 +142,9 @@ func (c *restoreCommand) viaRelay(ctx context.Context, relay *api.Client, a admi
 	if receipt.Undo != "" {
 		receipt.Undo = c.restartCommand(receipt.Rollback, relay.Location())
 	}
-	status := strings.Join([]string{"agentmbx relay status", selectionFlags(c.cmd, c.target, relay.Location())}, " ")
+	status := strings.Join([]string{"agentmbx relay status", c.e.Target.Pinned(relay.Location())}, " ")
 	report := func(r backup.RestoreReceipt) error {
-		return c.print(r, "the relay is serving again, and will take a backup; check it with "+strings.TrimSpace(status))
+		return c.print(r, "the relay is serving again, and will take a backup; check it with "+status)
 	}
 	if c.DryRun {
 		return report(receipt)

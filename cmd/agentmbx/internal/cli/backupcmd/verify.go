@@ -225,7 +225,7 @@ func recordVerification(e cmdutil.Streams, s config.Settings, r backup.Report, v
 		err = fmt.Errorf("the result was not recorded: the backup folder %w", err)
 	}
 	if err != nil {
-		fmt.Fprintf(e.Err, "agentmbx: warning: %s\n", cmdutil.Printable(err.Error()))
+		e.Advise("agentmbx: warning: " + cmdutil.Printable(err.Error()))
 	}
 	return cleared
 }
@@ -256,7 +256,7 @@ func printReport(e cmdutil.Streams, r backup.Report) error {
 		return err
 	}
 	if r.MarkCleared {
-		fmt.Fprintln(e.Out, "its failure mark was cleared; if a drill had failed, run agentmbx relay drill again")
+		fmt.Fprintln(e.Out, e.Suggest("its failure mark was cleared; if a drill had failed, run agentmbx relay drill again"))
 	}
 	_, err := fmt.Fprintf(e.Out, "%s: %s\n", cmdutil.Printable(r.File), r.Verdict())
 	return err
@@ -267,7 +267,7 @@ func printChecks(e cmdutil.Streams, checks []backup.Check) error {
 	if cmdutil.IsQuiet(e.Out) {
 		checks = slices.DeleteFunc(slices.Clone(checks), func(c backup.Check) bool { return c.OK })
 	}
-	return cmdutil.PrintTable(e.Out, "", checks, checkCells)
+	return cmdutil.PrintTable(e.Out, "", checks, func(c backup.Check) []string { return e.SuggestAll(checkCells(c)) })
 }
 
 func checkCells(c backup.Check) []string {

@@ -74,5 +74,5 @@ func (a restoreAdvice) printCopy(e cmdutil.Streams, c checkedCopy) error {
 		how = "has the SHA-256 of the backup that the relay verified; add --identity to verify it in full"
 	}
 	facts := a.describe(c.Manifest)
-	return cmdutil.PrintFacts(e.Out, append(facts, describe.Fact{Label: "this copy", Value: how}))
+	return cmdutil.PrintFacts(e.Out, append(e.SuggestInFacts(facts), describe.Fact{Label: "this copy", Value: how}))
 }

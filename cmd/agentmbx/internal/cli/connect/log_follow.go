@@ -54,7 +54,7 @@ func pollLog(ctx context.Context, e cmdutil.Streams, r Relay, f admin.LogFilter,
 		case ctx.Err() != nil:
 			return nil
 		case noDatabase && !waiting:
-			fmt.Fprintf(e.Err, "waiting: %s\n", cmdutil.Printable(err.Error()))
+			e.Advise("waiting: " + cmdutil.Printable(err.Error()))
 		case stopped && !waiting:
 			fmt.Fprintf(e.Err, "waiting for the relay at %s to start\n", cmdutil.Printable(r.Where))
 		case err != nil && !stopped:

@@ -17,11 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store"
 )
-
-// SuggestsCommands is the annotation of a command whose output names other commands to run.
-const SuggestsCommands = "suggests-commands"
 
 // AddSelection adds --context to every command under cmd that has --store-dir, apart from
 // those under except. Before such a command runs, the selected relay is written into its
@@ -40,21 +36,14 @@ func AddSelection(cmd *cobra.Command, except ...*cobra.Command) {
 	cmdutil.Word.Flag(cmd, "context", "", "`name` of the relay's context, instead of the current one (or set "+config.EnvContext+")")
 	run := cmd.RunE
 	cmd.RunE = func(called *cobra.Command, args []string) error {
-		named := cmd.Flags().Changed("context")
-		if !named && flagValue(cmd, "railway") == "true" {
+		if !cmd.Flags().Changed("context") && flagValue(cmd, "railway") == "true" {
 			return run(called, args)
 		}
 		runCommand := func() error {
 			if cmd.Flag("url") == nil || cmd.Name() == "restore" { // a restore or a rekey has its own advice
 				return run(called, args)
 			}
-			err := api.ExplainOutcome(run(called, args))
-			suggestsCommands := cmdutil.HasAnnotation(cmd, SuggestsCommands) || errkind.Of(err) == errkind.KindUnhealthy || errors.Is(err, store.ErrUnknownOutcome)
-			name := flagValue(cmd, "context")
-			if named && name != "" && suggestsCommands {
-				PrintNote(cmd, "add --context "+name+" to any suggested command")
-			}
-			return err
+			return api.ExplainOutcome(run(called, args))
 		}
 		runSelected := func() error {
 			if err := applySelection(cmd); err != nil {

@@ -113,12 +113,12 @@ func newPoisonAction(e cmdutil.Streams, d poisonAction) *cobra.Command {
 			case err == nil:
 				n++
 			case !errors.Is(err, evidence.ErrNoEvent): // otherwise another process changed it first
-				return nil, errors.Join(err, fmt.Errorf("%d of %d were %s before this error", n, len(found), d.past))
+				return nil, errors.Join(err, fmt.Errorf("%d of %d %s %s before this error", n, len(found), display.Agree(n, "was", "were"), d.past))
 			}
 		}
 		r := cmdutil.Lines(map[string]any{d.past: n, "dry_run": f.DryRun}, f.Would(d.past, d.verb)+" "+display.Plural(n, "event"))
 		if gone := len(args) - n; gone > 0 {
-			r.FailWith(errkind.NotFound(fmt.Errorf("%d of %d are not poison: see agentmbx evidence poison list", gone, len(args))))
+			r.FailWith(errkind.NotFound(fmt.Errorf("%d of %d %s not poison: see agentmbx evidence poison list", gone, len(args), display.Agree(gone, "is", "are"))))
 		}
 		return r, nil
 	})

@@ -182,7 +182,7 @@ func (p *putCounts) printSummary(e cmdutil.Streams, asJSON bool) error {
 	}
 	r := cmdutil.Lines(p, text)
 	if p.Refused > 0 {
-		r.FailWith(fmt.Errorf("%d of %s refused", p.Refused, display.PluralOf(p.Lines, "line was", "lines were")))
+		r.FailWith(fmt.Errorf("%d of %s %s refused", p.Refused, display.Plural(p.Lines, "line"), display.Agree(p.Refused, "was", "were")))
 	}
 	return r.Write(e, asJSON)
 }

@@ -44,7 +44,7 @@ or an interrupt, the current batch has IBEX_SHUTDOWN_TIMEOUT to finish.`,
 		if err != nil {
 			return err
 		}
-		log := cmdutil.NewLog(s.LogFormat, e.Out, e.Err)
+		log := e.NewLog(s.LogFormat, e.Out, e.Err)
 		if !s.Enabled {
 			log.Info("the evidence relay is disabled: its settings are valid; set IBEX_RELAY_ENABLED=true to run it", "env", s.Env)
 			return nil

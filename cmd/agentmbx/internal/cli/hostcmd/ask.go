@@ -168,7 +168,7 @@ func (c *stopCommand) run(ctx context.Context, view host.View, ids []string, f *
 			unconfirmed = append(unconfirmed, task)
 		}
 	}
-	result := cmdutil.Lines(stopOutput{Tasks: tasks}, lines...)
+	result := cmdutil.Advice(stopOutput{Tasks: tasks}, lines...)
 	if len(unconfirmed) == 0 {
 		return result, nil
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/systemd"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 )
@@ -63,7 +64,7 @@ The exit code is 0 even if the relay or a peer is unreachable, so check the outp
 		if !noLAN {
 			listen = net.JoinHostPort(addr, strconv.Itoa(n))
 		}
-		log := cmdutil.NewLog(format, e.Err, e.Err)
+		log := e.NewLog(format, e.Err, e.Err)
 		if !once {
 			defer cmdutil.WarnOnHangup(log, "SIGHUP ignored: stop the daemon with SIGTERM")()
 		}
@@ -123,7 +124,7 @@ func printOnce(e cmdutil.Streams, f onceOutput) error {
 	} else {
 		state := f.Relay.State
 		if f.Relay.Detail != "" {
-			state += ": " + f.Relay.Detail
+			state += ": " + e.Suggest(f.Relay.Detail)
 		}
 		fmt.Fprintf(w, "relay\t%s (%s)\n", *f.RelayURL, cmdutil.Printable(state))
 	}
@@ -131,6 +132,6 @@ func printOnce(e cmdutil.Streams, f onceOutput) error {
 	fmt.Fprintf(w, "to try again\t%d over the LAN, %d to the relay\n", f.LAN.Failed, f.Relay.Failed+f.Relay.Rejected)
 	fmt.Fprintf(w, "ended\t%d refused, %d given up, %d unconfirmed\n", f.LAN.Rejected, f.GivenUp, f.Unconfirmed)
 	fmt.Fprintf(w, "receipts sent\t%d over the LAN, %d to the relay\n", f.Receipts.Sent, f.Relay.ReceiptsSent)
-	fmt.Fprintf(w, "received\t%d, %d duplicates, %d receipts, %d quarantined\n", f.Relay.Received+f.Retried, f.Relay.Duplicates, f.Relay.Receipts, f.Relay.Quarantined)
+	fmt.Fprintf(w, "received\t%d, %s, %s, %d quarantined\n", f.Relay.Received+f.Retried, display.Plural(f.Relay.Duplicates, "duplicate"), display.Plural(f.Relay.Receipts, "receipt"), f.Relay.Quarantined)
 	return w.Flush()
 }

@@ -50,6 +50,9 @@ again after it lost its identity at the relay.`,
 		if d.Host != "" { // the folder can be read
 			d.Checks = append(d.Checks, checkWorkers(o.Home)...)
 		}
+		for i, c := range d.Checks {
+			d.Checks[i].Text, d.Checks[i].Fix = e.Suggest(c.Text), e.Suggest(c.Fix)
+		}
 		r := cmdutil.Textf(d, "%s", display.Lines(d.String()))
 		if !d.Healthy {
 			r.FailWith(errkind.Unhealthy(errors.New("this host is unhealthy: see the checks marked fail")))

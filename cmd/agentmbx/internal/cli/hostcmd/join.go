@@ -183,7 +183,7 @@ func joinError(addr string, err error) error {
 	if whole, bad := lan.NormalizeAddr(addr); bad == nil {
 		addr = whole
 	}
-	return fmt.Errorf("cannot reach %s: %w: check the address, and that agentmbx daemon is running there", addr, op.Err)
+	return fmt.Errorf("cannot reach %s: %w: check the address, and that the daemon is running there", addr, op.Err)
 }
 
 // readToken reads a pairing token from standard input.

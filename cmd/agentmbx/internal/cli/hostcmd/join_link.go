@@ -70,7 +70,7 @@ func joinLink(ctx context.Context, e cmdutil.Streams, h *host.Host, dir string, 
 	self := initOutput{Host: h.Name(), Fingerprint: h.Key().Fingerprint(), Key: h.Key(), Home: dir}
 	confirmed, err := joinWhenAdmitted(ctx, e, h, link, timeout)
 	if errors.Is(err, host.ErrUnchecked) { // a container must start during an outage too
-		fmt.Fprintln(e.Err, "warning: "+cmdutil.OneLine(err))
+		e.Advise("warning: " + cmdutil.OneLine(err))
 		confirmed, err = true, nil
 	}
 	if errors.Is(err, host.ErrAccountRefused) {
@@ -84,7 +84,7 @@ func joinLink(ctx context.Context, e cmdutil.Streams, h *host.Host, dir string, 
 	out := joinOutput{Enrolled: &self, Relay: h.RelayURL()}
 	lines := []string{fmt.Sprintf("relay  %s (%s)", out.Relay, link.Fingerprint), fmt.Sprintf("host   enrolled as %s (%s)", self.Host, self.Fingerprint)}
 	if link.Host == nil {
-		return cmdutil.Lines(out, append(lines, "next   agentmbx pair, to pair another machine with this one; agentmbx daemon, to send and receive")...), nil
+		return cmdutil.Advice(out, append(lines, "next   agentmbx pair, to pair another machine with this one; agentmbx daemon, to send and receive")...), nil
 	}
 	if _, err := checkDaemonVersion(ctx, e, h); err != nil {
 		return nil, err
@@ -109,7 +109,7 @@ func joinLink(ctx context.Context, e cmdutil.Streams, h *host.Host, dir string, 
 	if out.Group {
 		lines = append(lines, fmt.Sprintf("group  %s is the introducer: it can add peers to this host, and remove those that it added", out.Host))
 	}
-	return cmdutil.Lines(out, append(lines, "next   agentmbx daemon, to send and receive")...), nil
+	return cmdutil.Advice(out, append(lines, "next   agentmbx daemon, to send and receive")...), nil
 }
 
 // joinWhenAdmitted repeats a join while it needs approval or is rate-limited. It stops after

@@ -42,7 +42,7 @@ and you can run it again.`,
 	force := cmd.Flags().Bool("force", false, "leave even if the relay cannot be used to notify the peers")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		ctx := cmd.Context()
-		return home.withHost(ctx, cmdutil.NewLog("text", e.Err, e.Err), func(h *host.Host, dir string) error {
+		return home.withHost(ctx, e.NewLog("text", e.Err, e.Err), func(h *host.Host, dir string) error {
 			plan, errPlan := h.PlanLeave(ctx)
 			steps, errSteps := stepsAfterLeaving(ctx, h, dir)
 			if err := errors.Join(errPlan, errSteps); err != nil {
@@ -50,7 +50,7 @@ and you can run it again.`,
 			}
 			out := leaveOutput{plan, steps, f.DryRun}
 			if !f.DryRun && !f.Yes {
-				if err := errors.Join(cmdutil.PrintLines(e.Err, describeDeparture("leave", plan)...), f.Ask(e)); err != nil {
+				if err := errors.Join(cmdutil.PrintLines(e.Err, e.SuggestAll(describeDeparture("leave", plan))...), f.Ask(e)); err != nil {
 					return err
 				}
 			}
@@ -65,7 +65,7 @@ and you can run it again.`,
 			for _, step := range out.Remaining {
 				lines = append(lines, "  "+step)
 			}
-			return cmdutil.Lines(out, lines...).Write(e, *asJSON)
+			return cmdutil.Advice(out, lines...).Write(e, *asJSON)
 		})
 	}
 	return cmd

@@ -56,7 +56,7 @@ command revokes the user session that it created at the issuer, and warns if it 
 		}
 		return nil
 	})
-	log := slog.New(slog.NewTextHandler(e.Err, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	log := e.NewLevelLog("text", cmdutil.NewLogWriter(e.Err), slog.LevelWarn)
 	return onLoggingHost(e, cmd, log).Run(func(ctx context.Context, h *host.Host, _ []string) error {
 		r, err := h.Login(ctx, *base, func(p account.Prompt) error { return showPrompt(e, p, *asJSON) })
 		switch {
@@ -75,7 +75,7 @@ command revokes the user session that it created at the issuer, and warns if it 
 		default:
 			lines = append(lines, "relay      "+relay, "next       agentmbx relay set "+relay)
 		}
-		return cmdutil.Lines(loginOutput{r.Base, r.HostID, r.ClientID, orNull(relay), orNull(used)}, lines...).Write(e, *asJSON)
+		return cmdutil.Advice(loginOutput{r.Base, r.HostID, r.ClientID, orNull(relay), orNull(used)}, lines...).Write(e, *asJSON)
 	})
 }
 

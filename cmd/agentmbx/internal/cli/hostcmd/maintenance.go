@@ -37,7 +37,7 @@ it warns, and the daemon sends the key later: run doctor then.`,
 		}
 		r.Warning += unconfirmed
 		if r.Warning != "" {
-			fmt.Fprintln(e.Err, "warning:", cmdutil.Printable(r.Warning))
+			e.Advise("warning: " + cmdutil.Printable(r.Warning))
 		}
 		return cmdutil.Render(r, printRotation), nil
 	})

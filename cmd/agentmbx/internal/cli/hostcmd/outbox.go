@@ -138,7 +138,7 @@ func (c outboxCommand) bind(e cmdutil.Streams, cmd *cobra.Command) *cobra.Comman
 			show, finish := cmdutil.ProgressBar(e, c.verb)
 			defer finish()
 			if mail, err = c.apply(h, ctx, mail, func(done int) { show("messages", int64(done), int64(planned)) }); err != nil {
-				return nil, fmt.Errorf("stopped after %d of %d messages: %w", len(mail), planned, err)
+				return nil, fmt.Errorf("stopped after %d of %s: %w", len(mail), display.Plural(planned, "message"), err)
 			}
 		}
 		if c.queuesMail && len(mail) > 0 && !f.DryRun {

@@ -152,7 +152,7 @@ func (c *pairCommand) run(ctx context.Context, h *host.Host, _ []string) (*cmdut
 		if err != nil {
 			return nil, err
 		}
-		fmt.Fprintln(c.Err, c.linkAdvice()+terms)
+		c.Advise(c.linkAdvice() + terms)
 		return cmdutil.Lines(c.out, c.out.Link), nil
 	}
 	lines, err := c.createToken(ctx, h, served)
@@ -161,22 +161,22 @@ func (c *pairCommand) run(ctx context.Context, h *host.Host, _ []string) (*cmdut
 	}
 	if wantLink {
 		if err := c.createLink(ctx, h, optionalLinkTimeout); err != nil {
-			fmt.Fprintln(c.Err, "warning: no link for pairing through the relay: "+cmdutil.OneLine(err))
+			c.Advise("warning: no link for pairing through the relay: " + cmdutil.OneLine(err))
 		}
 	}
 	switch {
 	case c.out.Link != "":
 		lines = append(lines, "link   "+c.out.Link)
-		fmt.Fprintln(c.Err, c.linkAdvice()+"\nThe token works only on the LAN, while this host's daemon listens there.")
+		c.Advise(c.linkAdvice() + "\nThe token works only on the LAN, while this host's daemon listens there.")
 		if daemon.LAN != "" {
-			fmt.Fprintln(c.Err, "warning: "+daemon.LAN)
+			c.Advise("warning: " + daemon.LAN)
 		}
 	case !runs:
-		fmt.Fprintln(c.Err, "the daemon is not running: start agentmbx daemon so that the other machine can join")
+		c.Advise("the daemon is not running: start agentmbx daemon so that the other machine can join")
 	case daemon.LAN != "":
-		fmt.Fprintln(c.Err, daemon.LAN)
+		c.Advise(daemon.LAN)
 	case served == "":
-		fmt.Fprintln(c.Err, "the daemon is running with --no-lan: restart it without that flag so that the other machine can join")
+		c.Advise("the daemon is running with --no-lan: restart it without that flag so that the other machine can join")
 	}
 	return cmdutil.Lines(c.out, lines...), nil
 }
@@ -185,7 +185,7 @@ func (c *pairCommand) run(ctx context.Context, h *host.Host, _ []string) (*cmdut
 func checkDaemonVersion(ctx context.Context, e cmdutil.Streams, h *host.Host) (host.DaemonStatus, error) {
 	s, err := h.DaemonStatus(ctx)
 	if s.Version != "" {
-		fmt.Fprintln(e.Err, "warning: "+s.Version)
+		e.Advise("warning: " + s.Version)
 	}
 	return s, err
 }

@@ -67,7 +67,7 @@ func printPeers(e cmdutil.Streams, l peerList) error {
 			seen += "  pairing not confirmed yet"
 		}
 		if p.Revoked {
-			seen += "  REVOKED at the relay: see agentmbx doctor"
+			seen += e.Suggest("  REVOKED at the relay: see agentmbx doctor")
 		}
 		row := []string{p.Name, p.Fingerprint, p.Addr, up, seen}
 		if hasGroups {
@@ -117,7 +117,7 @@ remove the introducer, its lists no longer apply, and the hosts that it introduc
 		Example: `  agentmbx peers remove studio`,
 		Args:    cmdutil.NArgs(1, 1, "the name of a host"),
 	}
-	log := cmdutil.NewLog("text", e.Err, e.Err) // reports a host that could not be notified
+	log := e.NewLog("text", e.Err, e.Err) // reports a host that could not be notified
 	return onLoggingHost(e, cmd, log).Report(func(ctx context.Context, h *host.Host, args []string) (*cmdutil.Result, error) {
 		removal, err := h.Remove(ctx, args[0])
 		if err != nil {
@@ -128,10 +128,10 @@ remove the introducer, its lists no longer apply, and the hosts that it introduc
 			ctx, cancel := context.WithTimeout(ctx, groupListTimeout)
 			defer cancel()
 			if out.NotNotified, err = h.SendGroupList(ctx); err != nil {
-				fmt.Fprintln(e.Err, "warning: "+cmdutil.OneLine(err))
+				e.Advise("warning: " + cmdutil.OneLine(err))
 			}
 		}
-		return cmdutil.Lines(out, out.describe()...), nil
+		return cmdutil.Advice(out, out.describe()...), nil
 	})
 }
 

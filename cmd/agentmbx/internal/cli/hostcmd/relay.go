@@ -85,7 +85,7 @@ Without URL, the command uses the relay that the issuer provided at agentmbx log
 			fmt.Fprintf(e.Err, "MBX_RELAY_URL overrides this setting: the relay in use is %s\n", used)
 		}
 		if s.Fix != "" {
-			fmt.Fprintln(e.Err, "warning: "+s.Fix)
+			e.Advise("warning: " + s.Fix)
 		}
 		text := fmt.Sprintf("relay  %s\nkey    %s\n", s.URL, pinnedKeyText(s))
 		if cmd.Flags().Changed("invite") {
@@ -98,7 +98,7 @@ Without URL, the command uses the relay that the issuer provided at agentmbx log
 				text += "host   not enrolled yet: the invite is saved, and agentmbx daemon will use it\n"
 			}
 		}
-		return cmdutil.Textf(s, "%s", text), nil
+		return cmdutil.Textf(s, "%s", e.Suggest(text)), nil
 	})
 }
 

@@ -158,7 +158,7 @@ func sendCommand(e cmdutil.Streams, cmd *cobra.Command, d *host.Draft, kind stri
 			return err
 		}
 		for _, w := range s.Warnings {
-			fmt.Fprintln(e.Err, "warning:", cmdutil.Printable(w))
+			e.Advise("warning: " + cmdutil.Printable(w))
 		}
 		if isNew := !s.Repeated && !s.NotSent; isNew {
 			warnOfEmptyBody(e, *d)

@@ -113,7 +113,7 @@ func (w sentWait) sendReceipts(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, receiptTimeout)
 	defer cancel()
 	if err := w.host.SyncWithoutDaemon(ctx); err != nil {
-		fmt.Fprintln(w.streams.Err, "warning: the receipt for the reply stays queued:", cmdutil.OneLine(err))
+		w.streams.Advise("warning: the receipt for the reply stays queued: " + cmdutil.OneLine(err))
 	}
 }
 

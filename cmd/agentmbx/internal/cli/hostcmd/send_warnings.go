@@ -18,14 +18,14 @@ const daemonStopped = "the daemon is not running"
 func warnOfDelay(ctx context.Context, e cmdutil.Streams, h *host.Host) {
 	daemon, err := h.DaemonStatus(ctx)
 	if err != nil {
-		fmt.Fprintln(e.Err, "warning: cannot check the daemon:", cmdutil.OneLine(err))
+		e.Advise("warning: cannot check the daemon: " + cmdutil.OneLine(err))
 		return
 	}
 	if refusal := cmp.Or(daemon.Cloudflare, daemon.Account); refusal != "" {
-		fmt.Fprintln(e.Err, "warning:", refusal)
+		e.Advise("warning: " + refusal)
 	}
 	if !daemon.Runs {
-		fmt.Fprintln(e.Err, "warning: "+daemonStopped+", so the mail stays queued: run agentmbx daemon")
+		e.Advise("warning: " + daemonStopped + ", so the mail stays queued: run agentmbx daemon")
 	}
 }
 

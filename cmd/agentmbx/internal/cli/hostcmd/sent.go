@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -71,7 +72,7 @@ func printSentList(e cmdutil.Streams, l sentList) error {
 		return cmdutil.PrintLines(e.Err, "nothing was sent to other hosts")
 	}
 	err := cmdutil.PrintTable(e.Out, "ID\tWHERE\tSUBJECT", l.Messages, func(m host.SentMessage) []string {
-		return []string{m.ID, describeProgress(m), m.Subject + describeCauses(m)}
+		return []string{m.ID, describeProgress(m), m.Subject + e.Suggest(describeCauses(m))}
 	})
 	if err != nil || !l.More {
 		return err
@@ -129,9 +130,9 @@ func printSentMail(e cmdutil.Streams, m host.SentMessage) error {
 	for _, r := range m.Routes {
 		more := ""
 		if r.Attempts > 0 {
-			more = fmt.Sprintf("\tafter %d attempts: %s", r.Attempts, cmdutil.Printable(r.Error))
+			more = fmt.Sprintf("\tafter %s: %s", display.Plural(r.Attempts, "attempt"), cmdutil.Printable(e.Suggest(r.Error)))
 		} else if r.Error != "" {
-			more = "\t" + cmdutil.Printable(r.Error)
+			more = "\t" + cmdutil.Printable(e.Suggest(r.Error))
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s%s\n", cmdutil.Printable(r.Host), cmp.Or(r.Stopped, r.State), cmdutil.AgeOnTerminal(e.Out, r.At, wire.FormatTime), more)
 	}

@@ -57,6 +57,7 @@ the host's folder, and exits with 0 even if it shows a warning. To test the host
 				out.Warnings = append(out.Warnings, problem.Text+"; "+problem.Fix)
 			}
 		}
+		out.Warnings = e.SuggestAll(out.Warnings)
 		return cmdutil.Render(out, printStatus), nil
 	})
 }
@@ -89,7 +90,7 @@ func printStatus(e cmdutil.Streams, s statusOutput) error {
 	line("open mail", strings.Join(open, ", "))
 	line("outgoing", fmt.Sprintf("%d queued, %d at the relay", s.Queued, s.AtRelay))
 	if s.Quarantined > 0 {
-		line("quarantine", display.Plural(s.Quarantined, "item")+": see agentmbx relay quarantine")
+		line("quarantine", display.Plural(s.Quarantined, "item")+e.Suggest(": see agentmbx relay quarantine"))
 	}
 	for _, running := range s.Workers {
 		line("worker", describeWorker(running))

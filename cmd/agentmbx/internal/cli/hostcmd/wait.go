@@ -90,7 +90,7 @@ func (w *waitFlags) start(e cmdutil.Streams, describe func() (string, error)) *h
 		}
 		for _, line := range lines {
 			if !slices.Contains(shown, line) {
-				fmt.Fprintln(e.Err, cmdutil.Printable(line))
+				e.Advise(cmdutil.Printable(line))
 			}
 		}
 		shown = lines

@@ -73,7 +73,7 @@ See docs/hosts/workers.md.`,
 		}
 		stderr := cmdutil.NewWaitingLogWriter(e.Err, commandLogWait)
 		defer stderr.Flush()
-		w.Command, w.Log, w.Stderr = command, cmdutil.NewLog(format, e.Err, e.Err), stderr
+		w.Command, w.Log, w.Stderr = command, e.NewLog(format, e.Err, e.Err), stderr
 		defer cmdutil.WarnOnHangup(w.Log, "SIGHUP ignored: stop the worker with SIGTERM")()
 		brokenPipe := make(chan os.Signal, 1)
 		signal.Notify(brokenPipe, syscall.SIGPIPE) // commands would inherit an ignored signal

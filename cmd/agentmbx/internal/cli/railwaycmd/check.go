@@ -74,7 +74,7 @@ func runRailwayCheck(ctx context.Context, e cmdutil.Streams, s config.Settings, 
 	facts := gatherFacts(ctx, e, s, now)
 	facts.Settings.Faults = settingsErrors(s, faults)
 	report := railway.NewReport(hex.EncodeToString(id[:]), now, railway.Check(facts))
-	r := cmdutil.Textf(report, "%s", display.Lines(report.String()))
+	r := cmdutil.Textf(report, "%s", display.Lines(e.Suggest(report.String())))
 	if !report.Healthy {
 		r.FailWith(errkind.Unhealthy(errors.New("the service has configuration problems: apply the fix under each line marked fail")))
 	}

@@ -70,7 +70,7 @@ func (d *benchDisplay) finish() {
 
 func benchProgressText(p load.Progress) string {
 	if p.Phase == "enrol" {
-		return fmt.Sprintf("enrolled %d of %d hosts", p.Hosts, p.Of)
+		return fmt.Sprintf("enrolled %d of %s", p.Hosts, display.Plural(p.Of, "host"))
 	}
 	text := fmt.Sprintf("%-7s %5ds  %8.0f items/s  push p99 %s  %d accepted, %d in flight", p.Phase, int(p.Elapsed.Seconds()), p.Rate, display.Millis(p.P99), p.Items, p.UnderWay)
 	if p.Refused > 0 {
@@ -91,8 +91,8 @@ func printBench(out io.Writer, p load.Report) error {
 	l, m, t := p.Load, p.Measured, p.Totals
 	fmt.Fprintf(&b, "%s\n\n", p.Headline)
 	fmt.Fprintf(&b, "relay     %s, key %s\n", p.Relay.URL, p.Relay.Fingerprint)
-	fmt.Fprintf(&b, "load      %d senders, %d targets, %d-byte bodies (%d sealed), %d per push, %s\n",
-		l.Senders, l.Targets, l.Size, l.WireSize, l.Batch, benchLoopText(l))
+	fmt.Fprintf(&b, "load      %s, %s, %d-byte bodies (%d sealed), %d per push, %s\n",
+		display.Plural(l.Senders, "sender"), display.Plural(l.Targets, "target"), l.Size, l.WireSize, l.Batch, benchLoopText(l))
 	fmt.Fprintf(&b, "measured  %.1f s: %.1f items/s, %.2f MB/s, %.1f requests/s, %.1f pulled/s\n\n", m.Seconds, m.ItemsPerS, m.MBPerS, m.RequestsPerS, m.PulledPerS)
 
 	w := tabwriter.NewWriter(&b, 0, 8, 2, ' ', tabwriter.AlignRight)
@@ -113,10 +113,10 @@ func printBench(out io.Writer, p load.Report) error {
 		fmt.Fprintf(&b, "fault     %s: %d %s (%s)\n", f.Name, f.Count, f.Text, strings.Join(f.Examples, ", "))
 	}
 	for _, n := range slices.Sorted(maps.Keys(p.RefusedItems)) {
-		fmt.Fprintf(&b, "refused   %d items: %s\n", p.RefusedItems[n], n)
+		fmt.Fprintf(&b, "refused   %s: %s\n", display.Plural(p.RefusedItems[n], "item"), n)
 	}
 	for _, n := range slices.Sorted(maps.Keys(p.RefusedCalls)) {
-		fmt.Fprintf(&b, "refused   %d requests: %s\n", p.RefusedCalls[n], n)
+		fmt.Fprintf(&b, "refused   %s: %s\n", display.Plural(p.RefusedCalls[n], "request"), n)
 	}
 	for _, x := range p.Limited {
 		fmt.Fprintf(&b, "limited   %s rejected %d", x.Limit, x.Count)
@@ -129,16 +129,16 @@ func printBench(out io.Writer, p load.Report) error {
 		b.WriteByte('\n')
 	}
 	if m.Behind > 0 {
-		fmt.Fprintf(&b, "behind    %d items were due but not pushed: --rate is too high for the relay or this machine\n", m.Behind)
+		fmt.Fprintf(&b, "behind    %s but not pushed: --rate is too high for the relay or this machine\n", display.PluralOf(m.Behind, "item was due", "items were due"))
 	}
 	if o := p.Outages; o.CallsLost > 0 {
-		fmt.Fprintf(&b, "outages   %d, %.1f s in total, longest %.1f s; %d requests got no response, %d retries\n", o.Count, o.Seconds, o.LongestS, o.CallsLost, t.Retries)
+		fmt.Fprintf(&b, "outages   %d, %.1f s in total, longest %.1f s; %s got no response, %s\n", o.Count, o.Seconds, o.LongestS, display.Plural(o.CallsLost, "request"), display.PluralOf(t.Retries, "retry", "retries"))
 	}
 	empty := "their queues are empty"
 	if !p.Left.Empty {
 		empty = "their queues may hold mail"
 	}
-	fmt.Fprintf(&b, "left      %d enrolments, %s; see: agentmbx relay admin hosts list --text %s\n", p.Left.Hosts, empty, p.Left.Prefix)
+	fmt.Fprintf(&b, "left      %s, %s; see: agentmbx relay admin hosts list --text %s\n", display.Plural(p.Left.Hosts, "enrolment"), empty, p.Left.Prefix)
 	_, err := io.WriteString(out, display.Lines(b.String()))
 	return err
 }

@@ -169,7 +169,7 @@ deny list, prepares the ClickHouse tables, and sends a test alert to each channe
 			result.Warnings = append(result.Warnings, "MBX_RELAY_AUTHORITY is not set, so the relay enforces "+s.Accounts.Authority+", which its store remembers")
 		}
 		for _, warning := range result.Warnings {
-			fmt.Fprintln(e.Err, "warning:", display.Line(warning))
+			e.Advise("warning: " + display.Line(warning))
 		}
 		if *probe && result.OK {
 			result.Probes, err = daemon.ProbeServices(cmd.Context(), s)
@@ -181,7 +181,7 @@ deny list, prepares the ClickHouse tables, and sends a test alert to each channe
 			}
 			result.OK, err = err == nil, errkind.Unhealthy(err)
 		}
-		return cmdutil.Textf(result, "%s\n", display.Lines(text)).StoppedBy(err).Write(e, *asJSON)
+		return cmdutil.Textf(result, "%s\n", display.Lines(e.Suggest(text))).StoppedBy(err).Write(e, *asJSON)
 	}
 	return cmd
 }

@@ -56,7 +56,7 @@ If a setting is invalid, nothing changes and the exit code is 2.`,
 			return errkind.FromAdmin(err)
 		}
 		if res.Warning != "" {
-			fmt.Fprintln(e.Err, "agentmbx: warning:", display.Line(res.Warning))
+			e.Advise("agentmbx: warning: " + display.Line(res.Warning))
 		}
 		if !*dryRun {
 			warnOfOverrides(cmd.Context(), e, client)
@@ -65,7 +65,7 @@ If a setting is invalid, nothing changes and the exit code is 2.`,
 			return cmdutil.PrintJSON(e.Out, res)
 		}
 		if len(res.Applied)+len(res.NeedRestart) == 0 {
-			fmt.Fprintln(e.Err, "agentmbx: no setting changed; the relay reads the file it started with, and its flags and variables override that file: see agentmbx relay config check")
+			e.Advise("agentmbx: no setting changed; the relay reads the file it started with, and its flags and variables override that file: see agentmbx relay config check")
 		}
 		list := func(keys []string) string { return display.Line(cmp.Or(strings.Join(keys, ", "), "none")) }
 		_, err = fmt.Fprintf(e.Out, "%s: %s\nneeds a restart: %s\n", verb, list(res.Applied), list(res.NeedRestart))
@@ -79,7 +79,7 @@ func warnOfOverrides(ctx context.Context, e cmdutil.Streams, svc admin.API) {
 	settings, _ := workflow.Settings(ctx, svc, admin.Action{Actor: cmdutil.Actor()}) // the reload has worked, and the relay logs them too
 	for _, s := range settings {
 		for _, unused := range s.Overrides {
-			fmt.Fprintln(e.Err, "agentmbx: warning:", display.Line(unused+" is ignored, because "+s.Origin+" overrides it"))
+			e.Advise("agentmbx: warning: " + display.Line(unused+" is ignored, because "+s.Origin+" overrides it"))
 		}
 	}
 }

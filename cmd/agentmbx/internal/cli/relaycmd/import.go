@@ -57,12 +57,12 @@ func printImport(e cmdutil.Streams, r storage.ImportResult) error {
 	fmt.Fprintf(w, "relay key\t%s (from %s)\n", r.Fingerprint, r.KeySource)
 	fmt.Fprintf(w, "epoch\t%s, unchanged\n", r.Epoch)
 	fmt.Fprintf(w, "hosts\t%d, %d of them revoked\n", r.Enrolments, r.Revoked)
-	fmt.Fprintf(w, "queued\t%d items, %s\n", r.Items, display.Size(r.ItemBytes))
-	fmt.Fprintf(w, "dedup\t%d rows, %d added\n", r.Dedup, r.DedupAdded)
-	fmt.Fprintf(w, "records\t%d sender lists, %d v1 and %d v2 encryption keys, %d skipped as not signed by their host\n",
-		r.SenderLists, r.EncAds, r.EncAdRecords, r.Unsigned)
-	fmt.Fprintf(w, "log\t%d entries, %d restored paths\n", r.LogLines, r.RestoredPaths)
-	for _, warning := range r.Warnings {
+	fmt.Fprintf(w, "queued\t%s, %s\n", display.Plural(r.Items, "item"), display.Size(r.ItemBytes))
+	fmt.Fprintf(w, "dedup\t%s, %d added\n", display.Plural(r.Dedup, "row"), r.DedupAdded)
+	fmt.Fprintf(w, "records\t%s, %d v1 and %s, %d skipped as not signed by their host\n",
+		display.Plural(r.SenderLists, "sender list"), r.EncAds, display.Plural(r.EncAdRecords, "v2 encryption key"), r.Unsigned)
+	fmt.Fprintf(w, "log\t%s, %s\n", display.PluralOf(r.LogLines, "entry", "entries"), display.Plural(r.RestoredPaths, "restored path"))
+	for _, warning := range e.SuggestAll(r.Warnings) {
 		fmt.Fprintf(w, "WARNING\t%s\n", cmdutil.Printable(warning))
 	}
 	next := config.Settings{StoreDir: r.Dir}.StartCommand()

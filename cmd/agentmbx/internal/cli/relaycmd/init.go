@@ -157,7 +157,7 @@ func initRelay(ctx context.Context, r *config.Reader, dryRun bool) (*cmdutil.Res
 	if err := checkAsService(r, s); err != nil {
 		out.Warning = "the service cannot start until you fix this for the user " + cmdutil.ServiceUser + ": " + cmdutil.OneLine(err)
 	}
-	return cmdutil.Lines(out, out.lines(s)...), nil
+	return cmdutil.Advice(out, out.lines(s)...), nil
 }
 
 // completeSettings generates the keys and chooses the settings that the operator left open.

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -62,7 +63,7 @@ minutes of its end. Otherwise the epoch changes, and hosts resend unconfirmed ma
 func printMigration(e cmdutil.Streams, r storage.MigrateResult) error {
 	w := cmdutil.NewTable(e.Out)
 	row := func(name, format string, args ...any) {
-		fmt.Fprintf(w, "%s\t%s\n", name, cmdutil.Printable(fmt.Sprintf(format, args...)))
+		fmt.Fprintf(w, "%s\t%s\n", name, cmdutil.Printable(e.Suggest(fmt.Sprintf(format, args...))))
 	}
 	heading, from, to, back := "migrated", "SQLite in "+r.Dir, "PostgreSQL", storage.ToSQLite
 	if r.To == storage.ToSQLite {
@@ -78,7 +79,7 @@ func printMigration(e cmdutil.Streams, r storage.MigrateResult) error {
 	} else {
 		row("epoch", "%s; the last heartbeat is not recent, so the next start rotates it", r.Epoch)
 	}
-	row("contents", "%d hosts, %d items, %s", r.Hosts, r.Items, display.Size(r.ItemBytes))
+	row("contents", "%s, %s, %s", display.Plural(r.Hosts, "host"), display.Plural(r.Items, "item"), display.Size(r.ItemBytes))
 	var rows int64
 	for _, n := range r.Rows {
 		rows += n
@@ -86,7 +87,7 @@ func printMigration(e cmdutil.Streams, r storage.MigrateResult) error {
 	if r.Resumed {
 		row("compared", "by the interrupted run")
 	} else {
-		row("compared", "%d tables, %d rows: identical", len(r.Rows), rows)
+		row("compared", "%s, %s: identical", display.Plural(len(r.Rows), "table"), display.Plural(rows, "row"))
 	}
 	for _, warning := range r.Warnings {
 		row("WARNING", "%s", warning)
@@ -107,7 +108,7 @@ func printMigration(e cmdutil.Streams, r storage.MigrateResult) error {
 		row("next", "set MBX_RELAY_KEY to the contents of %s,", r.KeySource)
 		row("", "set %s, and run %s", config.EnvDatabaseURL, start)
 	}
-	row("to go back", "%s", display.Advice(fmt.Sprintf("stop the relay and run agentmbx relay migrate --to %s --store-dir %s", back, r.Dir),
+	row("to go back", "%s", display.Advice(fmt.Sprintf("stop the relay and run agentmbx relay migrate --to %s --store-dir %s", back, input.ShellQuote(r.Dir)),
 		"move the store with a backup: see docs/deploy/postgresql.md#an-existing-relay-on-railway"))
 	return w.Flush()
 }

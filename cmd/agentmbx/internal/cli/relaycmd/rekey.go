@@ -122,13 +122,14 @@ func printRekey(e cmdutil.Streams, s config.Settings, r storage.RekeyResult) err
 	}
 	fmt.Fprintf(w, "epoch\t%s\n", r.Epoch)
 	if r.Notices > 0 {
-		fmt.Fprintf(w, "notices\t%d expiry notices signed with the new key\n", r.Notices)
+		fmt.Fprintf(w, "notices\t%s signed with the new key\n", display.Plural(r.Notices, "expiry notice"))
 	}
 	if r.NoticesLeft > 0 {
-		fmt.Fprintf(w, "notices\t%d unreadable expiry notices were left unchanged: hosts will quarantine them\n", r.NoticesLeft)
+		fmt.Fprintf(w, "notices\t%s: hosts will quarantine %s\n",
+			display.PluralOf(r.NoticesLeft, "unreadable expiry notice was left unchanged", "unreadable expiry notices were left unchanged"), display.Agree(r.NoticesLeft, "it", "them"))
 	}
 
-	for _, warning := range r.Warnings {
+	for _, warning := range e.SuggestAll(r.Warnings) {
 		fmt.Fprintf(w, "WARNING\t%s\n", cmdutil.Printable(warning))
 	}
 	fmt.Fprintf(w, "next\t%s\n", s.StartCommand())

@@ -38,7 +38,7 @@ replicas, wherever they run. For the start and the next step of each problem, se
 	}
 	target, details := connect.Bind(cmd), DetailsFlag(cmd)
 	printStatus := func(e cmdutil.Streams, o StatusOutput) error {
-		return cmdutil.PrintFacts(e.Out, o.facts(*details, cmdutil.IsTerminal(e.Out)))
+		return cmdutil.PrintFacts(e.Out, e.SuggestInFacts(o.facts(*details, cmdutil.IsTerminal(e.Out))))
 	}
 	return target.SettingsBuilder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
 		if target.Remote() {

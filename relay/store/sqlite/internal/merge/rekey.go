@@ -3,6 +3,7 @@ package merge
 import (
 	"fmt"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/rekey"
 )
@@ -21,7 +22,7 @@ func (m *merger) rebindBackup() error {
 	}
 	notices := ""
 	if receipt.Notices > 0 {
-		notices = fmt.Sprintf("; %d expiry notices were signed again", receipt.Notices)
+		notices = fmt.Sprintf("; %s again", display.PluralOf(receipt.Notices, "expiry notice was signed", "expiry notices were signed"))
 	}
 	m.addWarning("the backup predates a rekey: it was bound to %s and is now bound to the current key, %s%s",
 		in.RelayKey.Fingerprint(), m.opts.Key.Public().Fingerprint(), notices)

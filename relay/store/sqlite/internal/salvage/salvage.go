@@ -13,6 +13,7 @@ import (
 
 	sqlite3 "modernc.org/sqlite/lib"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
@@ -272,7 +273,7 @@ func (s *DB) Warnings() (list []string) {
 		}
 		what := fmt.Sprintf("table %s of the replaced store could not be read in full", table.name)
 		if pages := slices.Compact(slices.Sorted(slices.Values(loss.pages))); len(pages) > 5 {
-			what += fmt.Sprintf(" (%d pages, the first is %d)", len(pages), pages[0])
+			what += fmt.Sprintf(" (%s, the first is %d)", display.Plural(len(pages), "page"), pages[0])
 		} else if len(pages) > 0 {
 			what += fmt.Sprintf(" (page %s)", strings.ReplaceAll(strings.Trim(fmt.Sprint(pages), "[]"), " ", ", "))
 		}

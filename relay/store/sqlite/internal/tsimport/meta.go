@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -96,7 +97,7 @@ func (m tsMeta) listWarnings(f *tsStore, now time.Time) (list []string) {
 		list = append(list, what+" is unknown and was not imported")
 	}
 	if more := len(skipped) - 20; more > 0 {
-		list = append(list, fmt.Sprintf("%d more unknown tables, columns or keys were not imported", more))
+		list = append(list, display.PluralOf(more, "more unknown table, column or key was", "more unknown tables, columns or keys were")+" not imported")
 	}
 	return list
 }
