@@ -68,7 +68,7 @@ func TestLogin(t *testing.T) {
 	}
 	run(0, "init", "--name", "alpha")
 	out, errw := run(0, "login", "--base-url", url+"/")
-	want := "open       " + url + "/device\ncode       AB?[2JCD\nsigned in  " + url + "\nclient     c-1\nrelay      " + relay + "\nnext       agentmbx relay set " + relay + "\n"
+	want := "open       " + url + "/device\ncode       AB?[2JCD\nsigned in  " + url + "\nclient     c-1\nrelay      " + relay + "\nnext       agentmbx relay set " + relay + " --home " + home + "\n"
 	if out != want || !regexp.MustCompile(`^waiting until \d\d:\d\d:\d\d for the code`).MatchString(errw) {
 		t.Errorf("got %s%s; want %s and how long it waits", out, errw, want)
 	}
