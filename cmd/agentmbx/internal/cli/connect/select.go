@@ -113,7 +113,7 @@ func applySelection(cmd *cobra.Command) error {
 	return err
 }
 
-// selectRelay implements the order of precedence in docs/operate/contexts.md. It returns the relay and
+// selectRelay implements the order of precedence in docs/reference/admin.md. It returns the relay and
 // what selected it, or a zero context if the command's settings locate the store.
 func selectRelay(cmd *cobra.Command) (c config.Context, from string, err error) {
 	given := slices.DeleteFunc([]string{"context", "url", "store-dir"}, func(name string) bool { return !cmd.Flags().Changed(name) })
