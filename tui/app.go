@@ -288,7 +288,7 @@ func (m app) setStatus(text string, err error) app {
 	if err == nil {
 		return m
 	}
-	m.statusText = widget.Sanitise(err.Error())
+	m.statusText = widget.Sanitise(m.env().Suggest(err.Error()))
 	if m.options.Unsent(err) {
 		m.statusText = "nothing was changed" // the status line already says that the relay is unreachable
 	}

@@ -65,7 +65,7 @@ func (m app) drawBody(w, h int) string {
 		return widget.Block(widget.WrapLines(lines, w), w, h)
 	case t.loadedAt.IsZero() && t.err != nil:
 		lines := []string{"", m.theme.Alarm("  Cannot load this screen:")}
-		for _, l := range widget.Wrap(t.err.Error(), w-4, h-4) {
+		for _, l := range widget.Wrap(m.env().Suggest(t.err.Error()), w-4, h-4) {
 			lines = append(lines, "  "+l)
 		}
 		return widget.Block(append(lines, "", "  Retrying automatically. Press r to retry now."), w, h)
@@ -141,5 +141,5 @@ func (m app) resultLines(w int) []string {
 	case r.Value != "":
 		lines = append(append(lines, widget.Wrap(r.Value, w, widget.MaxWrapped)...), "")
 	}
-	return slices.Concat(lines, m.env().DrawFacts(r.Facts), widget.WrapLines(r.Lines, w))
+	return slices.Concat(lines, m.env().DrawFacts(r.Facts), widget.WrapLines(kit.Map(r.Lines, m.env().Suggest), w))
 }

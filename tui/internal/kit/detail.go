@@ -206,7 +206,7 @@ func (m Detail[T]) textLines(e Env) []string {
 	case m.hasValue():
 		return m.spec.Lines(e, m)
 	case m.err != nil:
-		return widget.Wrap("Cannot load: "+m.err.Error(), e.Width, e.Height)
+		return widget.Wrap("Cannot load: "+e.Suggest(m.err.Error()), e.Width, e.Height)
 	}
 	return []string{"loading …"}
 }

@@ -21,7 +21,7 @@ func (c companion) draw(e Env) []string {
 		return strings.Split(c.screen.View(e), "\n")
 	}
 	panel := e.Panel(c.screen.Title())
-	text := Map(widget.WrapLines([]string{"Cannot load: " + c.err.Error()}, e.Inside().Width), e.Theme.Alarm)
+	text := Map(widget.WrapLines([]string{"Cannot load: " + e.Suggest(c.err.Error())}, e.Inside().Width), e.Theme.Alarm)
 	return panel.Draw(panel.Padded(text), e.Width, e.Height)
 }
 

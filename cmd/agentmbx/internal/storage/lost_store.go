@@ -16,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -48,7 +49,7 @@ func keyLostHint(s config.Settings, source, fingerprint string) string {
 	if usesVariables(s) {
 		return "if that key is lost, check its fingerprint against the one that your hosts have pinned, " + rekeyStep(fingerprint)
 	}
-	return "if that key is lost, run agentmbx relay restore " + source + " --key-lost, then agentmbx relay rekey"
+	return "if that key is lost, run agentmbx relay restore " + input.ShellQuote(source) + " --key-lost, then agentmbx relay rekey"
 }
 
 // noKeyError is backup.ErrNoKey with a complete message.

@@ -10,6 +10,7 @@ import (
 
 	sqlite3 "modernc.org/sqlite/lib"
 
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/internal/sqliteos"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
@@ -101,7 +102,7 @@ func openSource(path, name string) (_ *tsStore, err error) {
 		return nil, translateSourceError(name, err)
 	}
 	if id == dbfile.ApplicationID {
-		return nil, notImportable(name, "it is already in this relay's format; to restore it, run agentmbx relay restore %s", name)
+		return nil, notImportable(name, "it is already in this relay's format; to restore it, run agentmbx relay restore %s", input.ShellQuote(name))
 	}
 	if err := f.readSchema(); err != nil {
 		return nil, translateSourceError(name, err)
