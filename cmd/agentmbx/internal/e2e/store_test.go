@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,12 +14,12 @@ import (
 // store. Every host that uses its address would stop exchanging mail.
 func TestTruncatedStoreIsNotRecreated(t *testing.T) {
 	for _, tt := range []struct{ name, left, again string }{
-		{"an import", "relay.db.import.partial", "relay import FILE again"},
-		{"a restore", "restore.partial/relay.db", "relay restore FILE again"},
+		{"an import", "relay.db.import.partial", "relay import FILE --store-dir %s again"},
+		{"a restore", "restore.partial/relay.db", "relay restore FILE --store-dir %s again"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := t.TempDir()
-			left := filepath.Join(dir, tt.left)
+			left, again := filepath.Join(dir, tt.left), fmt.Sprintf(tt.again, dir)
 			if err := os.MkdirAll(filepath.Dir(left), 0o700); err != nil {
 				t.Fatal(err)
 			}
@@ -27,8 +28,8 @@ func TestTruncatedStoreIsNotRecreated(t *testing.T) {
 			}
 			for range 2 { // a supervisor tries again
 				code, _, errw := command(t, nil, "relay", "serve", "--store-dir", dir, "--port", "0")
-				if code != cmdutil.CodeRefused || !strings.Contains(errw, tt.again) {
-					t.Fatalf("got code %d, %q; want %d and %q", code, errw, cmdutil.CodeRefused, tt.again)
+				if code != cmdutil.CodeRefused || !strings.Contains(errw, again) {
+					t.Fatalf("got code %d, %q; want %d and %q", code, errw, cmdutil.CodeRefused, again)
 				}
 			}
 			for _, name := range []string{"relay.key", "relay.db"} {
