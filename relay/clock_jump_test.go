@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -130,7 +131,7 @@ func TestASweepAfterAClockJumpIsHeld(t *testing.T) {
 			testkit.Equal(t, "until", held.Until, r.Clock.Now().Add(time.Hour))
 			s := r.status()
 			testkit.Equal(t, "problems", strings.Join(s.Problems, "|"), held.Error())
-			testkit.Contains(t, "problem", held.Error(), fmt.Sprintf("%d of %d items would expire after a clock jump", tt.expiring, tt.expiring+tt.lasting))
+			testkit.Contains(t, "problem", held.Error(), fmt.Sprintf("%d of %s would expire after a clock jump", tt.expiring, display.Plural(tt.expiring+tt.lasting, "item")))
 			testkit.Contains(t, "problem", held.Error(), "relay admin jobs run sweep --confirm")
 			testkit.Equal(t, "shown", *s.Clock, relay.ClockStatus{Why: "it moved by 960h", Since: r.Clock.Now(), HeldUntil: held.Until, Expire: held.Expire, Of: held.Of})
 			testkit.Equal(t, "log", r.ops(), "clock-jump sweep-held")
