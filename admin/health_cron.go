@@ -41,16 +41,23 @@ func (s *survey) checkTokens(r store.Reader) error {
 		if t.State == relay.TokenRevoked || s.l.o.Now().Sub(t.LastUsedAt) > longestRoutine {
 			continue
 		}
-		verb := "expires"
-		if t.State == relay.TokenExpired {
-			verb = "expired"
-		}
-		c := health.TokenExpiring.When(fmt.Sprintf("the admin token %s is in use, and %s at %s: give its holder a new one, then run: agentmbx relay admin tokens revoke %[1]s",
-			t.Name, verb, display.Time(t.ExpiresAt)))
-		c.Subject = t.Name
-		s.add(c)
+		s.add(describeExpiring(t))
 	}
 	return err
+}
+
+func describeExpiring(t relay.AdminToken) health.Condition {
+	verb, flag := "expires", ""
+	if t.State == relay.TokenExpired {
+		verb = "expired"
+	}
+	if t.ReadOnly {
+		flag = " --" + t.Permission()
+	}
+	c := health.TokenExpiring.When(fmt.Sprintf("the admin token %s is in use, and %s at %s; run: agentmbx relay admin tokens create NEW_NAME%s --out NEW_FILE; "+
+		"move that file over the old token's, and then run: agentmbx relay admin tokens revoke %[1]s", t.Name, verb, display.Time(t.ExpiresAt), flag))
+	c.Subject = t.Name
+	return c
 }
 
 // checkBackupRhythm finds that backups have stopped on a relay without a schedule.

@@ -3,6 +3,7 @@ package admin_test
 import (
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -48,6 +49,9 @@ func TestTokenInUseAlertsBeforeItExpires(t *testing.T) {
 	usePermanent()
 	r.wantNoticesAfter(oneDay - time.Minute)
 	r.wantNoticesAfter(time.Minute, "admin-token-expiring")
+	if text := testkit.Must(r.Conditions(t.Context()))[0].Text; !strings.Contains(text, "tokens create NEW_NAME --backups --out") {
+		t.Errorf("got %q; want the command that creates a token with the same access", text)
+	}
 	r.monitor()
 	r.wantAlerts(t, "14 days before", "degraded admin-token-expiring cron: the admin token cron is in use, and expires at ")
 

@@ -192,7 +192,11 @@ func (v *verification) checkManifest() error {
 	switch {
 	case err == nil:
 		v.result.Receipt = &r
-		v.passCheck(CheckManifest, "the manifest is dated %s, backup number %d", display.Time(r.At), r.N)
+		text := "the manifest is dated " + display.Time(r.At)
+		if r.N > 0 { // a copy under another name has no number
+			text += fmt.Sprintf(", backup number %d", r.N)
+		}
+		v.passCheck(CheckManifest, "%s", text)
 	case errors.Is(err, fs.ErrNotExist):
 		v.passCheck(CheckManifest, "the file has no manifest")
 	case errors.As(err, new(*fs.PathError)):

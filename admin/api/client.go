@@ -179,7 +179,7 @@ func (c *Client) responseError(resp *http.Response, body []byte) error {
 	var failure errorResponse
 	if json.Unmarshal(body, &failure) != nil || failure.Error == "" {
 		if resp.StatusCode > http.StatusNotImplemented {
-			return fmt.Errorf("%s is not a relay's admin API, or its proxy got no response from the relay: it responded with %d %s", c.location, resp.StatusCode, http.StatusText(resp.StatusCode))
+			return fmt.Errorf("the proxy at %s got no response from the relay, or does not forward to its admin API: it responded with %d %s", c.location, resp.StatusCode, http.StatusText(resp.StatusCode))
 		}
 		return fmt.Errorf("%s is not a relay's admin API: it responded with %d %s", c.location, resp.StatusCode, http.StatusText(resp.StatusCode))
 	}
@@ -187,7 +187,7 @@ func (c *Client) responseError(resp *http.Response, body []byte) error {
 	unknown := resp.StatusCode == http.StatusNotFound && failure.Code == "NOT_FOUND" // the admin API gives an unknown path no code
 	likeMailPort := unsigned || unknown
 	if likeMailPort && resp.Header.Get("X-Request-Id") != "" {
-		return fmt.Errorf("%s is the relay's mail port, not its admin API: use the address in MBX_ADMIN_LISTEN", c.location)
+		return fmt.Errorf("%s is the relay's mail port, not its admin API: use the address in MBX_ADMIN_LISTEN, or the domain that forwards to it", c.location)
 	}
 	if failure.Code == codeUnknownOutcome && resp.StatusCode == http.StatusConflict { // its text asks hosts to retry
 		failure.Error = store.ErrUnknownOutcome.Error()

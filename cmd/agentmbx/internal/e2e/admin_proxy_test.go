@@ -10,11 +10,15 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
@@ -103,7 +107,40 @@ func TestCronAndRestoreThroughAProxy(t *testing.T) {
 	as(cron, "restore", "latest", "--restart", "--yes").want(t, 3, "")
 
 	as(r.token, "restore", "latest", "--restart", "--yes").want(t, 0, "restored")
-	as(cron, "backup", copies, "--keep", "2", "--quiet").want(t, 0, "")
+	as(cron, "backup", copies, "--keep", "2").want(t, 0, "use a token with full access")
 	as(r.token, "admin", "tokens", "revoke", "cron", "--yes").want(t, 0, "revoked")
 	as(cron, "backup", copies).want(t, 3, "revoked")
+}
+
+// A relay keeps a run's result only in memory, so a command that polls across a restart gets none.
+func TestBackupAcrossARestartOfTheRelay(t *testing.T) {
+	r := newFetchRelay(t)
+	client := testkit.Must(api.Remote("http://"+r.address, strings.TrimSpace(string(testkit.Must(os.ReadFile(r.token))))))
+	next := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: r.address})
+	polled, restarted := make(chan struct{}), make(chan struct{})
+	holdFirstPoll := sync.OnceFunc(func() {
+		close(polled)
+		<-restarted
+	})
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
+		if q.URL.Path == "/v1/run" {
+			holdFirstPoll()
+		}
+		next.ServeHTTP(w, q)
+	}))
+	defer proxy.Close()
+	restart := sync.OnceFunc(func() { close(restarted) })
+	defer restart()
+
+	copies := t.TempDir()
+	cron := launch(t, program(t, "relay", "backup", copies, "--url", proxy.URL, "--token-file", r.token))
+	<-polled
+	testkit.WaitUntil(t, "the backup has finished", func() bool {
+		return testkit.Must(client.Status(t.Context())).Job(admin.JobBackup).LastOK != nil
+	})
+	r.Kill()
+	r.serve()
+	restart()
+	cron.WaitForText("this copy", 1)
+	testkit.Equal(t, "the copy and its manifest", len(testkit.Must(os.ReadDir(copies))), 2)
 }

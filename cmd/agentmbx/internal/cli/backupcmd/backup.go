@@ -219,6 +219,9 @@ func takeBackup(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.B
 	if err != nil {
 		return backup.Manifest{}, err
 	}
+	if run.Job == admin.JobBackup {
+		return backupOfRun(ctx, svc, run, nil)
+	}
 	return parseManifest(run)
 }
 

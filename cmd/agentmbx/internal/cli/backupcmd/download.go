@@ -68,10 +68,10 @@ func planFetch(ctx context.Context, svc admin.API, a admin.BackupArgs) (admin.Pl
 	return plan, err
 }
 
-// backupOfRun returns the backup that a run has taken. One whose upload failed has no result,
-// but runs never overlap, so its backup is the one from that time.
+// backupOfRun returns the regular backup that a run has taken. A run has no result if its upload
+// failed, or if the relay has restarted since. Runs never overlap, so its backup is the one from that time.
 func backupOfRun(ctx context.Context, svc admin.API, run jobs.Run, jobErr error) (backup.Manifest, error) {
-	if jobErr == nil {
+	if jobErr == nil && len(run.Result) > 0 {
 		return parseManifest(run)
 	}
 	if run.Outcome == "" {
@@ -84,6 +84,9 @@ func backupOfRun(ctx context.Context, svc admin.API, run jobs.Run, jobErr error)
 		if isRegular && !m.At.Before(run.StartedAt.Truncate(time.Millisecond)) && !m.At.After(run.FinishedAt) {
 			return m, nil
 		}
+	}
+	if jobErr == nil {
+		jobErr = fmt.Errorf("the relay took a backup and then restarted, and does not list it: %s", run.Detail)
 	}
 	return backup.Manifest{}, errors.Join(jobErr, err)
 }

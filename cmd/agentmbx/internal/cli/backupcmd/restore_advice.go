@@ -22,6 +22,9 @@ func adviseRestore(ctx context.Context, svc admin.API, m backup.Manifest, path, 
 	if status.Setup == nil { // no relay is running
 		return restoreAdvice{command: m.Restore}
 	}
+	if status.ReadOnly {
+		return restoreAdvice{step: "use a token with full access: see agentmbx relay restore -h"}
+	}
 	m.File = path
 	a.command, a.step = describe.HowToRestore(status, m, selection)
 	return a

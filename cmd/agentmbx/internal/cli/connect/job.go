@@ -107,6 +107,8 @@ func FollowJob(ctx context.Context, e cmdutil.Streams, svc admin.API, q jobs.Req
 		return run, errkind.FromAdmin(err)
 	}
 	switch run, err = awaitRun(ctx, e, svc, run, strings.TrimSuffix(q.Job, "-file")); {
+	case err == nil && run.WasStopped():
+		return run, errkind.FromAdmin(fmt.Errorf("%w, so the %s job did not finish: repeat the command when the relay runs again", workflow.RunError(run), q.Job))
 	case err == nil:
 	case ctx.Err() == nil:
 		return run, errkind.FromAdmin(fmt.Errorf("%w: the %s job was started and may have finished; before you retry, check agentmbx relay admin jobs", err, q.Job))
