@@ -237,7 +237,8 @@ func TestProbeChecksTheIssuersFinalSlash(t *testing.T) {
 		o.DenyURL = ""
 		s.pages[o.URL], s.pages[openID] = setOf(r.ed.JWK()), metadata(c.published, certs)
 		err := jwks.Probe(t.Context(), o)
-		if (err != nil) != c.fails || c.fails && !strings.Contains(err.Error(), "trailing slash") {
+		hasOtherError := err != nil && !strings.Contains(err.Error(), "trailing slash")
+		if (err != nil) != c.fails || hasOtherError {
 			t.Errorf("%+v: got %v", c, err)
 		}
 	}

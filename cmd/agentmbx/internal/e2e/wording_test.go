@@ -176,7 +176,8 @@ func (c wordingCheck) checkTarget(suggested *cobra.Command, given []string, text
 		return nil
 	}
 	for _, name := range targetFlags {
-		isOverridden := name == "context" && (c.value("store-dir") != "" || slices.Contains(given, "store-dir"))
+		hasStoreDir := c.value("store-dir") != "" || slices.Contains(given, "store-dir")
+		isOverridden := name == "context" && hasStoreDir
 		isForRelaysMachine := c.value("url") != "" && suggested.Flag("url") == nil
 		switch {
 		case c.value(name) == "", suggested.Flag(name) == nil, isOverridden, isForRelaysMachine:
