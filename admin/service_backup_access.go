@@ -53,7 +53,8 @@ func (b backupAccess) DownloadBackup(ctx context.Context, a DownloadAction, w io
 	return b.full.DownloadBackup(ctx, a, w)
 }
 
-// allowedRequest checks a request, and builds it anew, so that no unchecked argument reaches the job.
+// allowedRequest checks a request and returns a copy with only the permitted fields, so that no
+// unchecked argument reaches the job.
 func (b backupAccess) allowedRequest(ctx context.Context, q jobs.Request) (allowed jobs.Request, err error) {
 	if q.Job != JobBackup && q.Job != JobDrill && q.Job != JobDrillFile {
 		return allowed, refuseBackupAccess("start any job but a regular backup or a drill")
