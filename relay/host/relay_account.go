@@ -91,6 +91,11 @@ func (rt *relayTransport) fetchCredential(ctx context.Context, url string) (*cre
 // backoff beyond that of any failed request.
 var outageCodes = []string{"STORE_UNAVAILABLE", "UNKNOWN_OUTCOME", "BUSY", "STARTING", "STOPPING"}
 
+// isOutage reports whether the response to an enrolment is no decision about this host.
+func isOutage(status *relayclient.StatusError) bool {
+	return slices.Contains(outageCodes, status.Code) || retry.CauseOf(status).NoRelay
+}
+
 // answerChallenge enrols by signing the relay's challenge. It presents the token in cred
 // or, if cred is nil, any saved invite.
 func (s *session) answerChallenge(ctx context.Context, cred *credential) error {
@@ -98,7 +103,7 @@ func (s *session) answerChallenge(ctx context.Context, cred *credential) error {
 	for races := 0; races < maxRaces && isChallengeLost(err); races++ {
 		err = s.sendEnrolment(ctx, cred)
 	}
-	if status, ok := errors.AsType[*relayclient.StatusError](err); ok && !slices.Contains(outageCodes, status.Code) {
+	if status, ok := errors.AsType[*relayclient.StatusError](err); ok && !isOutage(status) {
 		if err := s.checkKey(); err != nil {
 			return err
 		}

@@ -58,6 +58,8 @@ func TestDaemonBacksOff(t *testing.T) {
 		{"Retry-After beyond the cap", 503, "BUSY", "86400", 4, 335 * time.Second},
 		{"rate limit of a proxy", 429, "", "60", 12, 95 * time.Second},
 		{"proxy without a relay", 502, "", "", 42, 45 * time.Second},
+		{"proxy's timeout", 504, "", "", 42, 45 * time.Second},
+		{"Cloudflare's page", 521, "", "120", 42, 45 * time.Second},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			withIdlePair(t, func(t *testing.T, p idlePair) {
@@ -134,6 +136,26 @@ func TestMailFlowsSoonAfterARestart(t *testing.T) {
 			p.restartRelay(outage, p.relay.Start)
 			msg := p.alpha.send(p.beta, "hello")
 			p.within(limit, "mail arrives", func() bool { return p.beta.copiesOf(msg) == 1 })
+		})
+	}
+}
+
+func TestErrorPageOfAProxyDoesNotLengthenARestart(t *testing.T) {
+	for _, page := range errorPages {
+		t.Run(fmt.Sprint(page.status), func(t *testing.T) {
+			withIdlePair(t, func(t *testing.T, p idlePair) {
+				p.link.change(func() {
+					p.link.refuse = func(out http.ResponseWriter, _ string) bool { page.write(out); return true }
+				})
+				p.relay.Relay.StopPolls()
+				during := p.alpha.send(p.beta, "during the restart")
+				p.pass(10 * time.Second)
+				p.relay.Stop()
+				p.relay.Start()
+				p.stopRefusing()
+				after := p.alpha.send(p.beta, "after the restart")
+				p.within(10*time.Second, "mail arrives", func() bool { return p.beta.copiesOf(during) == 1 && p.beta.copiesOf(after) == 1 })
+			})
 		})
 	}
 }

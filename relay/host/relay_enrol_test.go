@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -315,6 +316,37 @@ func TestEnrolmentDuringADatabaseOutage(t *testing.T) {
 	}
 	w.relay.listen(nil)
 	testkit.Equal(t, "state without a wait", alpha.relayPassOnly().State, "ok")
+}
+
+func TestErrorPageOfAProxyIsNoRefusalOfAnEnrolment(t *testing.T) {
+	w := newWorld(t)
+	alpha := w.host("alpha")
+	for _, path := range []string{"/v1/relay/challenge", "/v1/relay/enrol"} {
+		for _, page := range errorPages {
+			w.relay.on("POST", path, func(out http.ResponseWriter, _ *http.Request, _ http.Handler) { page.write(out) })
+			testkit.Equal(t, fmt.Sprint(path, " with ", page.status), alpha.relayPassOnly().State, "unavailable")
+		}
+	}
+	w.relay.listen(nil)
+	testkit.Equal(t, "state without a wait", alpha.relayPassOnly().State, "ok")
+}
+
+func TestRestartDuringAKeyLookupIsNotThePeersFault(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := relayOnlyPair(w)
+	msg := alpha.send(beta, "hello")
+	var down atomic.Bool
+	w.relay.listen(func(out http.ResponseWriter, in *http.Request) bool {
+		if in.Method == "GET" && strings.HasPrefix(in.URL.Path, "/v2/relay/enc-key") {
+			down.Store(true)
+		}
+		if down.Load() {
+			errorPages[0].write(out)
+		}
+		return down.Load()
+	})
+	testkit.Equal(t, "state", alpha.tick().Relay.State, "unavailable")
+	testkit.Equal(t, "cause", alpha.rowError(msg), "relay unavailable: the relay returned 502: Bad Gateway")
 }
 
 func TestClockSkew(t *testing.T) {

@@ -9,7 +9,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/internal/retry"
 )
 
 // Request sizes. A full push fits nginx's default body limit, and a full push or
@@ -88,11 +87,13 @@ func (s *session) smallerMayWork(ctx context.Context, err error) bool {
 	case http.StatusUnauthorized, http.StatusNotFound, http.StatusConflict, http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		return false
 	}
-	if retry.CauseOf(err).After > 0 {
-		return false
-	}
+	return s.relayResponds(ctx)
+}
+
+// relayResponds reports whether a small request reaches the relay.
+func (s *session) relayResponds(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, timeouts.Of(infoTimeout))
 	defer cancel()
-	_, err = s.client.Info(ctx, nil)
+	_, err := s.client.Info(ctx, nil)
 	return err == nil
 }

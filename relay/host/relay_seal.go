@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/internal/retry"
 	"github.com/agentmbx/agentmbx/relay/outbound"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -99,7 +100,7 @@ func (ps *pusher) fetchEncKey(ctx context.Context, p *hostdb.Peer) (encKeyLookup
 	if statusOf(err) == http.StatusNotFound {
 		return encKeyLookup{refused: "none is published at the relay"}, nil
 	}
-	if err != nil && isPeerSpecific(err) {
+	if err != nil && ps.isPeerSpecific(ctx, err) {
 		return encKeyLookup{refused: "the lookup at the relay failed: " + err.Error()}, nil
 	}
 	if err != nil {
@@ -124,12 +125,15 @@ func (ps *pusher) fetchEncKey(ctx context.Context, p *hostdb.Peer) (encKeyLookup
 
 // isPeerSpecific reports whether a failed key lookup concerns only that peer, rather than
 // the relay or this host.
-func isPeerSpecific(err error) bool {
+func (ps *pusher) isPeerSpecific(ctx context.Context, err error) bool {
 	switch statusOf(err) {
 	case 0:
 		return errors.Is(err, relayclient.ErrBadResponse)
 	case http.StatusUnauthorized, http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		return false
+	}
+	if retry.CauseOf(err).NoRelay {
+		return ps.relayResponds(ctx)
 	}
 	return !outbound.IsCloudflare(err)
 }

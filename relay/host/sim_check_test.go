@@ -152,7 +152,7 @@ func (s *sim) checkNoClone(h *simHost) {
 // The sender's own sleep is not such a fault, unless it kept the recipient from learning the
 // sender's new key and the message has used up its extensions.
 func (s *sim) mayFail(m *simMail, state string) bool {
-	faultEnds := max(m.from.offline, m.from.lossy, m.from.capped, m.to.offline, m.to.lossy, m.to.capped, m.to.asleep, s.quotaEnds)
+	faultEnds := max(m.from.linkFaultsEnd(), m.to.linkFaultsEnd(), m.to.asleep, s.quotaEnds)
 	age := s.clock.Now().Sub(m.at)
 	if age >= time.Duration(s.relay.Limits.RetentionDays)*simDay {
 		// A sleeping sender learns of an expiry when it wakes.

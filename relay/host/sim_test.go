@@ -131,6 +131,7 @@ type simHost struct {
 
 	// Each fault lasts until the step that it names.
 	asleep, offline, lossy, capped int
+	gatewayDown                    int // a proxy sends its error pages
 	maxBody                        int
 	losses                         *rand.Rand
 
@@ -190,6 +191,9 @@ func (s *sim) logf(format string, args ...any) {
 	s.events = append(s.events, fmt.Sprintf("%2d %11s ", s.steps, s.clock.Now().Sub(t0).Round(time.Second))+fmt.Sprintf(format, args...))
 }
 
+// linkFaultsEnd returns the step from which the host's way to the relay works again.
+func (h *simHost) linkFaultsEnd() int { return max(h.offline, h.gatewayDown, h.lossy, h.capped) }
+
 // RoundTrip is the network between a host and the relay.
 func (h *simHost) RoundTrip(in *http.Request) (*http.Response, error) {
 	return h.callRelay(in, func() {})
@@ -210,6 +214,8 @@ func (h *simHost) callRelay(in *http.Request, travel func()) (*http.Response, er
 		out.Header().Set("Retry-After", "3")
 		out.WriteHeader(http.StatusServiceUnavailable)
 		testkit.Must(out.WriteString(`{"error":"the relay is overloaded","code":"BUSY"}`))
+	case s.steps < h.lossy && h.losses.IntN(8) == 0, s.steps < h.gatewayDown:
+		errorPages[h.losses.IntN(len(errorPages))].write(out)
 	case over(int(in.ContentLength)):
 		out.WriteHeader(http.StatusRequestEntityTooLarge)
 	case in.URL.Query().Has("stream"):
@@ -315,6 +321,7 @@ func (s *sim) checkAfterWork(h *simHost) {
 	s.checkVerdicts(h)
 	s.checkNotHeldUp(h)
 	s.checkNoClone(h)
+	s.checkNoLongPause(h)
 }
 
 func (s *sim) event(h *simHost) {
@@ -324,6 +331,7 @@ func (s *sim) event(h *simHost) {
 		{8, "acks and prunes", func() { s.ackAndPrune(h) }},
 		{4, fmt.Sprint("sleeps until step ", until), func() { h.asleep = max(h.asleep, until); h.lanUp.Store(false) }},
 		{3, fmt.Sprint("is offline until step ", until), func() { h.offline = until }},
+		{2, fmt.Sprint("gets a proxy's error pages until step ", until), func() { h.gatewayDown = until }},
 		{3, fmt.Sprint("loses requests and responses, or is refused as busy, until step ", until), func() { h.lossy = until }},
 		{3, fmt.Sprint("has a size cap until step ", until), func() { h.capped, h.maxBody = until, pick(s, 12_000, 40_000) }},
 		{3, fmt.Sprint("lowers the relay's quota until step ", until), func() { s.lowerQuota(until) }},
@@ -477,7 +485,7 @@ func (s *sim) endFaults() {
 	s.quotaEnds = min(s.quotaEnds, s.steps)
 	s.raiseQuota()
 	for _, h := range s.hosts {
-		for _, until := range []*int{&h.asleep, &h.offline, &h.lossy, &h.capped} {
+		for _, until := range []*int{&h.asleep, &h.offline, &h.gatewayDown, &h.lossy, &h.capped} {
 			*until = min(*until, s.steps)
 		}
 		h.lanUp.Store(false)

@@ -8,8 +8,10 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/internal/retry"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -182,4 +184,20 @@ func (s *sim) setQuota(items, size int64) {
 	s.relay.Stop()
 	s.relay.Limits.MaxQueueItems, s.relay.Limits.MaxQueueBytes = items, size
 	s.relay.Start()
+}
+
+// checkNoLongPause fails if a host waits for longer than it does for a relay that is down. In the
+// simulation, only a proxy's error pages ask for more.
+func (s *sim) checkNoLongPause(h *simHost) {
+	const longest = 40 * time.Second
+	if h.daemon != nil {
+		h.daemon.relay.backoff.each(func(b *retry.Backoff) {
+			if left := b.Remaining(); left > longest {
+				s.t.Errorf("step %d: %s pauses for %s", s.steps, h.Name(), left)
+			}
+		})
+	}
+	if r := h.relayRow(); hostdb.IsRefusal(r.State) && strings.Contains(r.Detail, "the relay returned 5") {
+		s.t.Errorf("step %d: %s takes an outage for a refusal: %s", s.steps, h.Name(), r.Detail)
+	}
 }

@@ -27,28 +27,37 @@ const (
 // Cause is what the response to a failed request says about the next one.
 type Cause struct {
 	Busy  bool          // the relay has too much to do, so a retry adds to the problem
-	After time.Duration // the Retry-After header, or 0
+	After time.Duration // the Retry-After header of a 429 or a 503, or 0
 
 	TimedOut bool // the request has taken longer than a delay would
+	NoRelay  bool // a proxy has responded, because it could not reach the relay
 }
 
 // AsksForPause reports whether the relay has asked its hosts to make fewer requests.
 func (c Cause) AsksForPause() bool { return c.Busy || c.After > 0 }
 
-// CauseOf returns the cause of a request's error.
+// Cloudflare reports an origin or a tunnel that is down with a status in this range.
+const firstCloudflareStatus, lastCloudflareStatus = 520, 530
+
+// CauseOf returns the cause of a request's error. It ignores Retry-After with any status but 429
+// and 503, because Cloudflare asks for minutes on its own error pages, however short the outage is.
 func CauseOf(err error) Cause {
 	status, responded := errors.AsType[*relayclient.StatusError](err)
 	if !responded {
 		return Cause{TimedOut: errors.Is(err, context.DeadlineExceeded)}
 	}
-	c := Cause{After: min(status.RetryAfter, MaxRetryAfter)}
+	after := min(status.RetryAfter, MaxRetryAfter)
 	switch status.Status {
-	case http.StatusRequestTimeout, http.StatusTooManyRequests, http.StatusGatewayTimeout:
-		c.Busy = true
+	case http.StatusRequestTimeout:
+		return Cause{Busy: true}
+	case http.StatusTooManyRequests:
+		return Cause{Busy: true, After: after}
 	case http.StatusServiceUnavailable:
-		c.Busy = status.Code == "BUSY"
+		return Cause{Busy: status.Code == "BUSY", After: after, NoRelay: status.Code == ""}
+	case http.StatusBadGateway, http.StatusGatewayTimeout:
+		return Cause{NoRelay: true}
 	}
-	return c
+	return Cause{NoRelay: firstCloudflareStatus <= status.Status && status.Status <= lastCloudflareStatus}
 }
 
 // Backoff is the delay after consecutive failures of one kind of request. It is a third of the
