@@ -175,11 +175,20 @@ func (c *call) refuseOverloaded() error {
 	return &relay.Error{Kind: relay.Unavailable, Code: "BUSY", Text: "the relay is overloaded; try again later", RetryAfter: c.admission.retryAfter(c.priority())}
 }
 
-// startWork records that the request waits for the server, and not for its client or for mail.
+// startWork records that the request waits for the server, and not for its client, for memory or for mail.
 func (c *call) startWork() {
 	c.admission.mu.Lock()
 	defer c.admission.mu.Unlock()
 	c.working = c.admission.working.PushBack(time.Now())
+}
+
+// pauseWork undoes startWork, if that was called, until resume is.
+func (c *call) pauseWork() (resume func()) {
+	if c.working == nil {
+		return func() {}
+	}
+	c.stopWork()
+	return c.startWork
 }
 
 func (c *call) stopWork() {

@@ -6,10 +6,12 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -118,5 +120,41 @@ func TestSlowStoreAloneRefusesNothing(t *testing.T) {
 		}
 		clients.Wait()
 		testkit.Equal(t, "refused", outcomes.refused, 0)
+	})
+}
+
+//test:slow gate
+func TestPullsThatWaitForMemoryAreNoOverload(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r, transport := slowRig(t, sharedLink, 16<<10, limits(func(l *relay.Limits) { l.BodyBytesInFlight = 5 << 20 }))
+		alpha, beta := r.enrol("alpha"), r.enrol("beta")
+		ctx, stop := context.WithCancel(t.Context())
+		var downloads sync.WaitGroup
+		var refusedPulls atomic.Int64
+		for i := range 64 {
+			reader := r.enrol(fmt.Sprint("reader", i))
+			fill(r, alpha, reader, 1)
+			for range 4 {
+				downloads.Go(func() {
+					for ctx.Err() == nil {
+						if outcome(transport, r.request(reader, "GET", fullPage, nil).WithContext(ctx)) == "503" {
+							refusedPulls.Add(1)
+						}
+					}
+				})
+			}
+		}
+		var outcomes pushOutcomes
+		for range 40 {
+			time.Sleep(250 * time.Millisecond)
+			outcomes.push(r, alpha, beta)
+		}
+		stop()
+		downloads.Wait()
+		testkit.Equal(t, "refused pushes", outcomes.refused, 0)
+		if n := refusedPulls.Load(); n < 400 {
+			t.Errorf("only %d pulls ran out of memory, so the test shows nothing", n)
+		}
 	})
 }

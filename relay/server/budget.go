@@ -1,8 +1,6 @@
 package server
 
 import (
-	"time"
-
 	"github.com/agentmbx/agentmbx/relay/internal/budget"
 	"github.com/agentmbx/agentmbx/relay/internal/progress"
 )
@@ -37,14 +35,18 @@ func (s *Server) currentBudget() *memoryBudget {
 
 // reserve grows a claim as [budget.Claim.Grow] does, or returns errBusy. If connections are
 // scarce, a request that holds no memory yet does not wait, so that others can connect.
+//
+// Slow clients can hold the memory while the server is idle, so the wait does not count as queued work.
 func (c *call) reserve(claim *budget.Claim, size, final int64) error {
 	c.conn.Working()
-	var timeout time.Duration
-	if c.bodyClaim.Held() > 0 || !c.conn.Crowded() {
-		timeout = c.times.Share
-	}
-	if claim.Grow(c.ctx, size, final, timeout) {
+	if claim.Grow(c.ctx, size, final, 0) {
 		return nil
+	}
+	if c.bodyClaim.Held() > 0 || !c.conn.Crowded() {
+		defer c.pauseWork()()
+		if claim.Grow(c.ctx, size, final, c.times.Share) {
+			return nil
+		}
 	}
 	if err := c.ctx.Err(); err != nil {
 		return err

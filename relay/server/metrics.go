@@ -84,6 +84,7 @@ func (w *statusWriter) Write(b []byte) (int, error) {
 	if w.c.status == 0 {
 		w.c.status = http.StatusOK
 	}
+	w.c.stopWork()
 	w.c.conn.AwaitClient()
 	return w.ResponseWriter.Write(b)
 }
