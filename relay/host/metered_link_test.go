@@ -25,15 +25,17 @@ type meteredLink struct {
 	requests map[string]int // by method and path
 	order    []string       // each request's host, method and path
 	items    int
+	streams  int // the requests for a streamed poll
 	linkFaults
 }
 
 type linkFaults struct {
-	frozen   bool          // no response arrives, or continues
-	delay    time.Duration // of each response
-	noTags   bool          // the relay responds as one before 0.10.0
-	buffers  bool          // a response arrives only when it is complete
-	cutAfter time.Duration // the longest that a request may take, or 0
+	frozen    bool          // no response arrives, or continues
+	delay     time.Duration // of each response
+	noTags    bool          // the relay responds as one before 0.10.0
+	buffers   bool          // a response arrives only when it is complete
+	cutAfter  time.Duration // the longest that a request may take, or 0
+	dropAfter time.Duration // the time after which a response is dropped in silence, or 0
 
 	rejectsPolls bool // a long poll gets 400 at once
 
@@ -57,6 +59,9 @@ func (l *meteredLink) RoundTrip(in *http.Request) (*http.Response, error) {
 		l.requests[route]++
 		l.order = append(l.order, in.Header.Get("X-Mbx-Host")+" "+route)
 		l.items += len(push.Items)
+		if in.URL.Query().Has("stream") {
+			l.streams++
+		}
 	})
 	faults := l.faults()
 	if out := httptest.NewRecorder(); faults.refuse != nil && faults.refuse(out, route) {
@@ -75,9 +80,17 @@ func (l *meteredLink) RoundTrip(in *http.Request) (*http.Response, error) {
 	if faults.cutAfter > 0 {
 		time.AfterFunc(faults.cutAfter, cut)
 	}
+	began := time.Now()
+	awaitPassage := func() error {
+		now := l.faults()
+		if dropped := now.dropAfter > 0 && time.Since(began) > now.dropAfter; dropped || now.frozen {
+			<-in.Context().Done()
+		}
+		return in.Context().Err()
+	}
 	res := relaytest.ServeInMemory(handler, asServed(in.WithContext(ctx)))
-	res.Body = linkBody{res.Body, l, in.Context(), cut}
-	err := errors.Join(backoff.Sleep(ctx, l.faults().delay), l.awaitThaw(in.Context()))
+	res.Body = linkBody{res.Body, awaitPassage, cut}
+	err := errors.Join(backoff.Sleep(ctx, l.faults().delay), awaitPassage())
 	if faults = l.faults(); err == nil && (faults.buffers || faults.noTags) {
 		var body []byte
 		if body, err = io.ReadAll(res.Body); faults.noTags {
@@ -93,25 +106,16 @@ func (l *meteredLink) RoundTrip(in *http.Request) (*http.Response, error) {
 	return res, nil
 }
 
-// awaitThaw blocks until the request ends if the link is frozen.
-func (l *meteredLink) awaitThaw(request context.Context) error {
-	if l.faults().frozen {
-		<-request.Done()
-	}
-	return request.Err()
-}
-
 // linkBody is a response's body on its way through a link.
 type linkBody struct {
 	io.ReadCloser
-	link    *meteredLink
-	request context.Context
-	cut     func()
+	awaitPassage func() error // blocks until the request ends, if the link no longer passes its data
+	cut          func()
 }
 
 func (b linkBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
-	if ended := b.link.awaitThaw(b.request); ended != nil {
+	if ended := b.awaitPassage(); ended != nil {
 		return 0, ended
 	}
 	if errors.Is(err, context.Canceled) {
@@ -140,7 +144,7 @@ func (l *meteredLink) faults() (f linkFaults) {
 func (l *meteredLink) takeCounts() (requests map[string]int, total, items int) {
 	l.change(func() {
 		requests, items = l.requests, l.items
-		l.requests, l.items, l.order = map[string]int{}, 0, nil
+		l.requests, l.items, l.streams, l.order = map[string]int{}, 0, 0, nil
 	})
 	for _, n := range requests {
 		total += n

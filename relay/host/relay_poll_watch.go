@@ -17,15 +17,20 @@ func (s *session) awaitPage(ctx context.Context, q relayclient.PageQuery) (relay
 	record := &s.transport.streams.last
 	*record = pollRecord{query: q}
 	started, startedOnHost := time.Now(), s.now()
-	stopWatching := s.watchPoll(ctx, q.Wait)
+	silence := q.Wait
+	if isProbe(q) { // a proxy may hold back its keep-alive
+		silence = q.Stream
+	}
+	stopWatching := s.watchPoll(ctx, silence)
 	page, err := s.client.PollPage(ctx, s.relayCaller(), q, func(keepAlive bool) error {
 		stopWatching()
 		if !keepAlive {
 			return nil
 		}
-		stopWatching = s.watchPoll(ctx, q.Wait)
+		stopWatching = s.watchPoll(ctx, silence)
+		record.lastAfter = time.Since(started)
 		if record.keepAlives == 0 {
-			record.firstAfter = time.Since(started)
+			record.firstAfter = record.lastAfter
 		}
 		// Count instead of reading the clock: a machine that has slept reads old keep-alives.
 		record.keepAlives++

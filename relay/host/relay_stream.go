@@ -17,6 +17,9 @@ const (
 
 	// streamLimitLife is how long a host keeps to a limit that a proxy has shown.
 	streamLimitLife = time.Hour
+
+	// minPollWait is the shortest poll that a host makes for the sake of a proxy.
+	minPollWait = 5 * time.Second
 )
 
 // streamState is what a host has learned about streamed polls on its way to the relay. Its
@@ -25,8 +28,9 @@ type streamState struct {
 	proven  bool // a probe has passed
 	started bool // a keep-alive has followed the last probe or failure
 
-	limit      time.Duration
+	limit      time.Duration // of a poll's length
 	limitUntil time.Time
+	dropped    bool // no poll has lasted its full time since one was dropped in silence
 
 	infoTag string // of the last page
 	last    pollRecord
@@ -37,16 +41,20 @@ type pollRecord struct {
 	query       relayclient.PageQuery
 	keepAlives  int
 	firstAfter  time.Duration // when the first keep-alive arrived
+	lastAfter   time.Duration // when the last one did
 	lasted      time.Duration
 	emptyAt     time.Time // on the host's clock, a time at which the queue was still empty; or zero
 	interrupted bool      // this host ended it, so its error is not a failure of the relay or a proxy
 }
 
-// extend turns a plain poll into a probe or a streamed poll, if the relay and the proxy allow it.
+func isProbe(q relayclient.PageQuery) bool { return q.Wait == probeWait && q.Stream > 0 }
+
+// extend turns a plain poll into a probe or a streamed poll, if the relay and the proxy allow it. If
+// the proxy does not even allow a plain one, it shortens that.
 func (st *streamState) extend(q *relayclient.PageQuery, offered time.Duration) {
 	limit := min(offered, maxStream)
 	if time.Now().Before(st.limitUntil) {
-		limit = min(limit, st.limit)
+		limit, q.Wait = min(limit, st.limit), min(q.Wait, st.limit)
 	}
 	switch {
 	case q.Wait < maxPollWait || limit <= q.Wait:
@@ -63,12 +71,13 @@ func (st *streamState) extend(q *relayclient.PageQuery, offered time.Duration) {
 func (st *streamState) recordPage(page relayclient.Page) {
 	p := st.last
 	st.started = st.started || p.keepAlives > 0
-	if p.query.Wait != probeWait || p.query.Stream == 0 || len(page.Items) > 0 || p.keepAlives == 0 || p.endedEarly() {
+	st.dropped = st.dropped && p.endedEarly()
+	if !isProbe(p.query) || len(page.Items) > 0 || p.keepAlives == 0 || p.endedEarly() {
 		return
 	}
 	st.proven, st.started = p.lasted-p.firstAfter > probeWait/2, false
 	if !st.proven { // the keep-alive came with the page
-		st.setLimit(0)
+		st.setLimit(maxPollWait)
 	}
 }
 
@@ -79,9 +88,18 @@ func (st *streamState) recordFailure() {
 
 // recordCut shortens later polls, because the last one failed although the relay is up.
 func (st *streamState) recordCut() {
-	if p := st.last; p.query.Stream > 0 && p.lasted >= p.query.Wait {
-		st.setLimit((p.lasted * 3 / 4).Truncate(time.Second))
+	p := st.last
+	passed, silent := p.lasted, p.lasted-p.lastAfter > p.query.Wait+pollGrace
+	if silent { // the proxy's limit came before the next keep-alive, and the rest was this host's timeout
+		passed = p.lastAfter
 	}
+	switch {
+	case p.query.Stream > 0 && p.lasted >= p.query.Wait:
+		st.setLimit(max((passed * 3 / 4).Truncate(time.Second), maxPollWait))
+	case silent && st.dropped: // a single drop may come from a change of network
+		st.setLimit(max((p.query.Wait / 2).Truncate(time.Second), minPollWait))
+	}
+	st.dropped = st.dropped || silent
 }
 
 func (st *streamState) setLimit(limit time.Duration) {

@@ -33,6 +33,10 @@ func TestStreamedPollsAdapt(t *testing.T) {
 		{"a proxy that buffers", setFaults(linkFaults{buffers: true}), maxPollWait},
 		{"a proxy that cuts after 25 s", setFaults(linkFaults{cutAfter: 25 * time.Second}), maxPollWait},
 		{"a proxy that cuts after 100 s", setFaults(linkFaults{cutAfter: 100 * time.Second}), 75 * time.Second},
+		{"a proxy that drops after 100 s", setFaults(linkFaults{dropAfter: 100 * time.Second}), 63 * time.Second},
+		{"a proxy that drops after 30 s", setFaults(linkFaults{dropAfter: 30 * time.Second}), maxPollWait},
+		{"a proxy that drops after 15 s", setFaults(linkFaults{dropAfter: 15 * time.Second}), 10 * time.Second},
+		{"a proxy that drops after 8 s", setFaults(linkFaults{dropAfter: 8 * time.Second}), minPollWait},
 		{"a lower max_wait_s", setLimits(func(l *relay.Limits) { l.MaxWaitS = 24 }), maxPollWait},
 		{"a lower max_stream_s", setLimits(func(l *relay.Limits) { l.MaxStreamS = 60 }), time.Minute},
 		{"max_stream_s of 0", setLimits(func(l *relay.Limits) { l.MaxStreamS = 0 }), maxPollWait},
@@ -57,16 +61,41 @@ func TestStreamedPollsAdapt(t *testing.T) {
 	}
 }
 
-// A proxy that has buffered from the start must not look like an outage.
+// The host probes again after an hour. A new session would repair the state at once, so the test checks its time.
 func TestProbeOfABufferingProxyReportsNoFailure(t *testing.T) {
-	withIdlePair(t, func(t *testing.T, p idlePair) {
-		p.link.change(func() { p.link.buffers = true })
-		p.restartRelay(time.Second, p.relay.Start)
-		p.pass(5 * time.Second)
-		for range 120 {
-			p.pass(time.Second)
+	for _, delay := range []time.Duration{0, 3 * time.Second} {
+		withIdlePair(t, func(t *testing.T, p idlePair) {
+			p.stop[p.beta]()
+			p.link.change(func() { p.link.buffers = true })
+			p.restartRelay(time.Second, p.relay.Start)
+			p.pass(4 * time.Minute)
+			p.link.change(func() { p.link.delay = delay })
+			since := p.alpha.relayRow().StateAt
+			p.link.takeCounts()
+			p.pass(streamLimitLife)
+			p.link.change(func() { testkit.Equal(t, "probes", p.link.streams, 1) })
 			testkit.Equal(t, "state", p.alpha.relayRow().State, hostdb.RelayOK)
+			testkit.Equal(t, "start of that state", p.alpha.relayRow().StateAt, since)
+		})
+	}
+}
+
+func TestOneDroppedPollDoesNotShortenPlainPolls(t *testing.T) {
+	withIdlePair(t, func(t *testing.T, p idlePair) {
+		limits := relay.DefaultLimits()
+		limits.MaxStreamS = 0
+		p.relay.Relay.SetLimits(limits)
+		for range 2 {
+			p.pass(time.Minute)
+			p.link.change(func() { p.link.dropAfter = time.Second })
+			p.pass(maxPollWait)
+			p.link.change(func() { p.link.dropAfter = 0 })
 		}
+		p.pass(time.Minute)
+		p.link.takeCounts()
+		p.pass(10 * maxPollWait)
+		requests, _, _ := p.link.takeCounts()
+		testkit.Equal(t, "polls of two hosts", requests[pullRoute], 20)
 	})
 }
 
