@@ -149,6 +149,9 @@ func (r *rig) checkWatcher(when string, w *watcher, random *rand.Rand) {
 	q := relay.PullQuery{After: w.after, Wait: time.Second, WatchInfo: true, WatchPeers: true}
 	got, errGot := firstRead(t, r.Relay, w.caller, q)
 	want, errWant := firstRead(t, uncached, w.caller, q)
+	if want.InfoTag != "" { // it covers the start ID, which the other relay does not share
+		want.InfoTag = testkit.Must(r.Relay.Info(t.Context(), nil)).Tag
+	}
 	if fmt.Sprint(got, errGot) != fmt.Sprint(want, errWant) {
 		t.Fatalf("%s: got the page %v, %v; want %v, %v", when, got, errGot, want, errWant)
 	}

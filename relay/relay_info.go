@@ -23,10 +23,10 @@ type Info struct {
 	Features Features
 	Move     *SignedMove // nil if no new URL is announced
 	Issuer   string      // the URL of the accounts issuer, or ""
-	Tag      string      // changes with Version, Limits, Move and Issuer; see Page.InfoTag
+	Tag      string      // changes with Version, Limits, Move, Issuer and StartID; see Page.InfoTag
 
-	// StartID is random for each Relay. While it stays the same, the store has lost no commit
-	// without a new epoch. It is "" on a shared store, whose database can go back by itself.
+	// StartID is random for each Relay, so a new one shows that the store may have gone back. The same one
+	// proves nothing, because a snapshot of a running machine keeps it. It is "" on a shared store.
 	StartID string
 }
 
@@ -100,6 +100,7 @@ func (r *Relay) configuredInfo() Info {
 func (in Info) tagWith(m *Move) string {
 	sum := fnv.New64a()
 	fmt.Fprintln(sum, in.Version, in.Issuer, in.Limits)
+	fmt.Fprint(sum, in.StartID)
 	if m != nil {
 		fmt.Fprintln(sum, m.URL, m.Since.UnixMilli())
 	}

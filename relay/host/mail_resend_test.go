@@ -35,6 +35,7 @@ func TestMailLostWithoutANewEpochIsSentAgain(t *testing.T) {
 			restore := w.relay.snapshot()
 			msg := alpha.sendByRelay(beta, "lost")
 			restore()
+			alpha.overlookRestart()
 			runRounds(alpha, beta)
 			testkit.Equal(t, "copies before the sign", beta.copiesOf(msg), 0)
 			sign(w, alpha, beta)
@@ -59,6 +60,7 @@ func TestOfflinePeerIsHealthyAndCostsFewResends(t *testing.T) {
 func TestReceiptsLostAtTheRelayAreSentAgain(t *testing.T) {
 	for name, sign := range map[string]func(w *world, beta *testHost){
 		"an outage ends": func(_ *world, beta *testHost) { runWithoutRelay(beta) },
+		"a restart":      func(w *world, _ *testHost) { w.relay.Stop(); w.relay.Start() },
 		"a new epoch":    func(w *world, _ *testHost) { w.relay.newEpoch() },
 		"an hour passes": func(w *world, _ *testHost) { w.clock.Advance(hostdb.FirstResend) },
 	} {
@@ -72,6 +74,7 @@ func TestReceiptsLostAtTheRelayAreSentAgain(t *testing.T) {
 			beta.tick()
 			testkit.Equal(t, "pruned", testkit.Must(beta.Prune(t.Context(), 0)).Removed, 1)
 			restore()
+			beta.overlookRestart()
 			sign(w, beta)
 			runRounds(alpha, beta)
 			testkit.Equal(t, "did", alpha.confirmation(msg, "reviewer@beta").Did, "merged")

@@ -25,7 +25,8 @@ type meteredLink struct {
 	requests map[string]int // by method and path
 	order    []string       // each request's host, method and path
 	items    int
-	streams  int // the requests for a streamed poll
+	cuts     []func() // each ends a request
+	streams  int      // the requests for a streamed poll
 	linkFaults
 }
 
@@ -36,12 +37,15 @@ type linkFaults struct {
 	buffers   bool          // a response arrives only when it is complete
 	cutAfter  time.Duration // the longest that a request may take, or 0
 	dropAfter time.Duration // the time after which a response is dropped in silence, or 0
+	startID   string        // if set, it replaces the relay's
 
 	rejectsPolls bool // a long poll gets 400 at once
 
 	// refuse, if set, may respond instead of the relay.
 	refuse func(out http.ResponseWriter, route string) (refused bool)
 }
+
+var startMember = regexp.MustCompile(`"start_id":"[^"]*"`)
 
 var tagMembers = regexp.MustCompile(`,"(info_tag|peers_tag|start_id|max_stream_s)":[^,}]+`)
 
@@ -77,6 +81,7 @@ func (l *meteredLink) RoundTrip(in *http.Request) (*http.Response, error) {
 		return nil, errors.New("connection refused")
 	}
 	ctx, cut := context.WithCancel(in.Context())
+	l.change(func() { l.cuts = append(l.cuts, cut) })
 	if faults.cutAfter > 0 {
 		time.AfterFunc(faults.cutAfter, cut)
 	}
@@ -91,10 +96,15 @@ func (l *meteredLink) RoundTrip(in *http.Request) (*http.Response, error) {
 	res := relaytest.ServeInMemory(handler, asServed(in.WithContext(ctx)))
 	res.Body = linkBody{res.Body, awaitPassage, cut}
 	err := errors.Join(backoff.Sleep(ctx, l.faults().delay), awaitPassage())
-	if faults = l.faults(); err == nil && (faults.buffers || faults.noTags) {
+	faults = l.faults()
+	replacesID := faults.startID != "" && route == infoRoute
+	if whole := faults.buffers || faults.noTags || replacesID; whole && err == nil {
 		var body []byte
 		if body, err = io.ReadAll(res.Body); faults.noTags {
 			body = tagMembers.ReplaceAll(body, nil)
+		}
+		if replacesID {
+			body = startMember.ReplaceAll(body, []byte(`"start_id":"`+faults.startID+`"`))
 		}
 		res.Body.Close()
 		res.Body = io.NopCloser(bytes.NewReader(body))
@@ -127,6 +137,16 @@ func (b linkBody) Read(p []byte) (int, error) {
 func (b linkBody) Close() error {
 	b.cut()
 	return b.ReadCloser.Close()
+}
+
+// cutRequests ends the requests that are in progress.
+func (l *meteredLink) cutRequests() {
+	l.change(func() {
+		for _, cut := range l.cuts {
+			cut()
+		}
+		l.cuts = nil
+	})
 }
 
 func (l *meteredLink) change(fn func()) {

@@ -169,60 +169,6 @@ func (p idlePair) restartRelay(outage time.Duration, start func()) {
 	p.stopRefusing()
 }
 
-// sendUnconfirmed stops beta, so that alpha's mail stays at the relay.
-func (p idlePair) sendUnconfirmed() {
-	p.stop[p.beta]()
-	for range 3 {
-		p.alpha.send(p.beta, "hello")
-		p.pass(time.Second)
-	}
-	testkit.Equal(p.t, "items at the relay", p.relay.queued(p.beta), 3)
-}
-
-func TestOnlyARestartMakesAHostResend(t *testing.T) {
-	withIdlePair(t, func(t *testing.T, p idlePair) {
-		var copyBack func()
-		p.restartRelay(time.Second, func() {
-			p.relay.Start()
-			copyBack = p.relay.snapshot()
-		})
-		p.pass(10 * time.Second)
-		p.sendUnconfirmed()
-		p.refuse(503, "BUSY", "")
-		p.endPolls()
-		p.pass(5 * time.Second)
-		p.stopRefusing()
-		p.pass(time.Minute)
-		_, _, items := p.link.takeCounts()
-		testkit.Equal(t, "items pushed again after BUSY", items, 0)
-
-		epoch := p.relay.Epoch()
-		p.restartRelay(5*time.Second, func() {
-			p.relay.Start()
-			copyBack()
-		})
-		testkit.Equal(t, "epoch of the copy", p.relay.Epoch(), epoch)
-		testkit.Equal(t, "items in the copy", p.relay.queued(p.beta), 0)
-		p.within(15*time.Second, "the lost mail is resent", func() bool { return p.relay.queued(p.beta) == 3 })
-	})
-}
-
-func TestHostResendsAfterAnOutageOfARelayWithoutAStartID(t *testing.T) {
-	withIdlePair(t, func(t *testing.T, p idlePair) {
-		p.link.change(func() { p.link.noTags = true })
-		p.endPolls()
-		p.pass(time.Minute)
-		p.sendUnconfirmed()
-		p.refuse(503, "BUSY", "")
-		p.endPolls()
-		p.pass(5 * time.Second)
-		p.stopRefusing()
-		p.pass(time.Minute)
-		_, _, items := p.link.takeCounts()
-		testkit.Equal(t, "items pushed again", items, 3)
-	})
-}
-
 func TestMailGoesFirstInANewEpoch(t *testing.T) {
 	withIdlePair(t, func(t *testing.T, p idlePair) {
 		testkit.Must(p.alpha.RotateKey(t.Context()))

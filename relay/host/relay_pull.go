@@ -182,7 +182,11 @@ func (s *session) pullPage(ctx context.Context, after int64, wait time.Duration,
 		case q.Wait == 0 && q.Limit == 1, !s.smallerMayWork(ctx, err):
 			return page, err
 		case q.Wait > 0:
-			s.transport.streams.recordCut()
+			if explained := s.transport.streams.recordCut(); !explained { // the relay may have been away for a moment
+				if err := s.transport.recordOutage(ctx, s.url); err != nil {
+					return page, err
+				}
+			}
 			q.Wait = 0
 		default:
 			q.MaxBytes = max(q.MaxBytes/4, smallRequest)

@@ -99,6 +99,13 @@ func (r *testRelay) snapshot() (restore func()) {
 	}
 }
 
+// overlookRestart makes the relay's start ID look unchanged, as it is after a snapshot of a running machine.
+func (h *testHost) overlookRestart() {
+	ctx := h.w.t.Context()
+	id := testkit.Must(h.w.relay.Relay.Info(ctx, nil)).StartID
+	testkit.NoError(h.w.t, h.db.Write(ctx, func(t *tx) error { return hostdb.SetRelayStart(t, id) }))
+}
+
 // runWithoutRelay runs a host for a while without the relay.
 func runWithoutRelay(h *testHost) {
 	h.w.relay.intercept(requestLost)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/internal/retry"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -95,7 +96,7 @@ func (s *session) sendRotation(ctx context.Context, record []byte, sent *sentRot
 	case !responded:
 		return false, s.translateError(err)
 	case status.Code == "ROTATION_LIMIT":
-		return false, &relayError{state: hostdb.RelayRotationLimit, detail: status.Error(), wait: rateLimitDelay(status)}
+		return false, &relayError{state: hostdb.RelayRotationLimit, detail: status.Error(), wait: rateLimitDelay(status), retry: retry.CauseOf(status)}
 	case s.refusesOldKey(status):
 		lost := hostdb.LostKey{Key: r.OldPub, Next: r.NewPub, Loss: cmp.Or(lossByReason[status.ReasonCode], hostdb.LossUnexplained)}
 		if status.ReasonCode == "" {

@@ -135,7 +135,7 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 	if err := s.detectClone(ctx, info.You); err != nil {
 		return nil, err
 	}
-	if err := s.recordStart(ctx, info.StartID); err != nil {
+	if err := s.resendAfterOutage(ctx, info.StartID); err != nil {
 		return nil, err
 	}
 	if beforePublishing != nil && !s.enrolled {
@@ -156,7 +156,7 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 		return nil, err
 	}
 	if !hostdb.IsWorking(r.State) && r.State != "" {
-		if err := rt.db.Write(ctx, func(t *tx) error { return hostdb.RetryAfterOutage(t, url) }); err != nil {
+		if err := rt.db.Write(ctx, hostdb.RetrySessionFaults); err != nil {
 			return nil, err
 		}
 	}
@@ -164,14 +164,6 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 		setLimits(l, info)
 		l.Enrolled = true
 	})
-}
-
-// recordStart stores when this host first saw the relay's present start; see hostdb.RetryAfterOutage.
-func (s *session) recordStart(ctx context.Context, id string) error {
-	return s.db.WriteIf(ctx, func(t *tx) (bool, error) {
-		known, _, err := hostdb.RelayStart(t)
-		return known != id, err
-	}, func(t *tx) error { return hostdb.SetRelayStart(t, id) })
 }
 
 // ifRepublishing calls do if the host has published its records before, and must do so again.

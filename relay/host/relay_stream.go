@@ -20,6 +20,9 @@ const (
 
 	// minPollWait is the shortest poll that a host makes for the sake of a proxy.
 	minPollWait = 5 * time.Second
+
+	// cutTolerance is how much the times of two cuts by one proxy may differ.
+	cutTolerance = 2 * time.Second
 )
 
 // streamState is what a host has learned about streamed polls on its way to the relay. Its
@@ -31,6 +34,9 @@ type streamState struct {
 	limit      time.Duration // of a poll's length
 	limitUntil time.Time
 	dropped    bool // no poll has lasted its full time since one was dropped in silence
+
+	wasCut   bool
+	cutAfter time.Duration // how long the last poll lasted that was cut
 
 	infoTag string // of the last page
 	last    pollRecord
@@ -86,9 +92,12 @@ func (st *streamState) recordFailure() {
 	st.proven, st.started = st.proven && st.last.lasted < st.last.query.Wait, false
 }
 
-// recordCut shortens later polls, because the last one failed although the relay is up.
-func (st *streamState) recordCut() {
+// recordCut shortens later polls, because the last one failed although the relay is up. It reports whether a
+// proxy's limit explains the failure, which it does if the previous cut came after the same time.
+func (st *streamState) recordCut() (explained bool) {
 	p := st.last
+	explained = st.wasCut && (p.lasted-st.cutAfter).Abs() <= cutTolerance
+	st.wasCut, st.cutAfter = true, p.lasted
 	passed, silent := p.lasted, p.lasted-p.lastAfter > p.query.Wait+pollGrace
 	if silent { // the proxy's limit came before the next keep-alive, and the rest was this host's timeout
 		passed = p.lastAfter
@@ -100,6 +109,7 @@ func (st *streamState) recordCut() {
 		st.setLimit(max((p.query.Wait / 2).Truncate(time.Second), minPollWait))
 	}
 	st.dropped = st.dropped || silent
+	return explained
 }
 
 func (st *streamState) setLimit(limit time.Duration) {

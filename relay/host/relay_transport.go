@@ -218,6 +218,10 @@ func (rt *relayTransport) recordState(ctx context.Context, url, state string, fa
 	}
 	if failure == nil {
 		failure = &relayError{}
+	} else if failure.mayHideRestore() {
+		if err := rt.recordOutage(ctx, url); err != nil {
+			return err
+		}
 	}
 	rt.logState(ctx, url, state, failure)
 	r, err := hostdb.Load(ctx, rt.db, hostdb.LoadRelay, url)

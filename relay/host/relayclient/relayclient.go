@@ -32,10 +32,10 @@ type Info struct {
 	Features Features
 	Move     []byte // the unverified announcement of a new URL, or nil; see wire.ParseMove
 	Issuer   string // the unchecked URL of the accounts issuer; "" without one, and before 0.10.0
-	Tag      string // changes with the version, limits, move and issuer; "" before 0.10.0
+	Tag      string // changes with the version, limits, move, issuer and start ID; "" before 0.10.0
 
-	// StartID is random for each start of a relay that is one process, and otherwise "". While it and
-	// the epoch stay the same, the relay has lost nothing. Such a relay supports Client.WatchPeers.
+	// StartID is random for each start of a relay that is one process, and otherwise "". A new one shows
+	// that the store may have gone back, but the same one proves nothing. Such a relay supports Client.WatchPeers.
 	StartID string
 	// MaxStream is the longest PageQuery.Stream that the relay allows, or 0.
 	MaxStream time.Duration

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -31,6 +32,7 @@ type Cause struct {
 
 	TimedOut bool // the request has taken longer than a delay would
 	NoRelay  bool // a proxy has responded, because it could not reach the relay
+	Declined bool // the relay itself has responded with BUSY, MAINTENANCE or 429, so it is running as before
 }
 
 // AsksForPause reports whether the relay has asked its hosts to make fewer requests.
@@ -38,6 +40,9 @@ func (c Cause) AsksForPause() bool { return c.Busy || c.After > 0 }
 
 // Cloudflare reports an origin or a tunnel that is down with a status in this range.
 const firstCloudflareStatus, lastCloudflareStatus = 520, 530
+
+// rateLimitCodes tell the relay's 429 from a proxy's.
+var rateLimitCodes = []string{"RATE", "ROTATION_LIMIT"}
 
 // CauseOf returns the cause of a request's error. It ignores Retry-After with any status but 429
 // and 503, because Cloudflare asks for minutes on its own error pages, however short the outage is.
@@ -51,9 +56,10 @@ func CauseOf(err error) Cause {
 	case http.StatusRequestTimeout:
 		return Cause{Busy: true}
 	case http.StatusTooManyRequests:
-		return Cause{Busy: true, After: after}
+		return Cause{Busy: true, After: after, Declined: slices.Contains(rateLimitCodes, status.Code)}
 	case http.StatusServiceUnavailable:
-		return Cause{Busy: status.Code == "BUSY", After: after, NoRelay: status.Code == ""}
+		busy := status.Code == "BUSY"
+		return Cause{Busy: busy, After: after, NoRelay: status.Code == "", Declined: busy || status.Code == "MAINTENANCE"}
 	case http.StatusBadGateway, http.StatusGatewayTimeout:
 		return Cause{NoRelay: true}
 	}

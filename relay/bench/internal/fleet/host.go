@@ -56,14 +56,13 @@ type host struct {
 	// Only pushLoop uses these.
 	epoch, publishedIn    string
 	startID               string
-	startSeen             time.Time
 	lookedUp              time.Time
 	listIAT               time.Time // of the sender list
 	connectedAt, servedAt int64     // values of Fleet.starts
 
 	mu       sync.Mutex // guards the fields below
 	session  *session   // nil after a failure
-	failedAt time.Time  // when the present outage began
+	failedAt time.Time  // when the first outage since the last resend began
 	reopenAt time.Time  // when the session is replaced
 	cursor   cursor
 	tags     peerTags
@@ -130,14 +129,15 @@ func (h *host) isCutOff(s *session) bool {
 }
 
 // dropSession records a failure in s, unless another session has replaced it.
-func (h *host) dropSession(s *session) {
+func (h *host) dropSession(s *session, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.session != s {
 		return
 	}
 	h.session, h.tags.poll = nil, ""
-	if h.failedAt.IsZero() {
+	harmless := retry.CauseOf(err).Declined && !h.fleet.Older
+	if h.failedAt.IsZero() && !harmless {
 		h.failedAt = time.Now()
 	}
 }
@@ -165,7 +165,7 @@ func (h *host) pushLoop(ctx context.Context) {
 		s, err := h.runPass(ctx)
 		if err != nil {
 			if !h.keepsSession(err) {
-				h.dropSession(s)
+				h.dropSession(s, err)
 			}
 			h.fail(&h.openBackoff, err)
 			continue
@@ -254,9 +254,8 @@ func (h *host) openSession(ctx context.Context, afterOutage bool) (*session, err
 	if afterOutage && h.fleet.Older { // the daemon's stored state changes, which makes it ask again
 		life = retryPause
 	}
-	if h.startID != info.StartID || info.StartID == "" {
-		h.startID, h.startSeen = info.StartID, time.Now()
-	}
+	restarted := h.epoch != "" && h.startID != info.StartID
+	h.startID = info.StartID
 	if h.epoch == "" { // behave as if the daemon had started long ago
 		h.epoch, h.publishedIn, h.listIAT = info.Epoch, info.Epoch, info.You.SendersIAT
 		h.lookedUp = time.Now().Add(-rand.N(lookupInterval))
@@ -276,6 +275,9 @@ func (h *host) openSession(ctx context.Context, afterOutage bool) (*session, err
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if restarted && h.failedAt.IsZero() {
+		h.failedAt = time.Now().Add(-sessionLife)
+	}
 	h.reopenAt = time.Now().Add(life)
 	switch h.cursor.epoch {
 	case "":
@@ -287,11 +289,11 @@ func (h *host) openSession(ctx context.Context, afterOutage bool) (*session, err
 	return s, nil
 }
 
-// setSession lets the long poll use s. After an outage, it also queues what the relay may have lost.
+// setSession lets the long poll use s. After an outage or a restart, it also queues what the relay may have lost.
 func (h *host) setSession(s *session) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.failedAt.IsZero() && h.startSeen.After(h.failedAt) {
+	if !h.failedAt.IsZero() {
 		h.resendSince(h.failedAt.Add(-unnoticedRestore))
 	}
 	h.session, h.failedAt = s, time.Time{}

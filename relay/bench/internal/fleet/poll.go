@@ -45,7 +45,7 @@ func (h *host) pollLoop(ctx context.Context) {
 		h.receiving.Release(1)
 		if err != nil {
 			h.fail(&h.pullBackoff, err)
-			h.dropSession(s)
+			h.dropSession(s, err)
 			signal(h.wake)
 		}
 	}

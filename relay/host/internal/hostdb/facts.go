@@ -31,6 +31,7 @@ var factKinds = []factKind{
 	{causeFact + "*", "0.8.0", notPurged, unchecked},
 	{issuerFact + "*", "0.10.0", notPurged, unchecked},
 	{relayStartFact, "0.11.0", notPurged, unchecked},
+	{relayOutageFact, "0.12.0", notPurged, unchecked},
 	{SenderListFact, "0.11.0", notPurged, unchecked},
 	{moveFact, "0.8.0", notPurged, isDamage},
 	{NewestMoveFact + "*", "0.8.0", notPurged, unchecked},
@@ -108,7 +109,10 @@ const (
 	// issuerFact is followed by a URL, and is the accounts issuer that this relay last named.
 	issuerFact = "issuer "
 	// relayStartFact is the ID of the relay's last start, a space and the time when this host first saw it.
+	// Only 0.11.0 reads the time.
 	relayStartFact = "relay start"
+	// relayOutageFact is the time of the last contact with the relay before an outage that has not led to a resend yet.
+	relayOutageFact = "relay outage"
 	// SenderListFact is the signing key, the hash and the time of the sender list that was published last.
 	SenderListFact = "sender list"
 	// moveFact is a Move.

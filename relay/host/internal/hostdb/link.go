@@ -21,6 +21,9 @@ type SizeLimit struct{ Bytes, At int64 }
 // lookups, the rotation limit and max_bytes together.
 func (l Link) IsOlderRelay() bool { return l.MaxItemBytes > 0 && l.RotationsPerDay == 0 }
 
+// OnlyPullsFail reports whether sessions open, but the queue has repeatedly been unreadable.
+func (l Link) OnlyPullsFail() bool { return l.Failures == RepeatedFailures && l.PullError != "" }
+
 const linkColumns = "max_item_bytes, rotations_per_day, push_bytes, push_at, pull_bytes, pull_at, enrolled, behind_since, behind_at, behind_steps, failures, pull_error"
 
 func (l *Link) columns() []any {

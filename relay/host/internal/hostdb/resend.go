@@ -86,43 +86,42 @@ func resendEarlier(t *Tx, msg, hostID string) error {
 // without noticing. In that case the relay keeps its epoch.
 const unnoticedRestore = 10 * time.Minute
 
-// RetryAfterOutage retries the items that failed while the relay was unavailable. The
-// outage may have been a restore, so it also resends the items that the relay accepted just
-// before it, except those that it accepted since its present start.
-func RetryAfterOutage(t *Tx, url string) error {
-	if err := RetrySessionFaults(t); err != nil {
-		return err
-	}
-	l, err := LoadLink(t, url)
-	if err != nil {
-		return err
-	}
-	onlyPullsFailed := l.Failures == RepeatedFailures && l.PullError != ""
-	if l.Failures == 0 || onlyPullsFailed { // not an outage: only pushes or only pulls failed
-		return nil
-	}
-	from, to := l.BehindSince+(FirstResend-unnoticedRestore).Milliseconds(), l.BehindSince+FirstResend.Milliseconds()
-	start, seenAt, err := RelayStart(t)
-	if err != nil {
-		return err
-	}
-	if start != "" {
-		to = min(to, seenAt+FirstResend.Milliseconds())
-	}
-	err = t.Exec("UPDATE relay_sent SET resend_after = 0 WHERE state = 'relay-accepted' AND resends = 0 AND state_at + resend_after BETWEEN ? AND ?", from, to)
-	return errors.Join(err, RequeueReceipts(t, "resend_at BETWEEN ?2 AND ?3", from, to))
+// outageResendStep is the unit of the delays with which ResendAfterOutage repeats a resend.
+const outageResendStep = 15 * time.Second
+
+// ResendAfterOutage resends the mail and receipts that the relay may have lost in an outage that
+// began at since, and deletes the record of that outage.
+//
+// A network that keeps failing must not cause a resend each time, so the delay after a message's last
+// push grows: 0, 15, 45 and 105 seconds, and so on. A restart of the relay resets it.
+func ResendAfterOutage(t *Tx, since int64, restarted bool) error {
+	from := min(since, t.Now) - unnoticedRestore.Milliseconds()
+	err := t.Exec(`UPDATE relay_sent SET resend_after = iif(?2, 0, min(resend_after, ?3 * ((1 << min(resends, 10)) - 1))), resends = iif(?2, 0, resends)
+		WHERE state = 'relay-accepted' AND state_at + resend_after >= ?1 AND state_at >= ?1 AND (resends = 0 OR accepted_at >= ?1)`,
+		from, restarted, outageResendStep.Milliseconds())
+	return errors.Join(err, RequeueReceipts(t, "resend_at >= ?2", from+FirstResend.Milliseconds()), deleteFact(t, relayOutageFact))
 }
 
-// RelayStart returns the ID that the relay gave its last start, and when this host first saw it. The
-// ID is "" if the relay gives none.
-func RelayStart(t *Tx) (id string, seenAt int64, err error) {
-	text, err := Fact(t, relayStartFact)
-	id, at, _ := strings.Cut(text, " ")
-	seenAt, malformed := strconv.ParseInt(at, 10, 64)
+// OutageSince returns when the first outage since the last ResendAfterOutage began, or 0.
+func OutageSince(t *Tx) (int64, error) {
+	text, err := Fact(t, relayOutageFact)
+	since, malformed := strconv.ParseInt(text, 10, 64)
 	if malformed != nil {
-		return "", 0, err
+		return 0, err
 	}
-	return id, seenAt, err
+	return since, err
+}
+
+// SetOutageSince stores the result of OutageSince.
+func SetOutageSince(t *Tx, since int64) error {
+	return SetFact(t, relayOutageFact, strconv.FormatInt(since, 10))
+}
+
+// RelayStart returns the ID that the relay gave its last start, or "" if it gives none.
+func RelayStart(t *Tx) (string, error) {
+	text, err := Fact(t, relayStartFact)
+	id, _, _ := strings.Cut(text, " ")
+	return id, err
 }
 
 // SetRelayStart stores the result of RelayStart.
