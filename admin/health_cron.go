@@ -57,6 +57,9 @@ func describeExpiring(t relay.AdminToken) health.Condition {
 	c := health.TokenExpiring.When(fmt.Sprintf("the admin token %s is in use, and %s at %s; run: agentmbx relay admin tokens create NEW_NAME%s --out NEW_FILE; "+
 		"move that file over the old token's, and then run: agentmbx relay admin tokens revoke %[1]s", t.Name, verb, display.Time(t.ExpiresAt), flag))
 	c.Subject = t.Name
+	// The notice of a short-lived token begins with its first use, so an alert would be no news.
+	// Both times come from one reading of the store's clock, so their difference is exact.
+	c.NoAlert = t.ExpiresAt.Sub(t.CreatedAt) <= tokenWarning
 	return c
 }
 

@@ -1,6 +1,7 @@
 package admin_test
 
 import (
+	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
@@ -73,6 +75,74 @@ func TestNoticeOfAnExpiredTokenEnds(t *testing.T) {
 	r.createToken("replaced", 90*oneDay)()
 	r.wantNoticesAfter(14*oneDay, "admin-token-expiring")
 	r.wantNoticesAfter(time.Minute)
+}
+
+func TestShortLivedTokenSendsNoAlert(t *testing.T) {
+	t.Parallel()
+	for _, life := range []string{"1h", "1d", "14d", "2w"} {
+		t.Run(life, func(t *testing.T) {
+			t.Parallel()
+			r := newCronRig(t)
+			// The operator's clock differs from the relay's.
+			action := testkit.Must(workflow.ParseToken("deploy", life, r.Now().Add(90*time.Second+time.Microsecond)))
+			action.Action = byAnn
+			created := testkit.Must(r.CreateToken(t.Context(), action))
+			testkit.Must(r.Relay.VerifyAdminToken(t.Context(), created.Token))
+			r.monitor()
+			r.wantNoticesAfter(0, "admin-token-expiring")
+			r.wantAlerts(t, "in use")
+
+			r.monitorFor(14 * oneDay)
+			r.wantNoticesAfter(0, "admin-token-expiring")
+			r.wantAlerts(t, "expired")
+
+			r.revokeToken("deploy")
+			r.monitorFor(time.Minute)
+			r.wantNoticesAfter(0)
+			r.wantAlerts(t, "revoked")
+		})
+	}
+}
+
+func TestLongLivedTokenAlertsBesideAShortLivedOne(t *testing.T) {
+	t.Parallel()
+	r := newCronRig(t)
+	r.createToken("cron", 14*oneDay+time.Second)()
+	r.createToken("deploy-1", oneDay)()
+	r.monitorFor(time.Second)
+	r.monitor()
+	r.wantAlerts(t, "at first", "degraded admin-token-expiring cron: the admin token cron is in use")
+	r.createToken("deploy-2", oneDay)()
+	r.monitor()
+	r.wantAlerts(t, "another short-lived token")
+	r.monitorFor(oneDay)
+	r.wantAlerts(t, "a day later", "degraded admin-token-expiring cron: the admin token cron is in use")
+
+	r.revokeToken("cron")
+	r.createToken("cron", oneDay)()
+	r.monitorFor(time.Minute)
+	r.wantNoticesAfter(0, "admin-token-expiring", "admin-token-expiring", "admin-token-expiring")
+	r.wantAlerts(t, "a short-lived token has its name", "resolved degraded admin-token-expiring cron")
+}
+
+// Release 0.11.0 alerted for every token.
+func TestEarlierAlertOfAShortLivedTokenIsResolvedOnce(t *testing.T) {
+	t.Parallel()
+	r := newCronRig(t)
+	r.createToken("deploy", oneDay)()
+	r.Update(func(tx store.Tx) error {
+		return tx.SetState(store.StateAlertLedger, fmt.Appendf(nil, `{"told":{%[1]q:%[2]q},"episodes":{%[1]q:{"id":"admin-token-expiring","subject":"deploy","since":%[2]q}}}`,
+			"degraded admin-token-expiring deploy", r.Now().Format(time.RFC3339)))
+	})
+	r.Clock.Advance(oneDay) // a reminder is due
+	r.monitorFor(time.Minute)
+	r.wantAlerts(t, "after the upgrade", "resolved degraded admin-token-expiring deploy")
+	r.monitorFor(oneDay)
+	r.wantNoticesAfter(0, "admin-token-expiring")
+	r.monitorFor(14 * oneDay)
+	r.monitorFor(time.Minute)
+	r.wantNoticesAfter(0)
+	r.wantAlerts(t, "until the notice has ended")
 }
 
 // recordBackups stores successful runs of a job: one now, and one after each interval.

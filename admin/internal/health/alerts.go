@@ -53,8 +53,8 @@ type alerter struct {
 type situation struct {
 	Survey  // the last that succeeded
 	now     time.Time
-	own     []observation
-	standby bool // see Relay.IsStandby
+	own     []observation // without those that have NoAlert
+	standby bool          // see Relay.IsStandby
 }
 
 // present returns the active conditions of this process and of its peers.

@@ -57,6 +57,33 @@ func TestOneFailureThatIsRetriedSendsNothing(t *testing.T) {
 	})
 }
 
+func TestNoAlertHoldsInEveryProcess(t *testing.T) {
+	withRelay(t, func(leader *fakeRelay) {
+		c := TokenExpiring.Because("deploy", "")
+		c.NoAlert = true
+		observe := func(when string, r *fakeRelay) {
+			r.found = []Condition{c}
+			r.wait(5 * time.Minute)
+			r.wantActive(when, TokenExpiring)
+			r.wantMessages(when)
+		}
+		observe("in the leader", leader)
+		leader = leader.restart()
+		observe("after a restart", leader)
+		second := leader.startRelay(true)
+		observe("in a follower", second)
+		leader.stop()
+		second.follower = false
+		observe("in a new leader", second)
+
+		second.storeErr = errUnknown
+		second.wait(time.Minute)
+		second.storeErr = nil
+		second.find(5 * time.Minute)
+		second.wantMessages("through an outage to its end", "failing store-failing", "resolved failing store-failing")
+	})
+}
+
 func TestEveryCauseSendsOneAlert(t *testing.T) {
 	for cause, list := range consequences {
 		withRelay(t, func(r *fakeRelay) {

@@ -112,6 +112,8 @@ type Condition struct {
 	AlertAt time.Time
 	// RepeatAt replaces the daily repeat of the alert: it repeats if the last was earlier.
 	RepeatAt time.Time
+	// NoAlert means that it neither raises an alert nor keeps one open.
+	NoAlert bool
 
 	lacksNext bool   // Cause does not say what to do
 	ledgerKey string // of the alert that it was read from, whose kind this release may not know

@@ -175,7 +175,8 @@ func (m *Monitor) adoptSurvey(s Survey) {
 }
 
 func (m *Monitor) readSituation() situation {
-	return situation{Survey: m.survey, own: m.listObservations(), now: m.now(), standby: m.Relay.IsStandby()}
+	own := slices.DeleteFunc(m.listObservations(), func(o observation) bool { return o.NoAlert })
+	return situation{Survey: m.survey, own: own, now: m.now(), standby: m.Relay.IsStandby()}
 }
 
 // isDue reports whether something that was last done at the given time is due again.

@@ -3,6 +3,7 @@ package e2e
 import (
 	"net"
 	"net/http"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -74,6 +75,13 @@ var ordinaryEvents = []ordinaryEvent{
 		r.restart("MBX_BACKUP_READ_ONLY=true", "MBX_RELAY_STAGING=true")
 		testkit.NoError(r.t, r.push())
 		r.run("rotate-epoch").want(r.t, 0, "") // any alert
+	}},
+	{name: "a token for one deployment", happen: func(r *watchedRelay) {
+		address, file := testkit.ReservePort(r.t).Addr(), filepath.Join(r.t.TempDir(), "deploy.token")
+		r.serve("MBX_ADMIN_LISTEN=" + address)
+		r.run("admin", "tokens", "create", "deploy", "--expires", "14d", "--out", file).want(r.t, 0, "")
+		r.run("status", "--url", "http://"+address, "--token-file", file).want(r.t, 0, "the admin token deploy is in use")
+		r.restart()
 	}},
 	{name: "30 s without the bucket", happen: func(r *watchedRelay) {
 		bucket := r.useRecovery()
