@@ -92,7 +92,8 @@ func programTexts(t *testing.T, onRailway bool) map[token.Position]string {
 				texts[files.Position(n.Pos())] = joinText(literal)
 			} else if sum, ok := n.(*ast.BinaryExpr); ok && sum.Op == token.ADD {
 				texts[files.Position(n.Pos())] = joinText(sum)
-				return onRailway // a part may be a call with advice
+				inspectOperands(sum, visit)
+				return false
 			}
 			return true
 		}
@@ -100,6 +101,18 @@ func programTexts(t *testing.T, onRailway bool) map[token.Position]string {
 		return nil
 	}))
 	return texts
+}
+
+// inspectOperands visits the parts of a concatenation that joinText omits, such as calls with their own strings.
+func inspectOperands(e ast.Expr, visit func(ast.Node) bool) {
+	switch e := e.(type) {
+	case *ast.BasicLit:
+	case *ast.BinaryExpr:
+		inspectOperands(e.X, visit)
+		inspectOperands(e.Y, visit)
+	default:
+		ast.Inspect(e, visit)
+	}
 }
 
 // joinText returns the text of a string expression, with %s for each part that is not a literal.

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/suggest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -57,12 +56,7 @@ func TestSuggestionsGetTheTarget(t *testing.T) {
 		{line: "bench --url http://127.0.0.1:1", texts: []string{"see agentmbx relay admin hosts"}},
 		{line: "relay status --url https://ann:secret@a.example --token-file " + admin.TokenPrefix + "x", texts: []string{"see agentmbx relay backups"}},
 	} {
-		cmd, flags, err := Tree().Find(strings.Fields(c.line))
-		testkit.NoError(t, err)
-		testkit.NoError(t, cmd.ParseFlags(flags))
-		target := suggest.New(Tree)
-		target.Record(cmd)
-		testkit.NoError(t, cmd.ParseFlags(strings.Fields(c.resolved)))
+		target := recordTarget(t, c.line, c.resolved)
 		for _, text := range c.texts {
 			want := strings.ReplaceAll(text, "^", c.flags)
 			testkit.Equal(t, c.line, target.Apply(strings.ReplaceAll(text, "^", "")), want)
