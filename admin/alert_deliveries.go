@@ -43,6 +43,8 @@ type directDispatcher interface {
 	Notify(ctx context.Context, channel string, a store.Alert) (arrived bool)
 }
 
+var _ directDispatcher = (*delivery.Dispatcher)(nil)
+
 // Delivery tracks the sending of one alert, or a group of similar alerts, to one
 // channel.
 type Delivery struct {

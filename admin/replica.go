@@ -87,9 +87,14 @@ func (rs *replicaSet) describeSelf(now time.Time) Replica {
 		LastSeen: now.UTC(), LongPolls: rs.o.Relay.LongPolls(), LockShare: rs.lockShare(), Database: rs.o.DatabaseDigest}
 }
 
+// lockMeter is a store that measures how much of the time it holds the write lock.
+type lockMeter interface {
+	LockShare() float64
+}
+
 // lockShare returns this replica's LockShare. It is rounded, so that an idle replica's entry stays the same.
 func (rs *replicaSet) lockShare() float64 {
-	if meter, ok := rs.o.Store.(interface{ LockShare() float64 }); ok {
+	if meter, ok := rs.o.Store.(lockMeter); ok {
 		return math.Round(100*meter.LockShare()) / 100
 	}
 	return 0

@@ -140,6 +140,8 @@ type replacedLister interface {
 	ReplacedStores(context.Context) ([]backup.ReplacedStore, error)
 }
 
+var _ replacedLister = APIReader(nil) // which Local and api.Client implement
+
 // writeFallback passes each write to the optional interface that declares it.
 type writeFallback struct{ ServiceWriter }
 

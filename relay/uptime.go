@@ -185,9 +185,14 @@ func (tx *txn) recordUptime(in store.Info, now time.Time, epoch string) (*uptime
 	return &c, storeio.SetStateJSON(tx, staterow.Uptime, u)
 }
 
+// issuerWithState is an Issuer that reports the state of its keys.
+type issuerWithState interface {
+	State() IssuerState
+}
+
 // servesHosts reports whether this process knows of nothing that keeps all hosts out.
 func (r *Relay) servesHosts(v store.Reader, epoch string) (bool, error) {
-	if issuer, ok := r.issuer.(interface{ State() IssuerState }); ok {
+	if issuer, ok := r.issuer.(issuerWithState); ok {
 		if s := issuer.State(); !s.Usable || s.Trouble != "" {
 			return false, nil
 		}

@@ -169,6 +169,8 @@ type conditionCache interface {
 	KnownConditions() []admin.Condition
 }
 
+var _ conditionCache = (*admin.Local)(nil)
+
 // emitKnownConditions sends the conditions of a relay whose status cannot be read.
 func (e emitter) emitKnownConditions(source Source) {
 	if cache, ok := source.(conditionCache); ok {

@@ -77,9 +77,14 @@ func Task(log *slog.Logger, name string, err error) {
 	}
 }
 
+// clientError is an error whose text is meant for a client, such as a *relay.Error.
+type clientError interface {
+	Fault() error
+}
+
 // Cause returns the failure behind an error whose own text is meant for a client, or else err.
 func Cause(err error) error {
-	var refusal interface{ Fault() error }
+	var refusal clientError
 	if errors.As(err, &refusal) && refusal.Fault() != nil {
 		return refusal.Fault()
 	}

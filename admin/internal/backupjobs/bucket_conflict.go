@@ -26,6 +26,11 @@ type bucketMember struct {
 	monitors         func() []string
 }
 
+var (
+	_ offsite.MonitoredMember  = bucketMember{}
+	_ offsite.RecoveringMember = bucketMember{}
+)
+
 // Monitors implements [offsite.MonitoredMember].
 func (m bucketMember) Monitors() []string {
 	if m.monitors == nil {

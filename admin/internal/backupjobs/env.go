@@ -46,10 +46,13 @@ func (e *env) now() time.Time { return storeio.Time(e.Now()) }
 // isLeader reports whether ctx belongs to the one process that does the store's background work.
 func (e *env) isLeader(ctx context.Context) bool { return e.Leader == nil || store.Term(ctx) != 0 }
 
+// accessExporter is admin.AccessStore, which this package cannot import.
+type accessExporter interface {
+	Access(context.Context) (offsite.Access, error)
+}
+
 func (e *env) exportAccess(ctx context.Context) (offsite.Access, error) {
-	s, ok := e.Source.(interface {
-		Access(context.Context) (offsite.Access, error)
-	})
+	s, ok := e.Source.(accessExporter)
 	if !ok {
 		return offsite.Access{}, errors.New("this store cannot export its revocations")
 	}

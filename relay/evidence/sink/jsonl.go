@@ -49,7 +49,10 @@ type JSONL struct {
 	seen recentIDs
 }
 
-var _ evidence.Sink = (*JSONL)(nil)
+var (
+	_ evidence.Sink   = (*JSONL)(nil)
+	_ evidence.Pruner = (*JSONL)(nil)
+)
 
 // ErrInUse is returned when another process has the file open as a sink.
 var ErrInUse = errors.New("another process is writing to this file: stop it or choose another path")

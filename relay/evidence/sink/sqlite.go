@@ -28,7 +28,10 @@ type SQLite struct {
 	noReopen bool        // the sink is read-only or closed
 }
 
-var _ evidence.Sink = (*SQLite)(nil)
+var (
+	_ evidence.Sink   = (*SQLite)(nil)
+	_ evidence.Pruner = (*SQLite)(nil)
+)
 
 // Write inserts the events that are neither stored already nor tombstoned.
 func (s *SQLite) Write(ctx context.Context, events []evidence.Event) (failed map[int]error, err error) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/optional"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -163,7 +164,7 @@ func (t Tx) ForgetItem(it store.Item) error {
 
 // Place identifies the database of a shared store. The fallback returns "".
 func (r Reader) Place() (string, error) {
-	database, err := Optional[placeReader](r.Reader)
+	database, err := Optional[optional.PlaceReader](r.Reader)
 	if database == nil {
 		return "", err
 	}
@@ -181,7 +182,7 @@ func (r Reader) PrefetchAck(target wire.PublicKey, seq int64) {
 // Prefetch is [store.WithPrefetch] for a transaction that has begun. reads must use that
 // transaction, and must not write. The fallback does nothing, like that of [Reader.PrefetchAck].
 func (r Reader) Prefetch(reads func()) {
-	if remote, ok := backendAs[prefetcher](r.Reader); ok {
+	if remote, ok := backendAs[optional.Prefetcher](r.Reader); ok {
 		remote.Prefetch(reads)
 	}
 }
@@ -189,7 +190,7 @@ func (r Reader) Prefetch(reads func()) {
 // LaterKeys returns up to limit keys that follow key in recorded or published rotations, nearest
 // first. It shows what to prefetch, so the fallback returns none.
 func (r Reader) LaterKeys(key wire.PublicKey, limit int) ([]wire.PublicKey, error) {
-	if remote, ok := backendAs[prefetcher](r.Reader); ok {
+	if remote, ok := backendAs[optional.Prefetcher](r.Reader); ok {
 		return remote.LaterKeys(key, limit)
 	}
 	return nil, nil
@@ -198,7 +199,7 @@ func (r Reader) LaterKeys(key wire.PublicKey, limit int) ([]wire.PublicKey, erro
 // LiveKeys returns keys that have a live enrolment and no successor, each with former keys of its
 // host. It may omit any key, which the caller must then look up by itself. The fallback returns none.
 func (r Reader) LiveKeys(keys []wire.PublicKey) (map[wire.PublicKey][]wire.PublicKey, error) {
-	if sets, ok := backendAs[keySetReader](r.Reader); ok {
+	if sets, ok := backendAs[optional.KeySetReader](r.Reader); ok {
 		return sets.LiveKeys(keys)
 	}
 	return nil, nil
@@ -207,7 +208,7 @@ func (r Reader) LiveKeys(keys []wire.PublicKey) (map[wire.PublicKey][]wire.Publi
 // MaybeRevoked returns keys in any order, without those whose host's current key is known not to be
 // revoked. The fallback returns them all.
 func (r Reader) MaybeRevoked(keys []wire.PublicKey) ([]wire.PublicKey, error) {
-	if sets, ok := backendAs[keySetReader](r.Reader); ok {
+	if sets, ok := backendAs[optional.KeySetReader](r.Reader); ok {
 		return sets.MaybeRevoked(keys)
 	}
 	return keys, nil

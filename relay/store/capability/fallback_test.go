@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/internal/optional"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -36,13 +37,19 @@ type optionalMethods interface {
 	store.StateLister
 	store.TraceReader
 	store.TraceTx
-	AccountHosts(account string) ([]store.Enrolment, error)
-	PruneDeparted(key wire.PublicKey) error
-	PruneWithheld(before time.Time) error
-	Place() (string, error)
+	optional.AccountHostLister
+	optional.DeparturePruner
+	optional.PlaceReader
+	optional.WithheldPruner
 }
 
-var _ optionalMethods = capability.Tx{}
+var (
+	_ optionalMethods = capability.Tx{}
+
+	// These only save round trips, so they fall back even if they are hidden.
+	_ optional.KeySetReader = capability.Reader{}
+	_ optional.Prefetcher   = capability.Reader{}
+)
 
 var (
 	oldKey, middleKey, newKey = wire.PublicKey{1}, wire.PublicKey{2}, wire.PublicKey{3}

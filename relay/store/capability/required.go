@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/optional"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -39,7 +40,7 @@ func (r Reader) AccountEnrolments(account string, after wire.PublicKey, limit in
 
 // AccountHosts lists the live enrolments of an account by name.
 func (r Reader) AccountHosts(account string) ([]store.Enrolment, error) {
-	lister, err := Require[accountHostLister](r.Reader)
+	lister, err := Require[optional.AccountHostLister](r.Reader)
 	if err != nil {
 		return nil, err
 	}
@@ -309,7 +310,7 @@ func (t Tx) PruneEntries(kind string, before time.Time, limit int) (pruned int64
 
 // PruneDeparted deletes what the store has kept of a host with a [store.PolicyLeft] and an empty queue.
 func (t Tx) PruneDeparted(key wire.PublicKey) error {
-	pruner, err := Require[departurePruner](t.Tx)
+	pruner, err := Require[optional.DeparturePruner](t.Tx)
 	if err != nil {
 		return err
 	}
@@ -318,7 +319,7 @@ func (t Tx) PruneDeparted(key wire.PublicKey) error {
 
 // PruneWithheld removes the [store.PolicyWithheld] rows that last changed before the given time.
 func (t Tx) PruneWithheld(before time.Time) error {
-	pruner, err := Require[withheldPruner](t.Tx)
+	pruner, err := Require[optional.WithheldPruner](t.Tx)
 	if err != nil {
 		return err
 	}

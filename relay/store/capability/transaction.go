@@ -2,10 +2,9 @@ package capability
 
 import (
 	"fmt"
-	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/store/internal/optional"
 )
 
 // Reader is a read transaction with the methods of every optional interface. Each method is
@@ -78,7 +77,7 @@ func (r Reader) Supports(f Feature) (bool, error) {
 	case EvidenceHistory:
 		return has[store.EvidenceHistory](r)
 	case WithheldPruning:
-		return has[withheldPruner](r)
+		return has[optional.WithheldPruner](r)
 	}
 	return false, fmt.Errorf("unknown store feature %d", f)
 }
@@ -96,23 +95,3 @@ func has[T any](r Reader) (bool, error) {
 	t, err := Optional[T](r.Reader)
 	return any(t) != nil, err
 }
-
-// These optional interfaces have no name in package store.
-type (
-	accountHostLister interface {
-		AccountHosts(account string) ([]store.Enrolment, error)
-	}
-	departurePruner interface {
-		PruneDeparted(key wire.PublicKey) error
-	}
-	prefetcher interface {
-		Prefetch(reads func())
-		LaterKeys(key wire.PublicKey, limit int) ([]wire.PublicKey, error)
-	}
-	keySetReader interface {
-		MaybeRevoked(keys []wire.PublicKey) ([]wire.PublicKey, error)
-		LiveKeys(keys []wire.PublicKey) (map[wire.PublicKey][]wire.PublicKey, error)
-	}
-	withheldPruner interface{ PruneWithheld(before time.Time) error }
-	placeReader    interface{ Place() (string, error) }
-)

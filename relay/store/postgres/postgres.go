@@ -93,7 +93,10 @@ type Store struct {
 	background sync.WaitGroup
 }
 
-var _ store.Shared = (*Store)(nil)
+var (
+	_ store.Shared        = (*Store)(nil)
+	_ store.ChangeCounter = (*Store)(nil)
+)
 
 const (
 	// extraConns is what the pool has besides the readers' connections: one each for the

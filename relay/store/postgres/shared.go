@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/optional"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -28,8 +29,15 @@ type tx struct {
 }
 
 var (
-	_ store.SharedReader = reader{}
-	_ store.SharedTx     = (*tx)(nil)
+	_ store.SharedReader   = reader{}
+	_ store.ExpiryReader   = reader{}
+	_ optional.PlaceReader = reader{}
+	_ tables.OptionalReads = reader{}
+
+	_ store.SharedTx        = (*tx)(nil)
+	_ store.ExpiryReader    = (*tx)(nil)
+	_ store.RoutineTx       = (*tx)(nil)
+	_ tables.OptionalWrites = (*tx)(nil)
 )
 
 func (r sharedReader) loadState() error {

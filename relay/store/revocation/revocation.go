@@ -47,7 +47,7 @@ type (
 // keys or subjects of policies, and the denials whose ID exceeds afterDenial. Its cost does not
 // depend on the size of the record.
 func ReadChanges(r store.Reader, subjects []string, afterDenial int64) (Record, error) {
-	backend, err := capability.Require[interface{ TableReader() tables.Reader }](r)
+	backend, err := capability.Require[tables.BackendReader](r)
 	if err != nil {
 		return Record{}, err
 	}
@@ -57,7 +57,7 @@ func ReadChanges(r store.Reader, subjects []string, afterDenial int64) (Record, 
 // Merge merges records, oldest first, into an open store as a restore would. It returns how many
 // of their entries the store lacked, and changes nothing if none.
 func Merge(ctx context.Context, tx store.Tx, records []Record, at time.Time) (lacked int, warnings []string, err error) {
-	backend, err := capability.Require[interface{ TableTx() *tables.Tx }](tx)
+	backend, err := capability.Require[tables.BackendTx](tx)
 	if err != nil {
 		return 0, nil, err
 	}

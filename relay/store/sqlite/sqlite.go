@@ -98,7 +98,11 @@ type Store struct {
 	openReaders int // open readers, busy or idle
 }
 
-var _ store.Store = (*Store)(nil)
+var (
+	_ store.Store           = (*Store)(nil)
+	_ tables.OptionalReads  = reader{}
+	_ tables.OptionalWrites = (*tx)(nil)
+)
 
 const readerConns = 4
 

@@ -89,6 +89,8 @@ func (m List[T]) withSpec(spec ListSpec[T]) List[T] {
 // Filterer is a screen whose filter the command line can set.
 type Filterer interface{ WithFilter(text string) Screen }
 
+var _ Filterer = List[any]{}
+
 // WithFilter implements Filterer. If text is rejected, the list returns to its earlier filter.
 func (m List[T]) WithFilter(text string) Screen { return m.withFilter(text) }
 

@@ -91,6 +91,16 @@ func (rec *recorder) RoundTrip(r *http.Request) (*http.Response, error) {
 	return nil, errors.New("recorded")
 }
 
+// presigner is a client that can sign its requests before a round.
+type presigner interface {
+	sign(ctx context.Context, senders, requests, n int) error
+}
+
+var (
+	_ presigner = (*pusher)(nil)
+	_ presigner = (*relayClient)(nil)
+)
+
 // sign prepares requests of n items for Push, replacing any that are left.
 func (p *pusher) sign(ctx context.Context, senders, requests, n int) error {
 	for sender := range senders {

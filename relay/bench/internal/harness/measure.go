@@ -141,9 +141,7 @@ func (b *bench) pushEntry(p *process, senders, n int) entry {
 		}
 		return s, err
 	}
-	c, signs := p.client.(interface {
-		sign(ctx context.Context, senders, requests, n int) error
-	})
+	c, signs := p.client.(presigner)
 	if !b.presign || !signs {
 		return entry{p.name, p, round}
 	}
