@@ -225,7 +225,7 @@ func (h *Host) planRoutes(t *tx, d Draft) (routePlan, error) {
 	if errLists != nil || missing == "" {
 		return plan, cmp.Or(errLists, err)
 	}
-	const advice = "to wait for the list, use the send command with --wait-sent"
+	const advice = "with --wait-sent, the send command waits for the list until its --timeout"
 	if err != nil {
 		return plan, fmt.Errorf("%w: %s; %s", err, missing, advice)
 	}

@@ -49,7 +49,7 @@ func TestSendBeforeTheMemberListArrives(t *testing.T) {
 	send := func(args ...string) commandResult {
 		return runToEnd(t, job.command(append([]string{"send", "role:review", "--subject", "s", "--body", "b"}, args...)...))
 	}
-	send("--wait-sent", "--timeout", "1s").want(t, cmdutil.CodeTimeout, "nothing was sent")
+	send("owner@studio", "--wait-sent", "--timeout", "1s").want(t, cmdutil.CodeTimeout, "nothing was sent")
 	testkit.Equal(t, "stored messages", column[int](job, "SELECT count(*) FROM messages")[0], 0)
 	send().want(t, 0, "warning: no member list has arrived from home")
 

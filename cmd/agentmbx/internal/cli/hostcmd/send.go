@@ -33,7 +33,9 @@ not running, if TO is the name of a host, or if the body is empty.
 
 With --wait-sent, the command succeeds only once the relay or the recipient's host
 has the message. It needs no daemon, so it suits a CI job. On a host that is joining a
-group, it first waits for the member list if the recipients may depend on it.
+group, it first waits for the member list if the recipients may depend on it. If that
+times out, it takes up to 30 more seconds to send the message to the hosts that it
+knows, and exits with 6. If TO names an unknown host, nothing is sent.
 
 With --wait-reply, the command prints the first reply that is not a progress note
 (--kind status). It then acks the reply, unless that asks for an answer itself. It
@@ -146,11 +148,16 @@ func sendCommand(e cmdutil.Streams, cmd *cobra.Command, d *host.Draft, kind stri
 		if !utf8.ValidString(strings.Join(slices.Concat(d.Refs, d.Tags, []string{d.Thread, d.ReplyTo}), " ")) {
 			return errkind.Usage(errors.New("--ref, --tag, --thread and --reply-to must be UTF-8 text"))
 		}
-		if err := awaitMembers(ctx, e, h, d.To, wait); err != nil {
+		lacksMembers, err := awaitMembers(ctx, e, h, d.To, wait)
+		if err != nil {
 			return err
 		}
-		d.AwaitReply = wait.on
+		d.NeedsReply = d.NeedsReply || wait.on
+		d.AwaitReply = wait.on && !lacksMembers // a reservation would hide the late reply from next
 		a, s, err := send(ctx, h, args)
+		if lacksMembers && errors.Is(err, host.ErrNoPeer) {
+			return fmt.Errorf("nothing was sent: %w", wait.missingListError())
+		}
 		if errors.Is(err, host.ErrBadSubject) {
 			return errkind.Usage(fmt.Errorf("--%w", host.ErrBadSubject)) // names the flag
 		}
@@ -173,6 +180,9 @@ func sendCommand(e cmdutil.Streams, cmd *cobra.Command, d *host.Draft, kind stri
 			return fmt.Errorf("the reply was not sent: %w", host.ErrNoPeer)
 		case s.NotSent:
 			return cmdutil.Lines(s).Write(e, *format.json)
+		case lacksMembers:
+			failure := sentWait{e, h, a, s.ID, wait}.sendToKnownHosts(ctx, s)
+			return cmdutil.Lines(s).FailWith(failure).Write(e, *format.json)
 		case wait.on:
 			return sentWait{e, h, a, s.ID, wait}.printReply(ctx, format)
 		case wait.untilSent:

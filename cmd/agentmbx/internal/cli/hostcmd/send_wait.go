@@ -12,26 +12,33 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host"
 )
 
+const memberList = "the member list of the group that this host is joining"
+
+// minSendWait is the time that a message has to leave, even if the member list has used up --timeout.
+// It covers two failed attempts on the LAN, after which the relay is used.
+const minSendWait = 30 * time.Second
+
 // awaitMembers completes a join on which the recipients depend, if the command has --wait-sent. The
 // time that it takes counts towards --timeout.
-func awaitMembers(ctx context.Context, e cmdutil.Streams, h *host.Host, to []string, flags *waitFlags) error {
-	const list = "the member list of the group that this host is joining"
+func awaitMembers(ctx context.Context, e cmdutil.Streams, h *host.Host, to []string, flags *waitFlags) (timedOut bool, err error) {
 	if !flags.untilSent { // an earlier peer can still reply while an introducer is offline
-		return nil
+		return false, nil
 	}
-	wait := flags.start(e, func() (string, error) { return list, nil })
+	wait := flags.start(e, func() (string, error) { return memberList, nil })
 	began := time.Now()
-	err := h.WaitForMembers(ctx, to, *wait)
-	if errors.Is(err, host.ErrNoMail) {
-		err = noteSandbox(fmt.Errorf("%w: the introducer's daemon must be running; see agentmbx doctor", flags.explain(err, list+" did not arrive")))
+	err = h.WaitForMembers(ctx, to, *wait)
+	timedOut = errors.Is(err, host.ErrNoMail)
+	if err != nil && !timedOut {
+		return false, fmt.Errorf("nothing was sent: %w", flags.explain(err, ""))
 	}
-	if err != nil {
-		return fmt.Errorf("nothing was sent: %w", flags.explain(err, ""))
-	}
-	if flags.timeout > 0 { // zero would mean no limit
-		flags.timeout = max(flags.timeout-time.Since(began), time.Nanosecond)
-	}
-	return nil
+	flags.timeout = max(flags.timeout-time.Since(began), min(flags.timeout, minSendWait)) // zero, for no limit, stays zero
+	return timedOut, nil
+}
+
+// missingListError is the error of a command whose wait for the member list has timed out.
+func (w *waitFlags) missingListError() error {
+	timeout := w.explain(host.ErrNoMail, memberList+" did not arrive")
+	return noteSandbox(fmt.Errorf("%w: the introducer's daemon must be running; see agentmbx doctor", timeout))
 }
 
 // sentWait is a command's wait for a message that it has just sent.
@@ -67,6 +74,15 @@ func (w sentWait) awaitDeparture(ctx context.Context) error {
 	progress, err := w.progress(context.WithoutCancel(ctx))
 	waitErr = fmt.Errorf("%w: %s; it stays queued here for a daemon to send", w.flags.explain(waitErr, w.id+" did not leave this host"), progress)
 	return errors.Join(noteSandbox(waitErr), err)
+}
+
+// sendToKnownHosts waits until a message that was stored without the member list has left, because
+// no daemon may ever run here. It always returns an error, as some recipients may be missing.
+func (w sentWait) sendToKnownHosts(ctx context.Context, s host.Sent) error {
+	if err := w.awaitDeparture(ctx); err != nil {
+		return err
+	}
+	return fmt.Errorf("%s was %s, but members may be missing: %w", s.ID, destinationText(s, "sent to"), w.flags.missingListError())
 }
 
 // printReply waits for the reply. It acks the reply only after printing it, so that a crash cannot lose it.
