@@ -39,6 +39,9 @@ type Worker struct {
 	Stderr  io.Writer        // receives the commands' standard error; it may fail, but must not block for long
 	Now     func() time.Time // nil means time.Now
 
+	// StderrFile, if not nil, receives the standard error of the processes that outlast the worker.
+	StderrFile *os.File
+
 	problems []string // of the daemon, as last logged
 	cursor   host.NextCursor
 	status   *statusFile
@@ -61,7 +64,7 @@ func (w *Worker) Run(ctx context.Context) (err error) {
 		return fmt.Errorf("cannot start the command: %w", err)
 	}
 	w.status, w.streak = &statusFile{home: w.Home, log: w.Log}, &failureStreak{worker: w}
-	if w.stderr, err = newStderrPipe(w.Stderr, w.status); err != nil {
+	if w.stderr, err = w.newStderrPipe(); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, w.stderr.close(), w.status.close()) }()

@@ -74,6 +74,7 @@ See docs/hosts/workers.md.`,
 		stderr := cmdutil.NewWaitingLogWriter(e.Err, commandLogWait)
 		defer stderr.Flush()
 		w.Command, w.Log, w.Stderr = command, e.NewLog(format, e.Err, e.Err), stderr
+		w.StderrFile, _ = e.Err.(*os.File)
 		defer cmdutil.WarnOnHangup(w.Log, "SIGHUP ignored: stop the worker with SIGTERM")()
 		brokenPipe := make(chan os.Signal, 1)
 		signal.Notify(brokenPipe, syscall.SIGPIPE) // commands would inherit an ignored signal
