@@ -78,6 +78,10 @@ type Options struct {
 	// IsOwnTask, if not nil, reports whether this process belongs to the command that a worker
 	// runs for a message. A failed reply from any other process stops that command.
 	IsOwnTask func(mailbox, id string) (bool, error)
+
+	// CanInterrupt, if not nil, reports whether a message is with a worker that obeys [Agent.StopRequests].
+	// Stopping any other leased task sets TaskStop.Problem.
+	CanInterrupt func(mailbox, id string) (bool, error)
 }
 
 func (o Options) nowFunc() func() time.Time {

@@ -57,6 +57,9 @@ type queryResponse struct {
 	Mailboxes []PeerMailbox `json:"mailboxes,omitempty"`
 	Omitted   int           `json:"omitted,omitzero"`
 	Outcomes  []string      `json:"outcomes,omitempty"` // one for each of Tasks
+
+	// Uninterrupted lists the stopped Tasks whose agents may still be working on them.
+	Uninterrupted []string `json:"uninterrupted,omitempty"`
 }
 
 // Values of queryResponse.Refusal.

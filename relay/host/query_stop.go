@@ -24,19 +24,43 @@ const (
 // stoppedBySender is the "did" of the ack of a stopped task. It lets a repeated request get the same outcome.
 const stoppedBySender = "stopped by its sender"
 
+// notInterrupted is the note of that ack if the task's agent could not be interrupted.
+const notInterrupted = "its agent was not interrupted"
+
+// stopEffect is what a request has done to a task, on one host.
+type stopEffect struct {
+	outcome       string
+	uninterrupted bool
+}
+
+// addAck includes the ack of one of a host's mailboxes.
+func (e *stopEffect) addAck(did, note string) {
+	if did == stoppedBySender {
+		e.outcome = OutcomeStopped
+		e.uninterrupted = e.uninterrupted || note == notInterrupted
+	}
+}
+
 // TaskStop is the result of stopping a task on one host.
 type TaskStop struct {
 	ID      string `json:"id"`
 	Subject string `json:"subject"`
 	Host    string `json:"host"`
 	Outcome string `json:"outcome,omitempty"` // empty in a plan
-	Problem string `json:"problem,omitempty"` // the cause of OutcomeUnknown
+	Problem string `json:"problem,omitempty"` // the cause of OutcomeUnknown, or why the work may go on despite OutcomeStopped
 
-	// Err is Problem as an error. It matches ErrNoResponse after a timeout.
+	// Err is the cause of OutcomeUnknown, and otherwise nil. It matches ErrNoResponse after a timeout.
 	Err error `json:"-"`
 }
 
 func (s *TaskStop) fail(err error) { s.Outcome, s.Problem, s.Err = OutcomeUnknown, err.Error(), err }
+
+func (s *TaskStop) setEffect(e stopEffect) {
+	s.Outcome = e.outcome
+	if e.outcome == OutcomeStopped && e.uninterrupted {
+		s.Problem = notInterrupted + " and may still be working, because it is not a running worker of version 0.11.0 or later"
+	}
+}
 
 // StopTasks withdraws messages that the view has sent, wherever they are. It cancels the copies that
 // are still on their way, as [Host.Cancel] does, and asks each host that may have one to close it with
@@ -119,11 +143,13 @@ type stopPlan struct {
 // add stops what this host can stop of a message, and plans the requests for the rest.
 func (p *stopPlan) add(t *tx, m SentMessage) error {
 	if len(m.Local) > 0 {
-		outcome, err := p.host.stopTask(t, m.ID)
+		effect, err := p.host.stopTask(t, m.ID)
 		if err != nil {
 			return err
 		}
-		p.results = append(p.results, TaskStop{ID: m.ID, Subject: m.Subject, Host: p.host.Name(), Outcome: outcome})
+		result := TaskStop{ID: m.ID, Subject: m.Subject, Host: p.host.Name()}
+		result.setEffect(effect)
+		p.results = append(p.results, result)
 	}
 	for _, r := range m.Routes {
 		if err := p.addRoute(t, m, r); err != nil {
@@ -135,7 +161,8 @@ func (p *stopPlan) add(t *tx, m SentMessage) error {
 
 func (p *stopPlan) addRoute(t *tx, m SentMessage, r Route) error {
 	hostID := wire.FoldName(r.Host)
-	result := TaskStop{ID: m.ID, Subject: m.Subject, Host: r.Host, Outcome: outcomeInReceipts(m, r)}
+	result := TaskStop{ID: m.ID, Subject: m.Subject, Host: r.Host}
+	result.setEffect(effectInReceipts(m, r))
 	lost, errLost := p.host.explainLostPeer(t, m.ID, r)
 	unreached, errCancel := cancelForStop(t, m.ID, r)
 	if err := errors.Join(errLost, errCancel); err != nil {
@@ -171,19 +198,17 @@ func cancelForStop(t *tx, id string, r Route) (unreached bool, err error) {
 	return hostdb.ReachedNoMailbox(t, id, hostID)
 }
 
-// outcomeInReceipts returns the outcome on a route if all its recipients have acked, and otherwise "".
-func outcomeInReceipts(m SentMessage, r Route) string {
-	outcome := OutcomeFinished
+// effectInReceipts returns the effect on a route if all its recipients have acked. Otherwise it has no outcome.
+func effectInReceipts(m SentMessage, r Route) stopEffect {
+	effect := stopEffect{outcome: OutcomeFinished}
 	for _, to := range r.To {
 		i := slices.IndexFunc(m.Confirmations, func(c Confirmation) bool { return c.Recipient == to && c.State == StateAcked })
 		if i < 0 { // as for a role, whose mailboxes only the peer knows
-			return ""
+			return stopEffect{}
 		}
-		if m.Confirmations[i].Did == stoppedBySender {
-			outcome = OutcomeStopped
-		}
+		effect.addAck(m.Confirmations[i].Did, m.Confirmations[i].Note)
 	}
-	return outcome
+	return effect
 }
 
 func (p *stopPlan) queryFor(t *tx, hostID string) (*peerQuery, error) {
@@ -206,7 +231,7 @@ func (p *stopPlan) applyResponses(t *tx) error {
 				result.fail(failure)
 				continue
 			}
-			result.Outcome = q.response.Outcomes[n]
+			result.setEffect(stopEffect{q.response.Outcomes[n], slices.Contains(q.response.Uninterrupted, q.request.Tasks[n])})
 			if result.Outcome != OutcomeNotDelivered {
 				continue
 			}
@@ -239,74 +264,99 @@ func isTaskList(ids []string) bool {
 
 // stopTasksOf stops tasks at the request of a peer. It looks them up as that peer's mail, so it can reach no other.
 func (h *Host) stopTasksOf(t *tx, from *hostdb.Peer, ids []string) (r queryResponse, err error) {
-	r.Outcomes = make([]string, len(ids))
-	for i, id := range ids {
-		if r.Outcomes[i], err = h.stopTaskOf(t, from, id); err != nil {
+	for _, id := range ids {
+		effect, err := h.stopTaskOf(t, from, id)
+		if err != nil {
 			return r, err
+		}
+		r.Outcomes = append(r.Outcomes, effect.outcome)
+		if effect.uninterrupted {
+			r.Uninterrupted = append(r.Uninterrupted, id)
 		}
 	}
 	return r, nil
 }
 
-func (h *Host) stopTaskOf(t *tx, from *hostdb.Peer, sentID string) (outcome string, err error) {
+func (h *Host) stopTaskOf(t *tx, from *hostdb.Peer, sentID string) (stopEffect, error) {
 	id, known, err := hostdb.LocalMessageID(t, sentID, from.HostID)
 	if err != nil {
-		return "", err
+		return stopEffect{}, err
 	}
 	if !known { // the request may have overtaken the task, which then counts as a duplicate
-		return OutcomeNotDelivered, hostdb.RememberID(t, sentID, from.HostID)
+		return stopEffect{outcome: OutcomeNotDelivered}, hostdb.RememberID(t, sentID, from.HostID)
 	}
 	boxes, onlyIDIsStored, err := hostdb.PrunedMailboxes(t, sentID, from.HostID)
 	reachedNoMailbox := onlyIDIsStored && len(boxes) == 0
 	if err != nil || reachedNoMailbox {
-		return OutcomeNotDelivered, err
+		return stopEffect{outcome: OutcomeNotDelivered}, err
 	}
 	return h.stopTask(t, id)
 }
 
-// stopTask closes a message in each mailbox that has not finished it, and returns the outcome.
-func (h *Host) stopTask(t *tx, id string) (outcome string, err error) {
+// stopTask closes a message in each mailbox that has not finished it.
+func (h *Host) stopTask(t *tx, id string) (stopEffect, error) {
 	boxes, err := hostdb.MailboxesWith(t, id)
 	if err != nil {
-		return "", err
+		return stopEffect{}, err
 	}
-	outcome = OutcomeFinished
+	effect := stopEffect{outcome: OutcomeFinished}
 	for _, box := range boxes {
-		stopped, err := h.stopDelivery(t, box, id)
+		m, err := h.stopDelivery(t, box, id)
 		if err != nil {
-			return "", err
+			return stopEffect{}, err
 		}
-		if stopped {
-			outcome = OutcomeStopped
-		}
+		effect.addAck(m.Did, m.Note)
 	}
-	return outcome, nil
+	return effect, nil
 }
 
 // stopDelivery acks a message with a failed reply, unless the mailbox has finished it or it is no
-// task. It also reports true for a message that it has stopped before.
-func (h *Host) stopDelivery(t *tx, mailbox, id string) (stopped bool, err error) {
+// task. It returns the message as it then is.
+func (h *Host) stopDelivery(t *tx, mailbox, id string) (Message, error) {
 	m, origin, err := loadDelivery(t, mailbox, id)
 	if err != nil || m.State == StateAcked || !m.IsTask() {
-		return m.Did == stoppedBySender, err
+		return m, err
 	}
 	if answer, err := hostdb.AnswerTo(id, mailbox).Load(t); err != nil || answer.ID != "" {
-		return false, err
+		return m, err
 	}
 	if origin != "" {
 		if isSender, err := isSenderPaired(t, m, origin); err != nil || !isSender { // a machine that had the peer's name sent it
-			return false, err
+			return m, err
 		}
 	}
-	if _, _, err := h.advanceDelivery(t, mailbox, id, StateAcked, "", stoppedBySender); err != nil {
-		return false, err
+	note, err := h.noteForStop(t, mailbox, id)
+	if err != nil {
+		return m, err
+	}
+	if m, _, err = h.advanceDelivery(t, mailbox, id, StateAcked, note, stoppedBySender); err != nil {
+		return m, err
 	}
 	err = t.Savepoint(func() error {
 		_, err := h.storeReply(t, mailbox, id, StateAcked, Draft{Body: "The task was stopped at its sender's request.\n", Failed: true})
 		return err
 	})
 	if err != nil && !errors.Is(err, ErrBadMail) && !errors.Is(err, errUnreadable) { // otherwise it only cannot have a reply
-		return false, err
+		return m, err
 	}
-	return true, errors.Join(requestStop(t, mailbox, id), hostdb.Audit(t, "mail.stopped", id+" in "+mailbox))
+	return m, errors.Join(requestStop(t, mailbox, id), hostdb.Audit(t, "mail.stopped", id+" in "+mailbox))
+}
+
+// noteForStop returns notInterrupted if an agent has leased a task and will not notice that it is stopped.
+func (h *Host) noteForStop(t *tx, mailbox, id string) (string, error) {
+	lease, err := hostdb.LeaseOn(id, mailbox).Load(t)
+	if err != nil || !lease.Holds(t.Now) || lease.IsDelay {
+		return "", err
+	}
+	if h.opts.CanInterrupt == nil {
+		return notInterrupted, nil
+	}
+	can, err := h.opts.CanInterrupt(mailbox, id)
+	if err != nil { // the task must be closed regardless
+		h.log.Warn("cannot check whether a worker has the task", "id", id, "err", err)
+	}
+	if can {
+		return "", nil
+	}
+	return notInterrupted, nil
 }

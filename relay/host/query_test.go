@@ -2,6 +2,7 @@ package host
 
 import (
 	"fmt"
+	"io/fs"
 	"strings"
 	"testing"
 	"time"
@@ -141,6 +142,52 @@ func TestStopTellsWhetherTheTaskHadFinished(t *testing.T) {
 	thread := testkit.Must(alpha.View().Thread(ctx, running, "", 10)).Messages
 	testkit.Equal(t, "one failed reply", len(thread) == 2 && thread[1].Failed, true)
 	testkit.Equal(t, "copies of the unsent task", beta.copiesOf(unsent), 0)
+}
+
+func TestStopReportsOnlyAnAgentThatItCannotInterrupt(t *testing.T) {
+	for name, c := range map[string]struct {
+		leased, postponed, expired, hasWorker bool
+		checkErr                              error
+		wantProblem                           bool
+	}{
+		"not taken":            {},
+		"leased":               {leased: true, wantProblem: true},
+		"with a worker":        {leased: true, hasWorker: true},
+		"waiting for a retry":  {leased: true, postponed: true},
+		"after its lease":      {leased: true, expired: true},
+		"after a failed check": {leased: true, checkErr: fs.ErrPermission, wantProblem: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			alpha, beta := relayOnlyPair(newWorld(t))
+			beta.opts.CanInterrupt = func(string, string) (bool, error) { return c.hasWorker, c.checkErr }
+			beta.reopen()
+			ctx, reviewer := t.Context(), beta.Agent("reviewer")
+			untouched, task := alpha.send(beta, "untouched"), alpha.send(beta, "task")
+			runRounds(alpha, beta)
+			if c.leased {
+				testkit.Must(reviewer.Next(ctx, NextQuery{Thread: task}))
+			}
+			if c.postponed {
+				testkit.Must(reviewer.Postpone(ctx, task, time.Hour))
+			}
+			if c.expired {
+				alpha.w.clock.Advance(DefaultLease)
+			}
+			check := func(source string, running ...*testHost) {
+				got := testkit.Must(alpha.View().StopTasks(ctx, []string{untouched, task}, whileRunning(running...)))
+				for i, wantProblem := range []bool{false, c.wantProblem} {
+					testkit.Equal(t, "outcome from "+source, got[i].Outcome, OutcomeStopped)
+					testkit.Equal(t, "a problem from "+source, got[i].Problem != "", wantProblem)
+					testkit.NoError(t, got[i].Err)
+				}
+			}
+			check("the response", alpha, beta)
+			runRounds(alpha, beta)
+			check("the receipts", alpha)
+			alpha.sql("DELETE FROM confirmations")
+			check("a repeated request", alpha, beta)
+		})
+	}
 }
 
 func TestOfflineHostStopsTheTaskWhenItReturns(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host"
@@ -55,14 +56,14 @@ type stopArgs struct {
 
 type stopResult struct {
 	ID      string     `json:"id"`
-	Hosts   []hostStop `json:"hosts" jsonschema:"those with the outcome unknown come first"`
+	Hosts   []hostStop `json:"hosts" jsonschema:"those with a problem come first"`
 	Omitted int        `json:"hosts_omitted,omitempty" jsonschema:"the number of further hosts"`
 }
 
 type hostStop struct {
 	Host    string `json:"host"`
 	Outcome string `json:"outcome" jsonschema:"stopped, finished, not-delivered, or unknown if the task may still run"`
-	Problem string `json:"problem,omitempty"`
+	Problem string `json:"problem,omitempty" jsonschema:"why the task may still run, even if it is stopped"`
 }
 
 func stopTask(ctx context.Context, a host.Agent, in stopArgs) (r stopResult, err error) {
@@ -70,16 +71,20 @@ func stopTask(ctx context.Context, a host.Agent, in stopArgs) (r stopResult, err
 	if errors.Is(err, errDaemonStopped) {
 		return r, fmt.Errorf("the task may still run on other hosts, because %w", err)
 	}
-	var unknown, known []hostStop
+	var unknown, uninterrupted, others []hostStop
 	for _, task := range tasks {
 		r.ID = task.ID
-		if task.Outcome == host.OutcomeUnknown {
-			unknown = append(unknown, hostStop{task.Host, task.Outcome, shorten(task.Problem, maxNotes)})
-		} else {
-			known = append(known, hostStop{Host: task.Host, Outcome: task.Outcome})
+		stop := hostStop{task.Host, task.Outcome, shorten(task.Problem, maxNotes)}
+		switch {
+		case task.Outcome == host.OutcomeUnknown:
+			unknown = append(unknown, stop)
+		case task.Problem != "":
+			uninterrupted = append(uninterrupted, stop)
+		default:
+			others = append(others, stop)
 		}
 	}
-	r.Hosts = cutList(append(unknown, known...), resultSize(defaultResultSize).forContent())
+	r.Hosts = cutList(slices.Concat(unknown, uninterrupted, others), resultSize(defaultResultSize).forContent())
 	r.Omitted = len(tasks) - len(r.Hosts)
 	return r, err
 }

@@ -82,6 +82,18 @@ func openLocked(path string, flag, how int) (*os.File, error) {
 	return f, nil
 }
 
+// isHeld reports whether a worker holds the lock on a file. It creates no file.
+func isHeld(path string) (bool, error) {
+	f, err := openLocked(path, os.O_RDONLY, unix.LOCK_SH)
+	switch {
+	case err == nil:
+		return false, f.Close()
+	case errors.Is(err, errLocked):
+		return true, nil
+	}
+	return false, ignoreMissing(err)
+}
+
 func checkStillNamed(f *os.File) error {
 	opened, errOpened := f.Stat()
 	named, errNamed := os.Lstat(f.Name())
@@ -149,6 +161,11 @@ func cleanUpLocks(home, mailbox string) error {
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
+}
+
+// HasTask reports whether a running worker has locked a message, and so would stop its command on request.
+func HasTask(home, mailbox, id string) (bool, error) {
+	return isHeld(lockName{taskLocks, mailbox, id}.pathIn(home))
 }
 
 // IsOwnTask reports whether this process belongs to the command that a worker runs for a message.

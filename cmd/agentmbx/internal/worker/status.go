@@ -9,12 +9,9 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"os"
 	"slices"
 	"sync"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/safefile"
@@ -102,12 +99,8 @@ func List(home string, now time.Time) ([]Status, error) {
 func readStatus(home string, name lockName) (s Status, runs bool, err error) {
 	const maxSize, attempts = 1 << 20, 3
 	path := name.pathIn(home)
-	f, err := openLocked(path, os.O_RDONLY, unix.LOCK_SH)
-	if err == nil {
-		return s, false, f.Close()
-	}
-	if !errors.Is(err, errLocked) {
-		return s, false, ignoreMissing(err)
+	if held, err := isHeld(path); !held {
+		return s, false, err
 	}
 	for range attempts { // the worker may be writing
 		data, err := safefile.Read(path, maxSize)

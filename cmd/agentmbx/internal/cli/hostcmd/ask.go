@@ -183,6 +183,9 @@ func (c *stopCommand) run(ctx context.Context, view host.View, ids []string, f *
 func describeStop(task host.TaskStop) string {
 	switch task.Outcome {
 	case host.OutcomeStopped:
+		if task.Problem != "" {
+			return "stopped on " + task.Host + ", but " + task.Problem
+		}
 		return "stopped on " + task.Host
 	case host.OutcomeFinished:
 		return "had already finished on " + task.Host

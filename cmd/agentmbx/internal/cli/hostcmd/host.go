@@ -103,6 +103,7 @@ func (f *homeFlag) withHost(ctx context.Context, log *slog.Logger, fn func(h *ho
 	}
 	o.Log = log
 	o.IsOwnTask = func(mailbox, id string) (bool, error) { return worker.IsOwnTask(o.Home, mailbox, id) }
+	o.CanInterrupt = func(mailbox, id string) (bool, error) { return worker.HasTask(o.Home, mailbox, id) }
 	if f.reportsWaits() {
 		o.OnLockWait = func() { f.cmd.PrintErrln("waiting for another process that is writing to host.db") }
 	}

@@ -1,0 +1,44 @@
+package e2e
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/host"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+)
+
+func TestStopReportsAnAgentThatItCannotInterrupt(t *testing.T) {
+	t.Parallel()
+	const problem = "its agent was not interrupted"
+	home, work := homesOnRelay(t, serve(t, t.TempDir()))
+	c := connectMCP(home, "owner")
+	defer c.close()
+	for _, recipient := range []*homeDir{home, work} {
+		recipient.run("mailbox", "add", "worker")
+		send := func() string {
+			return strings.Fields(home.run("send", "worker@"+recipient.name, "--subject", "s", "--body", "b", "--wait-sent"))[0]
+		}
+		stop := func(id string, flags ...string) commandResult {
+			got := runToEnd(t, home.command(append([]string{"cancel", id, "--stop", "--yes", "--timeout", testkit.Timeout.String()}, flags...)...))
+			got.want(t, 0, "stopped")
+			return got
+		}
+		problemOf := func(id string) string {
+			return decode[struct{ Tasks []host.TaskStop }](t, stop(id, "--json")).Tasks[0].Problem
+		}
+		leased := send()
+		recipient.run("next", "--mailbox", "worker", "--wait")
+		stop(leased).want(t, 0, "stopped on "+recipient.name+", but "+problem)
+		testkit.Contains(t, "the problem of a leased task", problemOf(leased), problem)
+		text, _ := c.try("mbx_stop", `{"id":"`+leased+`"}`)
+		testkit.Contains(t, "mbx_stop", text, `"outcome":"stopped","problem":"`+problem)
+
+		worker := recipient.startWork("echo hanging >&2; exec sleep 1000")
+		running := send()
+		worker.WaitForText("hanging", 1)
+		testkit.Equal(t, "the problem of a running worker's task", problemOf(running), "")
+		worker.WaitForText("task stopped", 1)
+		worker.Stop()
+	}
+}
