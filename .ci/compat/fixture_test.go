@@ -20,6 +20,7 @@ const (
 	fixture080  = "testdata/release-72a9489"
 	fixture090  = "testdata/release-fc46857"
 	fixture0100 = "testdata/release-0b70b54"
+	fixture0110 = "testdata/release-eaaec5b"
 )
 
 // writtenAt says when each fixture was complete.
@@ -29,6 +30,7 @@ var writtenAt = map[string]time.Time{
 	fixture080:  time.Date(2026, 12, 30, 7, 0, 0, 0, time.UTC),
 	fixture090:  time.Date(2027, 1, 1, 2, 0, 0, 0, time.UTC),
 	fixture0100: time.Date(2027, 1, 2, 18, 48, 0, 0, time.UTC),
+	fixture0110: time.Date(2027, 1, 4, 19, 31, 0, 0, time.UTC),
 }
 
 // A fixture is a sandbox with a copy of the data that a release wrote.

@@ -2,6 +2,7 @@ package compat
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -43,7 +44,7 @@ func checkInterop(t *testing.T, release build) {
 			}
 			exchange(t, alpha, beta, sync)
 			exchange(t, beta, alpha, sync)
-			if tt.alpha == current && tt.beta == release {
+			if tt.alpha == current && slices.Contains(releases[:v0110], tt.beta) {
 				checkUnansweredRequest(t, alpha, beta, sync)
 			}
 			for _, h := range []host{alpha, beta} {

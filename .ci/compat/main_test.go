@@ -19,13 +19,14 @@ import (
 )
 
 // releaseCommit is the latest release. .ci/make/bench.mk reads this line.
-const releaseCommit = "0b70b540416c76c8d2c0a64f138fbabb498b2a49"
+const releaseCommit = "eaaec5b66a2b50ca1277380a594b36f28c3a4e1e"
 
 var earlierCommits = []string{
 	"74d8a6326e1cc60fba6088fe65dbd98c26e75ad4",
 	"5955e4d21025156c0e492d14fb749c489f84226a",
 	"72a94897e72d9ebc7555cc9f98e357600e82dd89",
 	"fc46857dbf52144472ac3dde5e889f973e834589",
+	"0b70b540416c76c8d2c0a64f138fbabb498b2a49",
 }
 
 // A build is one version of agentmbx: its source tree and its binary.
@@ -44,6 +45,7 @@ const (
 	v080
 	v090
 	v0100
+	v0110
 )
 
 func TestMain(m *testing.M) {

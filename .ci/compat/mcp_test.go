@@ -152,6 +152,10 @@ func converse(t *testing.T, b build) *conversation {
 	c.makeMistakes(lead)
 	c.sendLargeMail(lead, tester)
 	c.reportProgress(lead, tester)
+	if !slices.Contains(releases[:v0110], b) {
+		c.stopTasks(lead, tester)
+		c.listMailboxes(lead, newHost(t, b, "beta"), daemon)
+	}
 	return c
 }
 
@@ -244,6 +248,26 @@ func (c *conversation) reportProgress(lead, tester *mcpClient) {
 	c.wait("wait after a progress note", lead, task, 40)
 	c.call("late answer", tester, "mbx_reply", `{"id":%q,"body":"Passed."}`, task)
 	c.wait("take the late answer", lead, task, 1)
+}
+
+func (c *conversation) stopTasks(lead, tester *mcpClient) {
+	task := c.call("send a task to stop", lead, "mbx_send", `{"to":["tester"],"subject":"Stop","body":"Please test.","kind":"task"}`)
+	c.call("stop", lead, "mbx_stop", `{"id":%q}`, task)
+	c.call("repeat the stop", lead, "mbx_stop", `{"id":%q}`, task)
+	c.wait("take the reply of a stop", lead, task, 1)
+
+	task = c.call("send a task to finish", lead, "mbx_send", `{"to":["tester"],"subject":"Finish","body":"Please test.","kind":"task"}`)
+	answer := c.call("answer before a stop", tester, "mbx_reply", `{"id":%q,"body":"Passed."}`, task)
+	c.call("stop a finished task", lead, "mbx_stop", `{"id":%q}`, task)
+	c.call("stop an answer", tester, "mbx_stop", `{"id":%q}`, answer)
+}
+
+func (c *conversation) listMailboxes(lead *mcpClient, peer host, daemon server) {
+	peer.run("join", daemon.addr, textAt(c.json("pair"), "token"), "--addr", peer.startDaemon().addr)
+	c.call("mailboxes of a peer", lead, "mbx_mailboxes", `{"host":"beta","timeout_seconds":45}`)
+	c.call("mailboxes of an unknown host", lead, "mbx_mailboxes", `{"host":"nowhere"}`)
+	peer.run("mailbox listing off")
+	c.call("mailboxes of a peer that declines", lead, "mbx_mailboxes", `{"host":"beta","timeout_seconds":45}`)
 }
 
 // call records a tool's response as a step, and returns the result's ID. format gives the arguments as JSON.

@@ -136,7 +136,7 @@ func TestReleasesShareAHomeWithWorkers(t *testing.T) {
 }
 
 // A release that does not know tokens for backups takes one for read-only, and keeps it as it is.
-func TestLatestReleaseTakesABackupTokenForReadOnly(t *testing.T) {
+func TestOlderReleaseTakesABackupTokenForReadOnly(t *testing.T) {
 	t.Parallel()
 	s := newSandbox(t, current).with("MBX_ADMIN_LISTEN=127.0.0.1:0")
 	old := s.with()
@@ -144,18 +144,23 @@ func TestLatestReleaseTakesABackupTokenForReadOnly(t *testing.T) {
 	wantExitCodes := func(relay server, backup int) {
 		t.Helper()
 		defer relay.stop()
-		for _, client := range []*sandbox{s, old} {
-			for line, want := range map[string]int{"relay admin queues": 0, "relay backup": backup, "relay rotate-epoch": 3} {
-				cmd := client.command(line, "--url", relay.adminURL(), "--token-file", "cron.token")
-				if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != want {
-					t.Errorf("%s: got %s, %s; want exit code %d", line, cmd.ProcessState, out, want)
-				}
-			}
-		}
+		s.wantCronExitCodes(relay.adminURL(), backup)
+		old.wantCronExitCodes(relay.adminURL(), backup)
 	}
 	relay := s.startRelay()
 	s.run("relay admin tokens create cron --backups --out cron.token")
 	wantExitCodes(relay, 0)
 	wantExitCodes(old.startRelay(), 3)
 	wantExitCodes(s.startRelay(), 0)
+}
+
+// wantCronExitCodes requires that cron.token may read, but not change the relay. backup is the exit code of a backup.
+func (s *sandbox) wantCronExitCodes(adminURL string, backup int) {
+	s.t.Helper()
+	for line, want := range map[string]int{"relay admin queues": 0, "relay backup": backup, "relay rotate-epoch": 3} {
+		cmd := s.command(line, "--url", adminURL, "--token-file", "cron.token")
+		if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != want {
+			s.t.Errorf("%s: got %s, %s; want exit code %d", line, cmd.ProcessState, out, want)
+		}
+	}
 }

@@ -44,9 +44,7 @@ func TestStoredRestoreIsNotRepeated(t *testing.T) {
 			t.Parallel()
 			d := newTeam(t)
 			if tt.forget {
-				db := openDatabase(t, d.dir, "relay/relay.db")
-				_, err := db.Exec("DELETE FROM state WHERE name = 'restored_paths'")
-				check(t, errors.Join(err, db.Close()))
+				d.edit("relay/relay.db", "DELETE FROM state WHERE name = 'restored_paths'")
 			}
 			d.env = append(d.env, "MBX_RELAY_RESTORE_FROM="+tt.value, "MBX_RELAY_RESTORE_FORCE=1")
 			d.expectObserved("relay", d.start().get("/v2/relay/info"))
