@@ -130,11 +130,7 @@ func (c *Client) Quotas(ctx context.Context, s relay.QuotaSubject) (admin.Quotas
 }
 
 func (c *Client) SetQuota(ctx context.Context, a admin.SetQuotaAction) (admin.QuotaResult, error) {
-	r, err := invoke(ctx, c, setQuota, a)
-	if a.Hosts != 0 && errors.Is(err, admin.ErrBadRequest) { // an older relay rejects the field
-		err = fmt.Errorf("%w (only relays from 0.10.0 can limit an account's hosts)", err)
-	}
-	return r, err
+	return invoke(ctx, c, setQuota, a)
 }
 
 func (c *Client) UnsetQuota(ctx context.Context, a admin.QuotaAction) (admin.QuotaResult, error) {
@@ -290,6 +286,9 @@ func (c *Client) Runs(ctx context.Context, f admin.RunFilter) ([]jobs.Run, error
 }
 
 func (c *Client) StartJob(ctx context.Context, q jobs.Request) (jobs.Run, error) {
+	if err := c.checkFields(ctx, addedJobArguments, startJob.path, q.Args); err != nil {
+		return jobs.Run{}, err
+	}
 	return invoke(ctx, c, startJob, q)
 }
 

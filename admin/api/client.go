@@ -101,7 +101,7 @@ func invoke[Q, A any](ctx context.Context, c *Client, rt *route[Q, A], q Q) (a A
 	if !definite && isChange(rt.method, path, body) {
 		err = outcomeError{err}
 	}
-	return a, err
+	return a, c.explainBadRequest(ctx, path, body, err)
 }
 
 // fetchJSON sends a request under ctx and decodes the response into out. It uses caller,
@@ -196,15 +196,10 @@ func (c *Client) responseError(resp *http.Response, body []byte) error {
 		return admin.ErrRevokedByRestore
 	}
 	if resp.StatusCode == http.StatusNotFound && failure.Code == "" {
-		return unknownRouteError(failure.Error)
+		return unknownRouteError{resp.Request.Method, resp.Request.URL.Path}
 	}
 	return admin.ErrorOfKind(failure.Code, failure.Error)
 }
-
-// unknownRouteError means that the relay's version lacks a call.
-type unknownRouteError string
-
-func (e unknownRouteError) Error() string { return string(e) }
 
 // unreachableError means that the relay could not be reached, or went away during the call.
 type unreachableError struct{ text string }
@@ -257,7 +252,7 @@ func (c *Client) copyResponse(ctx context.Context, method, path string, body []b
 		if err != nil {
 			return c.transportError(ctx, err)
 		}
-		return c.responseError(resp, b)
+		return c.explainBadRequest(ctx, path, body, c.responseError(resp, b))
 	}
 	if _, err := io.Copy(w, resp.Body); err != nil {
 		return c.transportError(ctx, err)
