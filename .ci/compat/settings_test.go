@@ -20,18 +20,20 @@ func settingsTable(t *testing.T, b build) [][]string {
 	return settingsRow.FindAllStringSubmatch(readFile(t, s.dir, "settings.md"), -1)
 }
 
-// TestSettings compares the keys and variables in each binary's table of settings.
+// settingNames returns the keys and variables in a binary's table of settings.
+func settingNames(t *testing.T, b build) set {
+	found := set{}
+	for _, row := range settingsTable(t, b) {
+		for _, name := range codeSpan.FindAllString(row[1], -1) {
+			found[strings.Trim(name, "`")] = true
+		}
+	}
+	return found
+}
+
 func TestSettings(t *testing.T) {
 	t.Parallel()
-	requireKept(t, 110, func(b build) set {
-		found := set{}
-		for _, row := range settingsTable(t, b) {
-			for _, name := range codeSpan.FindAllString(row[1], -1) {
-				found["setting "+name] = true
-			}
-		}
-		return found
-	})
+	requireKept(t, 110, func(b build) set { return settingNames(t, b) })
 }
 
 // TestVariables also covers the variables that are not relay settings.

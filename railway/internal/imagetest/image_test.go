@@ -34,11 +34,16 @@ func TestRailwayImage(t *testing.T) {
 	o.step("lost volume", o.loseVolume)
 }
 
+const newVariablesSection = "Remove the variables of 0.11.0"
+
 // The hosts stay on 0.9.0.
 func TestRailwayImageUpgrade(t *testing.T) {
 	o := newOwner(t)
-	old := suiteVariable(t, "MBX_TEST_RELEASE")
-	oldCommit := o.release(old, filepath.Join(old, "bin/agentmbx"))
+	commitRelease := func(variable string) string {
+		source := suiteVariable(t, variable)
+		return o.release(source, filepath.Join(source, "bin/agentmbx"))
+	}
+	oldCommit := commitRelease("MBX_TEST_RELEASE")
 	o.editConfig()
 	oldGuide := o.guide
 	blocks := oldGuide.blocks(t, "Deploy a relay", 6)
@@ -51,8 +56,8 @@ func TestRailwayImageUpgrade(t *testing.T) {
 	testkit.Equal(t, "version", before.Version, "0.9.0")
 	o.hosts = startHosts(t)
 	oldBackup := o.backUpThenChange()
-	latest := suiteVariable(t, "MBX_TEST_LATEST_RELEASE")
-	latestCommit := o.release(latest, filepath.Join(latest, "bin/agentmbx"))
+	commit0100 := commitRelease("MBX_TEST_RELEASE_0100")
+	latestCommit := commitRelease("MBX_TEST_LATEST_RELEASE")
 	o.release(repository, testkit.Program(t))
 
 	o.step("upgrade", func() { o.upgrade() })
@@ -68,9 +73,18 @@ func TestRailwayImageUpgrade(t *testing.T) {
 		o.set("REMOTE", o.find(`"rollback": "(.+)"`, o.run("railway ssh -- agentmbx relay log --op restore --json")))
 		o.run(restore)
 	})
-	o.step("return to 0.10.0", func() {
+	o.step("return to 0.11.0", func() {
+		o.run("railway variable set MBX_BACKUP_KEEP_DAILY=7 MBX_RELAY_LIMIT_MAX_STREAM_S=60 --skip-deploys")
 		o.set("COMMIT", latestCommit)
 		o.failHalfWay(o.guide.blocks(o.t, "Return to the same schema", 1)[0])
+		o.follow("Return to the same schema", 1)
+		testkit.Equal(o.t, "version", o.takeSnapshot().Version, "0.11.0")
+		o.run("agentmbx relay status --context railway") // the admin domain stays on
+	})
+	o.step("upgrade from 0.11.0", func() { o.upgrade() })
+	o.step("return to 0.10.0", func() {
+		o.set("COMMIT", commit0100)
+		o.follow(newVariablesSection, 1)
 		o.follow("Return to the same schema", 1)
 		testkit.Equal(o.t, "version", o.takeSnapshot().Version, "0.10.0")
 	})
@@ -110,6 +124,7 @@ func (o *owner) returnToOlderSchema() {
 	o.backUpThenChange()
 	o.waitForStatus("revocations up to date")
 	before := o.takeSnapshot()
+	o.follow(newVariablesSection, 1)
 	o.follow("Return to an older schema", 1)
 	o.checkRestored(before)
 	testkit.Equal(o.t, "version", o.takeSnapshot().Version, "0.9.0")

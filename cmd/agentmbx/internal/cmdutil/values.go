@@ -42,7 +42,7 @@ func ShortAgeWarning(name string, age time.Duration) string {
 	if age <= 0 || age >= time.Hour {
 		return ""
 	}
-	return fmt.Sprintf("%s is only %s, and what is older is deleted: m means minutes, so write 3 months as 3mo or 90d", name, display.Duration(age))
+	return fmt.Sprintf("%s is only %s, and what is older is deleted: m means minutes, so write 3 months as 90d", name, display.Duration(age))
 }
 
 // WarnOfShortAge prints the [ShortAgeWarning] of a flag.
