@@ -20,11 +20,10 @@ const (
 	opCopy           = "`.backup` alone"
 )
 
-// backupTargets lists the operations with their largest wanted ratio to release 0.10.0, or 0.
-var backupTargets = []struct {
-	operation string
-	limit     float64
-}{{opOutage, 0.1}, {opRestoreRunning, 0}, {opRestoreStopped, 0.5}, {opDrill, 0.5}, {opBackup, 0.6}, {opVerify, 0.6}, {opCopy, 0}}
+var backupOperations = []string{opOutage, opRestoreRunning, opRestoreStopped, opDrill, opBackup, opVerify, opCopy}
+
+// backupTarget is the largest wanted ratio to the latest release: no slower, apart from noise.
+const backupTarget = 1.1
 
 // BackupRow is one program's cost of one operation of -backups. Figures are medians over rounds.
 type BackupRow struct {
@@ -40,15 +39,15 @@ type BackupRow struct {
 
 // summariseBackups compares the first program with each of the others.
 func summariseBackups(programs []*backupProgram) (rows []BackupRow) {
-	for _, target := range backupTargets {
-		ours := programs[0].costsOf(target.operation)
+	for _, operation := range backupOperations {
+		ours := programs[0].costsOf(operation)
 		for i, p := range programs {
-			c := p.costsOf(target.operation)
+			c := p.costsOf(operation)
 			if len(c) == 0 {
 				continue
 			}
 			row := BackupRow{
-				Operation: target.operation, Program: p.name,
+				Operation: operation, Program: p.name,
 				Seconds:    spread(len(c), func(n int) float64 { return c[n].wall.Seconds() }).Median,
 				CPUSeconds: spread(len(c), func(n int) float64 { return c[n].cpu.Seconds() }).Median,
 				PeakMiB:    spread(len(c), func(n int) float64 { return float64(c[n].peak >> 20) }).Median,
@@ -57,7 +56,7 @@ func summariseBackups(programs []*backupProgram) (rows []BackupRow) {
 				row.Ratio = new(spread(len(c), func(n int) float64 { return ours[n].wall.Seconds() / c[n].wall.Seconds() }))
 				row.CPURatio = spread(len(c), func(n int) float64 { return ours[n].cpu.Seconds() / max(c[n].cpu, clockTick).Seconds() }).Median
 				if p.name != sqliteCLI {
-					row.Limit = target.limit
+					row.Limit = backupTarget
 				}
 			}
 			rows = append(rows, row)
@@ -78,7 +77,7 @@ func (p *backupProgram) costsOf(operation string) (list []cost) {
 
 func (r *Report) writeBackups(b *strings.Builder) {
 	fmt.Fprintf(b, "Figures are medians of %s. A ratio is this build's time divided by the row's, in the same round.\n\n", display.Plural(r.Rounds, "round"))
-	b.WriteString("| Operation | Program | Wall s | CPU s | Peak MiB | Wall ratio | CPU ratio | Target against 0.10.0 |\n|---|---|--:|--:|--:|--:|--:|---|\n")
+	b.WriteString("| Operation | Program | Wall s | CPU s | Peak MiB | Wall ratio | CPU ratio | Target against the release |\n|---|---|--:|--:|--:|--:|--:|---|\n")
 	for _, row := range r.Backups {
 		var peak, ratio, cpuRatio, verdict string
 		operation := row.Operation

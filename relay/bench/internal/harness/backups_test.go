@@ -33,17 +33,17 @@ func TestQuickBackupRun(t *testing.T) {
 func TestBackupTargetsApplyToTheRelease(t *testing.T) {
 	took := func(wall, cpu time.Duration) cost { return cost{wall: wall * time.Second, cpu: cpu * time.Second} }
 	report := Report{Rounds: 1, Backups: summariseBackups([]*backupProgram{
-		{name: "this build", rounds: []costs{{opDrill: took(6, 8), opVerify: took(2, 3)}}},
+		{name: "this build", rounds: []costs{{opDrill: took(12, 8), opVerify: took(2, 3)}}},
 		{name: "release", rounds: []costs{{opDrill: took(10, 10), opVerify: took(4, 4)}}},
 		{name: sqliteCLI, rounds: []costs{{opVerify: took(1, 1)}}},
 	})}
 	var out strings.Builder
 	testkit.NoError(t, report.write(&out, false))
 	testkit.Contains(t, "the table", out.String(), `
-| Drill | this build | 6.00 | 8.00 |  |  |  |  |
-|  | release | 10.00 | 10.00 |  | 0.60 | 0.80 | 0.5: missed |
+| Drill | this build | 12.00 | 8.00 |  |  |  |  |
+|  | release | 10.00 | 10.00 |  | 1.20 | 0.80 | 1.1: missed |
 | Verify | this build | 2.00 | 3.00 |  |  |  |  |
-|  | release | 4.00 | 4.00 |  | 0.50 | 0.75 | 0.6: met |
+|  | release | 4.00 | 4.00 |  | 0.50 | 0.75 | 1.1: met |
 |  | sqlite3 | 1.00 | 1.00 |  | 2.00 | 3.00 |  |
 `)
 }
