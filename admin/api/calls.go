@@ -313,7 +313,7 @@ var errNoReplacedCalls = fmt.Errorf("%w: this relay's version cannot list or rem
 
 func (c *Client) ReplacedStores(ctx context.Context) ([]backup.ReplacedStore, error) {
 	list, err := invoke(ctx, c, replacedStores, noArgs{})
-	if errors.As(err, new(unknownRouteError)) {
+	if errors.Is(err, errUnknownRoute) {
 		err = errNoReplacedCalls
 	}
 	return list, err
@@ -321,7 +321,7 @@ func (c *Client) ReplacedStores(ctx context.Context) ([]backup.ReplacedStore, er
 
 func (c *Client) PruneReplaced(ctx context.Context, a admin.PruneReplacedAction) ([]backup.Decision, error) {
 	done, err := invoke(ctx, c, pruneReplaced, a)
-	if errors.As(err, new(unknownRouteError)) {
+	if errors.Is(err, errUnknownRoute) {
 		err = errNoReplacedCalls
 	}
 	return done, err
@@ -332,7 +332,7 @@ var errCannotRestart = fmt.Errorf("%w: RELAY_RUNNING: a relay older than 0.10.0 
 
 func (c *Client) PlanRestore(ctx context.Context, a admin.RestoreAction) (admin.RestoreState, error) {
 	state, err := invoke(ctx, c, planRestore, a)
-	if errors.As(err, new(unknownRouteError)) {
+	if errors.Is(err, errUnknownRoute) {
 		err = errCannotRestart
 	}
 	return state, err

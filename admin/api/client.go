@@ -196,7 +196,7 @@ func (c *Client) responseError(resp *http.Response, body []byte) error {
 		return admin.ErrRevokedByRestore
 	}
 	if resp.StatusCode == http.StatusNotFound && failure.Code == "" {
-		return unknownRouteError{resp.Request.Method, resp.Request.URL.Path}
+		return errUnknownRoute
 	}
 	return admin.ErrorOfKind(failure.Code, failure.Error)
 }

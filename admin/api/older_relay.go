@@ -12,6 +12,8 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 )
 
+var errUnknownRoute = errors.New("this relay's version does not support this feature: upgrade it, and restart it")
+
 // A relay refuses a field that it does not know with the status and code of any bad request, and
 // in the words of its decoder. The client therefore recognises that case by the relay's version.
 
@@ -81,7 +83,7 @@ func (c *Client) checkFields(ctx context.Context, fields []addedField, target st
 func (c *Client) isOlderThan(ctx context.Context, release string) bool {
 	list, err := c.Replicas(ctx)
 	if err != nil {
-		return errors.As(err, new(unknownRouteError)) // only the first release lacks this call
+		return errors.Is(err, errUnknownRoute) // only the first release lacks this call
 	}
 	return slices.ContainsFunc(list, func(r admin.Replica) bool {
 		version := parseVersion(r.Version)
@@ -96,11 +98,4 @@ func parseVersion(text string) []int {
 		return nil
 	}
 	return []int{major, minor, patch}
-}
-
-// unknownRouteError means that the relay's version lacks a call.
-type unknownRouteError struct{ method, path string }
-
-func (e unknownRouteError) Error() string {
-	return fmt.Sprintf("this relay's version does not support this feature (%s %s): upgrade it, and restart it", e.method, e.path)
 }

@@ -82,6 +82,6 @@ func TestFieldsThatARelayIsTooOldFor(t *testing.T) {
 
 func TestRouteThatARelayIsTooOldFor(t *testing.T) {
 	_, err := newRefusingRelay(t).Replicas(t.Context())
-	testkit.Contains(t, "the error", fmt.Sprint(err), "this relay's version does not support this feature (GET /v1/replicas): upgrade it")
+	testkit.Contains(t, "the error", fmt.Sprint(err), "this relay's version does not support this feature: upgrade it")
 	testkit.Equal(t, "its kind", admin.Kind(err), "")
 }
