@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
@@ -61,31 +62,44 @@ func (s *sim) announceMove(h *simHost) {
 	}
 }
 
-// simFaultyHost is a proxy that reaches the relay, but damages requests.
-const simFaultyHost = "faulty.test"
+// faultyHost returns the name of a proxy that reaches the relay, but damages requests. Each fault has
+// its own, because a daemon's check of a URL cannot find a fault that changes between its requests.
+func faultyHost(fault string) string {
+	return strings.ToLower(strings.ReplaceAll(fault, " ", "-")) + ".faulty.test"
+}
 
-func (s *sim) resolves(host string) bool { return host == simFaultyHost || s.serves("http://"+host) }
+// faultOf returns the fault of the proxy at host, or nil.
+func faultOf(host string) proxyFault {
+	for name, fault := range proxyFaults {
+		if faultyHost(name) == host {
+			return fault
+		}
+	}
+	return nil
+}
+
+func (s *sim) resolves(host string) bool { return faultOf(host) != nil || s.serves("http://"+host) }
 
 func (s *sim) proxyRequest(host string, in *http.Request) *http.Request {
-	if host != simFaultyHost {
-		return in
+	if fault := faultOf(host); fault != nil {
+		return fault.apply(in)
 	}
-	return s.fault.apply(in)
+	return in
 }
 
 // announceFaultyMove announces a URL to which no host may switch.
 func (s *sim) announceFaultyMove(h *simHost) {
 	name := pick(s, slices.Sorted(maps.Keys(proxyFaults))...)
 	s.logf("  it %s", name)
-	s.fault, s.announced = proxyFaults[name], false
-	m := s.relay.announce("http://" + simFaultyHost)
+	s.announced = false
+	m := s.relay.announce("http://" + faultyHost(name))
 	s.tick(h)
 	h.wantNoFaultyURL()
 	testkit.Equal(s.t, h.Name()+" is listed as moved", s.relay.hasMoved(m, h.testHost), false)
 }
 
 func (h *simHost) wantNoFaultyURL() {
-	if h.RelayURL() == "http://"+simFaultyHost {
+	if faultOf(strings.TrimPrefix(h.RelayURL(), "http://")) != nil {
 		h.s.t.Errorf("%s has switched to the faulty proxy", h.Name())
 	}
 }

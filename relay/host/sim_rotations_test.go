@@ -46,7 +46,7 @@ func (h *simHost) checkRotation(in *http.Request, out *httptest.ResponseRecorder
 	repeated := response.Reason == wire.ReasonRotationApplied
 	if repeated && slices.Contains(seen.applied, key) {
 		seen.repeats++
-		if seen.repeats > 1 || s.relay.live(h.Key()) && in.URL.Host != simFaultyHost {
+		if seen.repeats > 1 || s.relay.live(h.Key()) && faultOf(in.URL.Host) == nil {
 			s.t.Errorf("step %d: %s sent the rotation to %s, which the relay has", s.steps, h.Name(), key.Fingerprint())
 		}
 	}

@@ -111,10 +111,9 @@ type sim struct {
 	lanWeight     int // how often hosts join the LAN
 	restartWeight int // how often their daemons restart
 
-	url       string     // where the relay is now
-	former    string     // its URL before a move, while that still works
-	announced bool       // its store has the announcement of that move
-	fault     proxyFault // of simFaultyHost
+	url       string // where the relay is now
+	former    string // its URL before a move, while that still works
+	announced bool   // its store has the announcement of that move
 	backups   []simBackup
 }
 
