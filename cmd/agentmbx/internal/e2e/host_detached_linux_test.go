@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -29,16 +30,19 @@ func (h *homeDir) startSessionLeader(script string, log *os.File, isTerminal boo
 	return p
 }
 
-// pipedLog returns a log, what has been written to it, and a channel that reports when no process has it open any more.
-func pipedLog(t *testing.T) (log *os.File, text *testkit.Buffer, closed <-chan error) {
-	reader, log, err := os.Pipe()
-	testkit.NoError(t, err)
-	text, done := &testkit.Buffer{}, make(chan error, 1)
-	go func() {
-		_, err := io.Copy(text, reader)
-		done <- errors.Join(err, reader.Close())
-	}()
-	return log, text, done
+func newLogFile(t *testing.T) *os.File {
+	return testkit.Must(os.OpenFile(filepath.Join(t.TempDir(), "log"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600))
+}
+
+// awaitClosed waits until no process has log open.
+func awaitClosed(t *testing.T, log *os.File) {
+	t.Helper()
+	testkit.WaitUntil(t, "the last process that has the log exits", func() bool {
+		return !slices.ContainsFunc(testkit.Must(filepath.Glob("/proc/[0-9]*/fd/[12]")), func(descriptor string) bool {
+			target, err := os.Readlink(descriptor)
+			return err == nil && target == log.Name()
+		})
+	})
 }
 
 // awaitRequests waits until the server of detachServer has logged several more lines.
@@ -55,17 +59,18 @@ func TestDetachedServerOutlastsItsWorker(t *testing.T) {
 		t.Run(signal.String(), func(t *testing.T) {
 			t.Parallel()
 			h := newHome(t, "home")
-			log, text, closed := pipedLog(t)
+			log := newLogFile(t)
+			countLines := func() int { return strings.Count(string(readFile(t, log.Name())), "request\n") }
 			worker := h.startSessionLeader(detachServer, log, false)
 			h.ask("worker", "finish").want(t, 0, "")
 			testkit.NoError(t, syscall.Kill(-worker.Cmd.Process.Pid, signal)) // the whole group, as for Ctrl-C
 			worker.Wait()
-			logged := strings.Count(text.String(), "request\n")
+			logged := countLines()
 			h.awaitRequests()
-			testkit.WaitUntil(t, "the log goes on", func() bool { return strings.Count(text.String(), "request\n") > logged+10 })
+			testkit.WaitUntil(t, "the log goes on", func() bool { return countLines() > logged+10 })
 
 			testkit.NoError(t, os.Remove(filepath.Join(h.dir, "serve")))
-			testkit.NoError(t, testkit.Receive(t, "the exit of the last process that has the log", closed))
+			awaitClosed(t, log)
 		})
 	}
 }
@@ -73,7 +78,7 @@ func TestDetachedServerOutlastsItsWorker(t *testing.T) {
 func TestDetachedServerOutlastsTheCleanUpAfterItsWorker(t *testing.T) {
 	t.Parallel()
 	h := newHome(t, "home")
-	log, _, _ := pipedLog(t)
+	log := newLogFile(t)
 	worker := h.startSessionLeader(detachServer, log, false)
 	h.run("send", "worker", "--subject", "s", "--body", "hang")
 	testkit.WaitUntil(t, "the server starts", func() bool {
@@ -110,15 +115,35 @@ func TestDetachedServerOutlastsItsWorkersLog(t *testing.T) {
 	}
 }
 
+func TestPipelineEndsWithTheWorker(t *testing.T) {
+	t.Parallel()
+	for _, signal := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
+		h := newHome(t, "home")
+		reader, log, err := os.Pipe()
+		testkit.NoError(t, err)
+		ended := make(chan error, 1)
+		go func() {
+			_, err := io.Copy(io.Discard, reader)
+			ended <- errors.Join(err, reader.Close())
+		}()
+		worker := h.startSessionLeader(detachServer, log, false)
+		h.ask("worker", "finish").want(t, 0, "")
+		worker.Signal(signal)
+		testkit.NoError(t, testkit.Receive(t, fmt.Sprint("the end of the pipe after ", signal), ended))
+		h.awaitRequests()
+		testkit.NoError(t, os.Remove(filepath.Join(h.dir, "serve")))
+	}
+}
+
 func TestWorkerWithoutBackgroundProcessesLeavesNone(t *testing.T) {
 	t.Parallel()
 	for _, signal := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
 		h := newHome(t, "home")
-		log, text, closed := pipedLog(t)
+		log := newLogFile(t)
 		worker := h.startSessionLeader("true", log, false)
 		h.ask("worker", "").want(t, 0, "")
 		worker.Signal(signal)
-		testkit.NoError(t, testkit.Receive(t, fmt.Sprint("the exit of the last process that has the log, after ", signal), closed))
-		testkit.Contains(t, "log", text.String(), "task started")
+		awaitClosed(t, log)
+		testkit.Contains(t, "log", string(readFile(t, log.Name())), "task started")
 	}
 }

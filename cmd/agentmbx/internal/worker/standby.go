@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
 	"syscall"
@@ -22,11 +23,11 @@ type standby struct {
 // A shell needs far less memory than a second agentmbx, and is not killed along with it by name.
 const standbyScript = `trap '' TERM; read -r line; cat <&3 || exec cat <&3 >/dev/null`
 
-// startStandby starts a standby that copies pipe to log, or discards the output if log is nil.
+// startStandby starts a standby that copies pipe to log, or discards the output if it must not keep log open.
 func startStandby(pipe, log *os.File) (*standby, error) {
 	cmd := exec.Command("/bin/sh", "-c", standbyScript, "copy-task-log")
 	cmd.ExtraFiles = []*os.File{pipe}
-	if log != nil {
+	if mayStayOpen(log) {
 		cmd.Stdout = log
 	}
 	// It may live long, so it keeps neither the worker's folder nor its variables, nor its terminal's signals.
@@ -40,6 +41,13 @@ func startStandby(pipe, log *os.File) (*standby, error) {
 		return nil, fmt.Errorf("start a standby reader: %w", err)
 	}
 	return &standby{cmd, lifeline}, nil
+}
+
+// mayStayOpen reports whether log, which may be nil, is a file or a terminal. The reader of a pipe or a
+// socket may be waiting for its end, as a shell does with a pipeline.
+func mayStayOpen(log *os.File) bool {
+	info, err := log.Stat()
+	return err == nil && info.Mode()&(fs.ModeNamedPipe|fs.ModeSocket) == 0
 }
 
 // takeOver makes the standby start copying, and does not wait for it.

@@ -39,7 +39,7 @@ type Worker struct {
 	Stderr  io.Writer        // receives the commands' standard error; it may fail, but must not block for long
 	Now     func() time.Time // nil means time.Now
 
-	// StderrFile, if not nil, receives the standard error of the processes that outlast the worker.
+	// StderrFile, if not nil, receives the standard error of the processes that outlast the worker, unless it is a pipe or a socket.
 	StderrFile *os.File
 
 	problems []string // of the daemon, as last logged
