@@ -345,7 +345,7 @@ func (h *Host) stopDelivery(t *tx, mailbox, id string) (Message, error) {
 // noteForStop returns notInterrupted if an agent has leased a task and will not notice that it is stopped.
 func (h *Host) noteForStop(t *tx, mailbox, id string) (string, error) {
 	lease, err := hostdb.LeaseOn(id, mailbox).Load(t)
-	if err != nil || !lease.Holds(t.Now) || lease.IsDelay {
+	if err != nil || lease.Until == 0 || lease.IsDelay { // an agent may go on after its lease has run out
 		return "", err
 	}
 	if h.opts.CanInterrupt == nil {

@@ -146,15 +146,16 @@ func TestStopTellsWhetherTheTaskHadFinished(t *testing.T) {
 
 func TestStopReportsOnlyAnAgentThatItCannotInterrupt(t *testing.T) {
 	for name, c := range map[string]struct {
-		leased, postponed, expired, hasWorker bool
-		checkErr                              error
-		wantProblem                           bool
+		leased, postponed, expired, released, hasWorker bool
+		checkErr                                        error
+		wantProblem                                     bool
 	}{
 		"not taken":            {},
 		"leased":               {leased: true, wantProblem: true},
 		"with a worker":        {leased: true, hasWorker: true},
 		"waiting for a retry":  {leased: true, postponed: true},
-		"after its lease":      {leased: true, expired: true},
+		"after its lease":      {leased: true, expired: true, wantProblem: true},
+		"given back":           {leased: true, released: true},
 		"after a failed check": {leased: true, checkErr: fs.ErrPermission, wantProblem: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -169,6 +170,9 @@ func TestStopReportsOnlyAnAgentThatItCannotInterrupt(t *testing.T) {
 			}
 			if c.postponed {
 				testkit.Must(reviewer.Postpone(ctx, task, time.Hour))
+			}
+			if c.released {
+				testkit.NoError(t, reviewer.SetLease(ctx, task, 0))
 			}
 			if c.expired {
 				alpha.w.clock.Advance(DefaultLease)
