@@ -205,6 +205,9 @@ func (d *dispatcher) startUpkeep(ctx context.Context) {
 		return report, err
 	}, func(report Report) {
 		d.cancelPass = nil
+		if report.More { // the next portion of a resend follows this one's pass
+			d.nextUpkeep = time.Time{}
+		}
 		if !d.daemon || report != (Report{}) {
 			return
 		}

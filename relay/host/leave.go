@@ -172,6 +172,7 @@ func (x *relayExit) notifyThroughRelay(ctx context.Context) (notified []string, 
 	if err != nil {
 		return nil, err
 	}
+	x.pushLastResends(ctx, paired)
 	x.pushLastReceipts(ctx, paired)
 	peers, err := x.Peers(ctx)
 	if err != nil {

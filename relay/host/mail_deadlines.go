@@ -36,7 +36,13 @@ func (h *Host) enforceDeadlines(ctx context.Context, started int64, report *Repo
 		}
 		return hostdb.AnyDeadlinePassed(t, fetchedUntil)
 	}, func(t *tx) (err error) {
-		if err := errors.Join(hostdb.ResetFutureTimes(t), hostdb.ResendDue(t, fetchedUntil), hostdb.ResendHandedOver(t, fetchedUntil)); err != nil {
+		if err := hostdb.ResetFutureTimes(t); err != nil {
+			return err
+		}
+		if report.More, err = hostdb.ResendDue(t, fetchedUntil); err != nil {
+			return err
+		}
+		if err := hostdb.ResendHandedOver(t, fetchedUntil); err != nil {
 			return err
 		}
 		if report.Unconfirmed, err = h.expireUnconfirmed(t, fetchedUntil); err != nil {

@@ -17,6 +17,7 @@ func (e *relayError) mayHideRestore() bool { return !e.retry.Declined && !e.push
 
 // recordOutage stores the start of an outage, unless an earlier one has not led to a resend yet.
 func (rt *relayTransport) recordOutage(ctx context.Context, url string) error {
+	defer rt.doubts.Add(1) // a session that has opened since the failure came too early for the resend
 	return rt.db.WriteIf(ctx, func(t *tx) (bool, error) {
 		since, err := hostdb.OutageSince(t)
 		return since == 0, err
@@ -75,6 +76,7 @@ func (s *session) resendAfterOutage(ctx context.Context, startID string) error {
 				return err
 			}
 		}
-		return hostdb.ResendAfterOutage(t, since, restarted)
+		previous := s.transport.resentAt.Swap(t.Now)
+		return hostdb.ResendAfterOutage(t, hostdb.Outage{Since: since, Restarted: restarted, Previous: previous})
 	})
 }

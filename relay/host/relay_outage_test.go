@@ -100,8 +100,18 @@ func TestMailLostToASnapshotIsResent(t *testing.T) {
 		"a connection goes silent": func(p idlePair, goBack func()) {
 			goBack()
 			p.link.change(func() { p.link.dropAfter = time.Millisecond })
-			p.pass(maxPollWait)
+			p.pass(2 * maxPollWait) // the poll may end first, at a random time
 			p.link.change(func() { p.link.dropAfter = 0 })
+		},
+		"a reset follows another after the same time": func(p idlePair, goBack func()) {
+			p.endPolls()
+			p.pass(20 * time.Second)
+			p.link.cutRequests()
+			p.pass(20 * time.Second)
+			_, _, items := p.link.takeCounts()
+			testkit.Equal(p.t, "items pushed again", items, 3)
+			goBack()
+			p.link.cutRequests()
 		},
 		"a harmless outage comes first": func(p idlePair, goBack func()) {
 			testkit.Equal(p.t, "items pushed again", p.refuseFor(5*time.Second, 502, ""), 3)
@@ -115,7 +125,7 @@ func TestMailLostToASnapshotIsResent(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withIdlePair(t, func(t *testing.T, p idlePair) {
 				outage(p, p.sendAfterASnapshot(true))
-				p.within(30*time.Second, "the lost mail is resent", func() bool { return p.relay.queued(p.beta) == 3 })
+				p.within(time.Minute, "the lost mail is resent", func() bool { return p.relay.queued(p.beta) == 3 })
 			})
 		})
 	}
@@ -149,7 +159,7 @@ func TestNewStartIDMakesAHostResend(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withIdlePair(t, func(t *testing.T, p idlePair) {
 				restart(p, p.sendAfterASnapshot(false))
-				p.within(maxPollWait+pollGrace, "the lost mail is resent", func() bool { return p.relay.queued(p.beta) == 3 })
+				p.within(15*time.Second, "the lost mail is resent", func() bool { return p.relay.queued(p.beta) == 3 })
 			})
 		})
 	}
@@ -189,7 +199,7 @@ func TestLastingFaultsCauseFewResends(t *testing.T) {
 		most       int // resends of each message in half an hour
 	}{
 		"a proxy cuts every poll":    {func(p idlePair) { p.link.change(func() { p.link.cutAfter = 15 * time.Second }) }, 2},
-		"a proxy rejects every poll": {func(p idlePair) { p.link.change(func() { p.link.rejectsPolls = true }) }, 1},
+		"a proxy rejects every poll": {func(p idlePair) { p.link.change(func() { p.link.rejectsPolls = true }) }, 2},
 		"a proxy rejects every pull": {func(p idlePair) { p.refuse(403, "", "", pullRoute) }, 1},
 		"the relay's disk is full": {func(p idlePair) {
 			p.refuse(503, "STORE_FULL", "", pushRoute)
@@ -215,4 +225,82 @@ func TestLastingFaultsCauseFewResends(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestFailingNetworkRepeatsReceiptsRarely(t *testing.T) {
+	withIdlePair(t, func(t *testing.T, p idlePair) {
+		p.pass(15 * time.Minute)
+		task := p.beta.send(p.alpha, "task")
+		p.pass(time.Second)
+		testkit.Must(p.alpha.Ack(t.Context(), "reviewer", task, "", ""))
+		p.pass(time.Minute)
+		p.stop[p.beta]()
+		p.link.takeCounts()
+		for i := range 12 {
+			p.link.cutRequests()
+			p.pass(time.Duration(11+i%2*8) * time.Second)
+		}
+		_, _, items := p.link.takeCounts()
+		testkit.Equal(t, "pushes of the receipt in three minutes", items, 2)
+	})
+}
+
+// sendBacklog leaves several portions of unconfirmed mail at the relay.
+func sendBacklog(from, to *testHost) (count int) {
+	for count = 0; count < 20; count++ {
+		from.sendBytes(40_000, "reviewer@"+to.Name())
+	}
+	testkit.Must(from.Once(from.w.t.Context()))
+	testkit.Equal(from.w.t, "items at the relay", from.w.relay.queued(to), count)
+	return count
+}
+
+func TestResendDoesNotHoldUpNewMail(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := relayOnlyPair(w)
+	backlog := sendBacklog(alpha, beta)
+	w.relay.Stop()
+	w.relay.Start()
+	alpha.tick()
+	msg := alpha.send(beta, "new")
+	if got := alpha.tick().Relay.Accepted; got < 2 || got > backlog/3+1 {
+		t.Errorf("got %d messages in the next pass; want the new one and a portion of the other %d", got, backlog)
+	}
+	testkit.Equal(t, "state", alpha.routeState(msg), "relay-accepted")
+}
+
+func TestEveryPortionOfAResendFollows(t *testing.T) {
+	t.Run("once", func(t *testing.T) {
+		w := newWorld(t)
+		alpha, beta := relayOnlyPair(w)
+		copyBack := w.relay.snapshot()
+		alpha.tick()
+		backlog := sendBacklog(alpha, beta)
+		copyBack()
+		testkit.Must(alpha.Once(t.Context()))
+		testkit.Equal(t, "items at the relay", w.relay.queued(beta), backlog)
+	})
+	t.Run("leave", func(t *testing.T) {
+		w := newWorld(t)
+		alpha, beta := relayOnlyPair(w)
+		copyBack := w.relay.snapshot()
+		alpha.tick()
+		backlog := sendBacklog(alpha, beta)
+		copyBack()
+		alpha.wantLeave(false, EnrolmentEnded)
+		testkit.Equal(t, "items at the relay, with the notice", w.relay.queued(beta), backlog+1)
+	})
+}
+
+func TestDaemonResendsItsPortionsWithoutAPause(t *testing.T) {
+	withIdlePair(t, func(t *testing.T, p idlePair) {
+		goBack := p.sendAfterASnapshot(false)
+		for range 20 {
+			p.alpha.sendBytes(40_000, "reviewer@beta")
+		}
+		p.pass(10 * time.Second)
+		p.restartRelay(time.Second, func() { p.relay.Start(); goBack() })
+		p.within(15*time.Second, "the resend begins", func() bool { return p.relay.queued(p.beta) > 0 })
+		p.within(simInstant, "the resend ends", func() bool { return p.relay.queued(p.beta) == 23 })
+	})
 }

@@ -35,8 +35,8 @@ type streamState struct {
 	limitUntil time.Time
 	dropped    bool // no poll has lasted its full time since one was dropped in silence
 
-	wasCut   bool
 	cutAfter time.Duration // how long the last poll lasted that was cut
+	sameCuts int           // how many cuts in a row came after about that time
 
 	infoTag string // of the last page
 	last    pollRecord
@@ -93,11 +93,14 @@ func (st *streamState) recordFailure() {
 }
 
 // recordCut shortens later polls, because the last one failed although the relay is up. It reports whether a
-// proxy's limit explains the failure, which it does if the previous cut came after the same time.
+// proxy's limit explains the failure, which it does if the two previous cuts came after the same time.
 func (st *streamState) recordCut() (explained bool) {
 	p := st.last
-	explained = st.wasCut && (p.lasted-st.cutAfter).Abs() <= cutTolerance
-	st.wasCut, st.cutAfter = true, p.lasted
+	if (p.lasted - st.cutAfter).Abs() > cutTolerance {
+		st.sameCuts = 0
+	}
+	st.cutAfter = p.lasted
+	st.sameCuts++
 	passed, silent := p.lasted, p.lasted-p.lastAfter > p.query.Wait+pollGrace
 	if silent { // the proxy's limit came before the next keep-alive, and the rest was this host's timeout
 		passed = p.lastAfter
@@ -109,7 +112,7 @@ func (st *streamState) recordCut() (explained bool) {
 		st.setLimit(max((p.query.Wait / 2).Truncate(time.Second), minPollWait))
 	}
 	st.dropped = st.dropped || silent
-	return explained
+	return st.sameCuts > 2
 }
 
 func (st *streamState) setLimit(limit time.Duration) {

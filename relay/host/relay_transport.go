@@ -46,8 +46,9 @@ type relayTransport struct {
 	// mail straight to its peers' jobs. A pass in which only a push failed does not set it.
 	unreachable atomic.Bool
 
-	doubts  atomic.Uint64 // counts the reasons to ask for the relay's info again; see hasCurrentInfo
-	unacked atomic.Int64  // receipts that are stored and wait for a later ack
+	doubts   atomic.Uint64 // counts the reasons to ask for the relay's info again; see hasCurrentInfo
+	unacked  atomic.Int64  // receipts that are stored and wait for a later ack
+	resentAt atomic.Int64  // when this process last resent after an outage, or 0
 
 	offered   atomic.Pointer[string]         // what syncOffers last published
 	challenge atomic.Pointer[enrolChallenge] // of an enrolment that was rate-limited

@@ -60,17 +60,28 @@ func requeueReceiptsAt(t *Tx, due, where string, args ...any) error {
 		SELECT msg, recipient, seq, fold, wire, ?1, `+due+`, 1 FROM receipts_sent WHERE `+where+` ON CONFLICT DO NOTHING`, append([]any{t.Now}, args...)...)
 }
 
-// ResendDue queues the mail and receipts whose resend time has come.
-func ResendDue(t *Tx, fetchedUntil int64) error {
-	_, err := requeue(t, "state_at + resend_after <= ?2 AND (deadline >= ?2 OR (SELECT at FROM messages WHERE id = msg) > ?1 - ?3)",
-		"resends + 1", fetchedUntil, RedeliverFor.Milliseconds())
+// resendPortion is how many sealed bytes ResendDue queues at a time. The relay probably still has that
+// mail, so new mail must not wait behind all of it.
+const resendPortion = 512 << 10
+
+// ResendDue queues the receipts, and a portion of the mail, whose resend time has come. It reports
+// whether more mail is due. Mail that is past its deadline is all queued, because it would be given up next.
+func ResendDue(t *Tx, fetchedUntil int64) (more bool, err error) {
+	const due = "state_at + resend_after <= ?2 AND (deadline >= ?2 OR (SELECT at FROM messages WHERE id = msg) > ?1 - ?3)"
+	const portion = `SELECT msg, fold FROM (SELECT msg, fold,
+		total(length(wire)) OVER (ORDER BY msg, fold ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS earlier
+		FROM relay_sent LEFT JOIN wires USING (msg, fold) WHERE state = 'relay-accepted' AND ` + due + ") WHERE earlier < ?4"
+	_, err = requeue(t, due+" AND (deadline < ?2 OR (msg, fold) IN ("+portion+"))", "resends + 1", fetchedUntil, RedeliverFor.Milliseconds(), resendPortion)
 	if err != nil {
-		return err
+		return false, err
 	}
 	if err := RequeueReceipts(t, "resend_at <= ?2", fetchedUntil); err != nil {
-		return err
+		return false, err
 	}
-	return t.Exec("UPDATE receipts_sent SET resend_at = NULL WHERE resend_at <= ?", fetchedUntil)
+	if err := t.Exec("UPDATE receipts_sent SET resend_at = NULL WHERE resend_at <= ?", fetchedUntil); err != nil {
+		return false, err
+	}
+	return t.Exists("SELECT 1 FROM relay_sent WHERE state = 'relay-accepted' AND "+due, t.Now, fetchedUntil, RedeliverFor.Milliseconds())
 }
 
 // resendEarlier brings forward the resend of unconfirmed mail that was sent to a host
@@ -86,20 +97,41 @@ func resendEarlier(t *Tx, msg, hostID string) error {
 // without noticing. In that case the relay keeps its epoch.
 const unnoticedRestore = 10 * time.Minute
 
-// outageResendStep is the unit of the delays with which ResendAfterOutage repeats a resend.
-const outageResendStep = 15 * time.Second
+// The delays with which ResendAfterOutage repeats a resend.
+const (
+	outageResendStep    = 15 * time.Second
+	outageReceiptsDelay = 2 * time.Minute
+)
 
-// ResendAfterOutage resends the mail and receipts that the relay may have lost in an outage that
-// began at since, and deletes the record of that outage.
+// Outage describes the reason for a resend.
+type Outage struct {
+	Since     int64 // the last contact before it
+	Restarted bool  // the relay's start ID has changed
+	Previous  int64 // when the last such resend was, or 0 if that is unknown
+}
+
+// ResendAfterOutage resends the mail and receipts that the relay may have lost in an outage, and
+// deletes the record of that outage.
 //
 // A network that keeps failing must not cause a resend each time, so the delay after a message's last
-// push grows: 0, 15, 45 and 105 seconds, and so on. A restart of the relay resets it.
-func ResendAfterOutage(t *Tx, since int64, restarted bool) error {
-	from := min(since, t.Now) - unnoticedRestore.Milliseconds()
-	err := t.Exec(`UPDATE relay_sent SET resend_after = iif(?2, 0, min(resend_after, ?3 * ((1 << min(resends, 10)) - 1))), resends = iif(?2, 0, resends)
+// push grows: 0, 15, 45 and 105 seconds, and so on. Receipts wait two minutes if the previous resend
+// may have covered them. After a restart of the relay, neither delay applies.
+func ResendAfterOutage(t *Tx, o Outage) error {
+	from := min(o.Since, t.Now) - unnoticedRestore.Milliseconds()
+	// A first resend is due in the past, so that it does not wait for the keep-alive of a poll that has just begun.
+	err := t.Exec(`UPDATE relay_sent SET resends = iif(?2, 0, resends),
+		resend_after = iif(?2 OR resends = 0, ?1 - state_at, min(resend_after, ?3 * ((1 << min(resends, 10)) - 1)))
 		WHERE state = 'relay-accepted' AND state_at + resend_after >= ?1 AND state_at >= ?1 AND (resends = 0 OR accepted_at >= ?1)`,
-		from, restarted, outageResendStep.Milliseconds())
-	return errors.Join(err, RequeueReceipts(t, "resend_at >= ?2", from+FirstResend.Milliseconds()), deleteFact(t, relayOutageFact))
+		from, o.Restarted, outageResendStep.Milliseconds())
+	if err != nil {
+		return err
+	}
+	var delay time.Duration
+	if o.Previous >= from && !o.Restarted {
+		delay = outageReceiptsDelay
+	}
+	err = requeueReceiptsAt(t, "?1 + ?3", "resend_at >= ?2", from+FirstResend.Milliseconds(), delay.Milliseconds())
+	return errors.Join(err, deleteFact(t, relayOutageFact))
 }
 
 // OutageSince returns when the first outage since the last ResendAfterOutage began, or 0.
