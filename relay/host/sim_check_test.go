@@ -29,8 +29,8 @@ type simMail struct {
 	mayBeLate      bool // a restore may have lost it, or it was too large for the link
 
 	discarded   bool  // by the relay's operator
-	receiptLost bool  // its receipt was discarded
-	noticeLost  bool  // the relay or the sender was restored after the discard
+	receiptLost bool  // its receipt was discarded, or could not leave for 72 hours
+	noticeLost  bool  // the relay or the sender was restored after the discard, or an expiry had used up its one notice
 	cancelled   Stage // by the sender, at this stage
 	stopped     bool  // the sender has shown one of those
 }
@@ -92,6 +92,19 @@ func (s *sim) excuseLargeMail(h *simHost) {
 		if m.from == h && len(m.body) >= 2000 {
 			m.mayBeLate = true
 		}
+	}
+}
+
+// excuseStuckReceipts runs before h sends. On a faulty link, it gives up on the receipts that are too old.
+func (s *sim) excuseStuckReceipts(h *simHost) {
+	if s.steps >= h.linkFaultsEnd() {
+		return
+	}
+	stuck := testkit.Must(hostdb.ReadValue(s.t.Context(), h.db, func(t *tx) ([]string, error) {
+		return hostdb.Column[string](t, "SELECT msg FROM receipts_out WHERE queued_at < ?", t.Now-hostdb.OutboxLife.Milliseconds())
+	}))
+	for _, m := range s.mail {
+		m.receiptLost = m.receiptLost || m.to == h && slices.Contains(stuck, m.id)
 	}
 }
 

@@ -51,7 +51,10 @@ func (h *simHost) checkRotation(in *http.Request, out *httptest.ResponseRecorder
 		}
 	}
 	seen.applied = slices.DeleteFunc(seen.applied, func(k wire.PublicKey) bool { return k == key })
-	if !responseLost && (repeated || out.Code == http.StatusOK) {
+	// A key that has mail but no enrolment may rotate. Its host then searches, and repeats what follows the search's end.
+	stillUnknown := out.Code == http.StatusOK && key == h.Key() && !s.relay.live(key)
+	applied := repeated || out.Code == http.StatusOK
+	if applied && !responseLost && !stillUnknown {
 		seen.applied = append(seen.applied, key)
 	}
 }

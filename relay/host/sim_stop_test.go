@@ -1,8 +1,8 @@
 package host
 
 import (
-	"bytes"
 	"context"
+	"regexp"
 	"slices"
 
 	"github.com/agentmbx/agentmbx/relay"
@@ -15,13 +15,15 @@ func (s *sim) discardMail(h *simHost) {
 	s.relay.changeMailOf(h.testHost, relay.MailDiscard)
 	for _, m := range s.mail {
 		m.discarded = m.discarded || m.from == h && s.relay.loggedDiscard(m.id)
+		m.noticeLost = m.noticeLost || m.from == h && s.relay.loggedDiscard(relay.NoticeBefore+`"[^\]]*"`+m.id)
 		m.receiptLost = m.receiptLost || m.to == h && s.relay.loggedDiscard("receipt:"+m.id)
 	}
 }
 
-func (r *testRelay) loggedDiscard(idPrefix string) bool {
+// loggedDiscard reports whether the log entry of the last discard has a string that begins with a pattern.
+func (r *testRelay) loggedDiscard(pattern string) bool {
 	entries := testkit.Must(storeio.View(context.Background(), r.Store, func(v store.Reader) ([]store.Op, error) { return v.Log("discard", 0, 1) }))
-	return len(entries) > 0 && bytes.Contains(entries[0].Receipt, []byte(`"`+idPrefix))
+	return len(entries) > 0 && regexp.MustCompile(`"`+pattern).Match(entries[0].Receipt)
 }
 
 func (s *sim) cancelMail(h *simHost) {

@@ -314,6 +314,7 @@ func (s *sim) beforeWork(h *simHost) {
 		h.setURL()
 	}
 	s.excuseLargeMail(h)
+	s.excuseStuckReceipts(h)
 }
 
 func (s *sim) checkAfterWork(h *simHost) {
