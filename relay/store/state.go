@@ -26,6 +26,8 @@ const (
 	StateBucketDismissed  = staterow.BucketDismissed
 	StateJobRequest       = staterow.JobRequest
 	StateKeyMismatch      = staterow.KeyMismatch
+	StateMailDismissed    = staterow.OffsiteMailDismissed
+	StateOffsiteMail      = staterow.OffsiteMail
 	StateOffsiteMerged    = staterow.OffsiteMerged
 	StateOffsiteWriter    = staterow.OffsiteWriter
 	StateProbe            = staterow.Probe

@@ -37,6 +37,8 @@ var Kinds = []Kind{
 	{BadBackups, "0.6.0", Newest, Keep, Keep, AsMissing},
 	{BucketDismissed, "0.9.0", Newest, Keep, Keep, AsMissing},
 	{ConfigFile, "0.7.0", Extract, Keep, Remove, Fails},
+	{OffsiteMail, "0.12.0", Union, Keep, Remove, AsMissing},
+	{OffsiteMailDismissed, "0.12.0", Newest, Keep, Keep, AsMissing},
 	{OffsiteWriter, "0.8.0", Newest, Keep, Keep, Strict},
 	{RestoredPaths, "0.6.0", Union, Keep, Keep, Fails},
 	{StagingCopy, "0.10.0", Newest, Keep, Keep, AsMissing},
@@ -130,6 +132,12 @@ const (
 	BucketDismissed = "bucket-dismissed"
 	// ConfigFile is the settings file in base64. Only a backup has it.
 	ConfigFile = "config-file"
+	// OffsiteMail is an offsite.Segments: the waiting mail in the bucket that the store has, or has had.
+	// Without it, the relay merges that mail before it removes any. A restore takes the replaced
+	// store's entries only if it keeps all of that store's mail.
+	OffsiteMail = "offsite-mail"
+	// OffsiteMailDismissed lists the generations of waiting mail that the operator has chosen to leave in the bucket.
+	OffsiteMailDismissed = "offsite-mail-dismissed"
 	// OffsiteWriter is an offsite.membership. Without it, the store is a new writer to the bucket.
 	// A malformed one also makes the relay unhealthy until relay backup --take-over.
 	OffsiteWriter = "offsite-writer"

@@ -45,6 +45,9 @@ type RestoreOptions struct {
 	MaxMailBytes int64
 	// WithoutMail only counts that mail, in MergeResult.NewerMail.
 	WithoutMail bool
+	// OffsiteMail, if set, reads the waiting mail in a bucket; see [merge.OffsiteMail]. What exceeds
+	// MaxMailBytes is reported as a loss, and fails nothing.
+	OffsiteMail func(has map[string]int64, add func([]store.Item) error) (losses []string, err error)
 	// VerifiedSchema, if set, is the schema that the file had when it was verified, before
 	// [MigrateVerified]. The check of the result then omits the dedup tables.
 	VerifiedSchema int
@@ -90,7 +93,8 @@ func (o RestoreOptions) run(ctx context.Context, path, current string, snapshot 
 		return MergeResult{}, err
 	}
 	opts := merge.Options{Epoch: o.Epoch, At: o.At, Now: o.Now, Consume: o.Consume, Records: o.Access, Key: o.Key, Disposable: o.Disposable,
-		MaxMailBytes: o.MaxMailBytes, WithoutMail: o.WithoutMail, VerifiedSchema: o.VerifiedSchema, Snapshot: snapshot, Report: o.recordRestore}
+		MaxMailBytes: o.MaxMailBytes, WithoutMail: o.WithoutMail, OffsiteMail: o.OffsiteMail,
+		VerifiedSchema: o.VerifiedSchema, Snapshot: snapshot, Report: o.recordRestore}
 	if o.Salvage != nil {
 		opts.Salvage = o.Salvage.db
 	}

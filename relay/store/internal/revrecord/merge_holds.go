@@ -120,6 +120,18 @@ func (m *Merger) holdQueued(target wire.PublicKey, withheld withheldItems) error
 	}
 }
 
+// HoldIfWithheld is like the steps of HoldSteps for items that were just queued. It needs only
+// Options.Tx and Options.At.
+func (m *Merger) HoldIfWithheld(items []store.Item) error {
+	byTarget, err := m.readWithheld()
+	for _, it := range items {
+		if withheld := byTarget[it.Target]; err == nil && withheld != nil && !it.Held {
+			err = m.holdIfWithheld(it, withheld)
+		}
+	}
+	return err
+}
+
 func (m *Merger) holdIfWithheld(it store.Item, withheld withheldItems) error {
 	sender, err := m.Tx.CurrentKey(it.Sender)
 	if err != nil {

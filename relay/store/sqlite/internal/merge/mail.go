@@ -14,7 +14,7 @@ import (
 // revokedSenderReason is the hold reason of an item that a revoked key has sent.
 const revokedSenderReason = "sent with a revoked key, to a store that lacked the revocation"
 
-// mailMerger appends the replaced store's queued items to the backup's queues.
+// mailMerger appends the replaced store's queued items, or those in the bucket, to the backup's queues.
 type mailMerger struct {
 	*merger
 	hostOf          func(wire.PublicKey) (mailHost, error)
@@ -37,12 +37,9 @@ func (m *merger) mailSteps() []revrecord.Step {
 }
 
 func (m *merger) mergeQueuedMail() (err error) {
-	// A cancellable query costs a goroutine, so only the outer scan watches ctx.
 	ctx := m.tx.Conn.Context()
-	m.tx.Conn.Ctx = nil
-	defer func() { m.tx.Conn.Ctx = ctx }()
-
-	mm := mailMerger{merger: m, hostOf: tables.Memoize(m.readMailHost), replacedRevoked: map[wire.PublicKey]bool{}}
+	defer m.ignoreContext()() // the outer scan watches it
+	mm := m.newMailMerger()
 	for _, e := range m.replacedRecord.Revoked {
 		mm.replacedRevoked[e.Key] = true
 	}
@@ -53,6 +50,17 @@ func (m *merger) mergeQueuedMail() (err error) {
 		return m.opts.Salvage.EachQueued(ctx, mm.mergeItem)
 	}
 	return m.replaced.Conn.Query(mm.mergeItem, "SELECT "+tables.ItemColumns+", wire FROM items ORDER BY target_pubkey, seq")
+}
+
+func (m *merger) newMailMerger() mailMerger {
+	return mailMerger{merger: m, hostOf: tables.Memoize(m.readMailHost), replacedRevoked: map[wire.PublicKey]bool{}}
+}
+
+// ignoreContext makes the queries of the merged store faster, because a cancellable one costs a goroutine.
+func (m *merger) ignoreContext() (undo func()) {
+	ctx := m.tx.Conn.Context()
+	m.tx.Conn.Ctx = nil
+	return func() { m.tx.Conn.Ctx = ctx }
 }
 
 // pageLimit converts Options.MaxMailBytes to a size of the merged file.
@@ -74,26 +82,14 @@ func (m *merger) readMailHost(key wire.PublicKey) (h mailHost, err error) {
 // mergeItem preserves one row of the replaced store's items, or counts it as mail to resend.
 func (mm mailMerger) mergeItem(row tables.Row) error {
 	it := tables.ItemWithWireOf(row)
-	if it.Kind == store.KindExpired { // the restore or the sender may bring its item back
-		return nil
-	}
-	sender, senderErr := mm.hostOf(it.Sender)
-	target, targetErr := mm.hostOf(it.Target)
-	if err := errors.Join(senderErr, targetErr); err != nil {
+	sender, lacked, err := mm.findLacked(&it)
+	if !lacked || err != nil {
 		return err
 	}
-	if sender.enrolment.Purged() || target.enrolment.Purged() { // no later step repeats the backup's own purges
-		return nil
-	}
-	if it.Target != target.currentKey { // the queue has moved, and each key has its own seqs
-		it.Target, it.Seq = target.currentKey, 0
-	}
-	if known, err := mm.isInBackup(it, sender.currentKey); known || err != nil {
-		return err
-	}
+	wholeKeys := len(row.Bytes(0)) == len(it.Target) && len(row.Bytes(4)) == len(it.Sender)
 	// An item that is left out gets no dedup row, so that its sender can push it again.
 	switch {
-	case !isValidItem(row):
+	case !wholeKeys || !isValidItem(it):
 		mm.result.DamagedMail++
 		mm.result.NewerMail++
 		return nil
@@ -101,11 +97,31 @@ func (mm mailMerger) mergeItem(row tables.Row) error {
 		mm.result.NewerMail++
 		return nil
 	}
-	if err := mm.insertQueued(it, sender); err != nil {
+	if _, err := mm.insertQueued(it, sender); err != nil {
 		return err
 	}
 	mm.result.Mail++
 	return mm.checkSize()
+}
+
+// findLacked reports whether the merged store needs an item, which it addresses to its target's current key.
+func (mm mailMerger) findLacked(it *store.Item) (sender mailHost, lacked bool, err error) {
+	if it.Kind == store.KindExpired { // the restore or the sender may bring its item back
+		return sender, false, nil
+	}
+	sender, senderErr := mm.hostOf(it.Sender)
+	target, targetErr := mm.hostOf(it.Target)
+	if err := errors.Join(senderErr, targetErr); err != nil {
+		return sender, false, err
+	}
+	if sender.enrolment.Purged() || target.enrolment.Purged() { // no later step repeats the backup's own purges
+		return sender, false, nil
+	}
+	if it.Target != target.currentKey { // the queue has moved, and each key has its own seqs
+		it.Target, it.Seq = target.currentKey, 0
+	}
+	known, err := mm.isInBackup(*it, sender.currentKey)
+	return sender, !known, err
 }
 
 // isInBackup reports whether the backup has a dedup row for an item. It returns false if that row
@@ -130,49 +146,49 @@ func (mm mailMerger) isInBackup(it store.Item, currentSender wire.PublicKey) (bo
 	return false, nil
 }
 
-// isValidItem reports whether a row of items matches its hash, and would pass a backup's verification.
-func isValidItem(row tables.Row) bool {
-	it := tables.ItemWithWireOf(row)
+// isValidItem reports whether an item matches its hash, and would pass a backup's verification.
+func isValidItem(it store.Item) bool {
 	knownKind := it.Kind == store.KindEnvelope || it.Kind == store.KindReceipt
-	wholeKeys := len(row.Bytes(0)) == len(it.Target) && len(row.Bytes(4)) == len(it.Sender)
 	validText := it.ID != "" && utf8.ValidString(it.ID) && utf8.ValidString(it.SenderHost)
 	validExpiry := it.ExpiresAt.IsZero() || tables.TimeInRange(it.ExpiresAt.UnixMilli())
 	validTimes := validExpiry && tables.TimeInRange(it.AcceptedAt.UnixMilli())
-	return knownKind && wholeKeys && validText && validTimes && it.Size > 0 && it.Intact()
+	return knownKind && validText && validTimes && it.Size > 0 && it.Intact()
 }
 
-// insertQueued appends an item to its queue. It ignores the quotas, because the
-// relay has already accepted the item.
-func (mm mailMerger) insertQueued(it store.Item, sender mailHost) error {
+// insertQueued appends an item to its queue, and returns it as it is stored. It ignores the quotas,
+// because the relay has already accepted the item.
+func (mm mailMerger) insertQueued(it store.Item, sender mailHost) (_ store.Item, err error) {
 	if err := mm.prepareInsert(it); err != nil {
-		return err
+		return it, err
 	}
-	seq, err := mm.chooseSeq(it)
-	if err != nil {
-		return err
+	if it.Seq, err = mm.chooseSeq(it); err != nil {
+		return it, err
 	}
-	if err := mm.tx.InsertAt(seq, it); err != nil {
-		return err
+	if err := mm.tx.InsertAt(it.Seq, it); err != nil {
+		return it, err
 	}
 	// A store that started empty or from a snapshot may have admitted a revoked host.
 	missedRevocation := !sender.enrolment.Live() && !mm.replacedRevoked[it.Sender]
-	if !missedRevocation || it.AcceptedAt.Before(sender.enrolment.RevokedAt) {
-		return nil
+	if it.Held = missedRevocation && !it.AcceptedAt.Before(sender.enrolment.RevokedAt); !it.Held {
+		return it, nil
 	}
 	hold := revrecord.Hold{At: mm.opts.At, Actor: store.ActorRestore, Reason: revokedSenderReason}
-	return mm.record.ApplyHold(store.ItemMark{Target: it.Target, Seq: seq}, false, hold)
+	return it, mm.record.ApplyHold(store.ItemMark{Target: it.Target, Seq: it.Seq}, false, hold)
 }
 
 // chooseSeq returns the item's own seq if that puts it last in its queue, so that an undo or a
 // repeated restore changes nothing. Otherwise it allocates a new one.
 func (mm mailMerger) chooseSeq(it store.Item) (int64, error) {
+	if it.Seq < 1 {
+		return mm.tx.TakeSeq(it.Target)
+	}
 	head, headErr := mm.tx.Head(it.Target)
 	passed, passedErr := mm.tx.Conn.Exists(`SELECT 1 FROM charged WHERE target_pubkey = ?1 AND seq >= ?2
 		UNION ALL SELECT 1 FROM acked WHERE target_pubkey = ?1 AND acked_through >= ?2 LIMIT 1`, it.Target, it.Seq)
 	if err := errors.Join(headErr, passedErr); err != nil {
 		return 0, err
 	}
-	if passed || it.Seq < 1 || it.Seq > head {
+	if passed || it.Seq > head {
 		return mm.tx.TakeSeq(it.Target)
 	}
 	return it.Seq, nil

@@ -38,6 +38,7 @@ type Options struct {
 	VerifiedSchema int
 	MaxMailBytes   int64
 	WithoutMail    bool
+	OffsiteMail    OffsiteMail
 
 	// Snapshot, if set, is the current store in a read transaction, which the caller ends.
 	Snapshot *dbfile.File
@@ -65,13 +66,15 @@ type Result struct {
 
 	Mail        int64 `json:"mail"`         // queued items that the backup lacked
 	DamagedMail int64 `json:"damaged_mail"` // the part of NewerMail that was skipped as damaged
+	// OffsiteMail is the part of Mail that came from the bucket.
+	OffsiteMail int64 `json:"offsite_mail,omitempty"`
 
 	After     store.Totals `json:"-"` // totals of the restored store
 	NewerMail int64        `json:"-"` // queued in the replaced store, but neither in the backup nor merged
 	HeldAgain int          `json:"-"` // held in the backup but not in the replaced store
 	LostHosts []string     `json:"-"` // sorted names of the replaced store's live hosts that must enrol again
 	Warnings  []string     `json:"-"`
-	Losses    []string     `json:"-"` // the warnings about rows of the replaced store that were not merged
+	Losses    []string     `json:"-"` // the warnings about data that was not merged
 }
 
 // ErrReplaced marks an error that comes from the replaced store.
@@ -205,6 +208,7 @@ func (m *merger) steps() []revrecord.Step {
 		m.stepSince(1, "v2 encryption keys", m.mergeEncAds),
 		m.mailSteps(),
 		m.holdSteps(),
+		[]revrecord.Step{{What: "the waiting mail in the bucket", Merge: m.mergeOffsiteMail}},
 		m.record.HoldSteps(),
 		m.record.RemovalSteps(),
 		m.stepSince(5, "alerts", m.mergeAlerts),
@@ -367,7 +371,7 @@ func (m *merger) addWarning(format string, args ...any) {
 	m.result.Warnings = append(m.result.Warnings, fmt.Sprintf(format, args...))
 }
 
-// addLoss adds a warning about rows of the replaced store that were not merged.
+// addLoss adds a warning about data of the replaced store or the bucket that was not merged.
 func (m *merger) addLoss(format string, args ...any) {
 	m.addWarning(format, args...)
 	m.result.Losses = append(m.result.Losses, fmt.Sprintf(format, args...))

@@ -1,0 +1,48 @@
+package sqlite
+
+import (
+	"errors"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/merge"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// This file reads the mail that a relay copies to its bucket, and merges such a copy.
+
+const selectWaiting = "SELECT " + tables.ItemColumns + ", wire, 0 FROM items WHERE target_pubkey = ?1 AND seq > ?2 UNION ALL " +
+	"SELECT " + tables.ItemColumns + ", wire, 1 FROM quarantine WHERE target_pubkey = ?1 AND seq > ?2 ORDER BY seq"
+
+// WaitingMail calls each for the queued and held items of a target whose seq exceeds after, in order
+// and with their wire bytes, until it returns false.
+func WaitingMail(r store.Reader, target wire.PublicKey, after int64, each func(store.Item) bool) error {
+	backend, err := capability.Require[tables.BackendReader](r)
+	if err != nil {
+		return err
+	}
+	err = backend.TableReader().Conn.Query(func(row tables.Row) error {
+		it := tables.ItemWithWireOf(row)
+		if it.Held = row.Int(11) == 1; !each(it) {
+			return tables.ErrStop
+		}
+		return nil
+	}, selectWaiting, target, after)
+	if errors.Is(err, tables.ErrStop) {
+		return nil
+	}
+	return err
+}
+
+// MergeMail queues items from the bucket in an open store, as a restore would, and returns those that it
+// lacked. It skips mail that has expired or was purged, and holds what an operator has held or discarded.
+// It ignores the quotas and the free space. The store must already have the bucket's revocations.
+func MergeMail(tx store.Tx, items []store.Item, at time.Time) (added []store.Item, err error) {
+	backend, err := capability.Require[tables.BackendTx](tx)
+	if err != nil {
+		return nil, err
+	}
+	return merge.IntoOpenStore(backend.TableTx(), items, at)
+}
