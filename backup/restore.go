@@ -48,6 +48,9 @@ type RestoreOptions struct {
 	// Access returns the revocation records to merge, oldest first. It is called once,
 	// after the backup is verified, and its error fails the restore. May be nil.
 	Access func(ctx context.Context, backup store.Info) ([]revocation.Record, error)
+	// Mail reads the waiting mail in the bucket, as sqlite.RestoreOptions.OffsiteMail does. It is not
+	// called if the current store is intact. Only an error of add or ctx may be returned. May be nil.
+	Mail func(ctx context.Context, backup store.Info, has map[string]int64, add func([]store.Item) error) (losses []string, err error)
 	// Warnings is called after Access. Its result is added to the receipt's
 	// warnings and to the alert. May be nil.
 	Warnings func() []string
@@ -147,7 +150,8 @@ type restoreJob struct {
 	earlyWarnings   []string // warnings from before the merge transaction
 	beganWriting    bool     // an error should now add that the store was not changed
 	withoutMail     bool     // the current store's queued mail does not fit
-	swapped         bool     // the new store is in place
+	offsiteMail     offsiteMail
+	swapped         bool // the new store is in place
 }
 
 // newRestoreJob checks the paths and creates the work folder. The caller must call end.

@@ -42,7 +42,7 @@ func (job *restoreJob) merge(ctx context.Context) error {
 func (job *restoreJob) mergeIntoCopy(ctx context.Context) error {
 	wasFull := false
 	for {
-		o, err := job.mergeOptions()
+		o, err := job.mergeOptions(ctx)
 		if err != nil {
 			return err
 		}
@@ -54,6 +54,7 @@ func (job *restoreJob) mergeIntoCopy(ctx context.Context) error {
 		case err == nil:
 			job.receipt.Carried, job.receipt.After = result, result.After
 			return nil
+		case job.offsiteMail.giveUpAfter(err):
 		case errors.Is(err, store.ErrFull) && job.current.exists && !job.withoutMail: // a failed sync is not retried
 			job.withoutMail = wasFull // a passing shortage must not cost the mail
 			wasFull = true
@@ -74,7 +75,7 @@ func (job *restoreJob) mergeIntoCopy(ctx context.Context) error {
 	}
 }
 
-func (job *restoreJob) mergeOptions() (o sqlite.RestoreOptions, err error) {
+func (job *restoreJob) mergeOptions(ctx context.Context) (o sqlite.RestoreOptions, err error) {
 	o = sqlite.RestoreOptions{Epoch: job.receipt.To, At: job.startedAt, Now: job.Now, Access: job.accessRecords, Salvage: job.current.salvage, Key: job.PrivateKey,
 		Finish: job.finishReceipt, Alert: job.restoreAlert, EvidenceIfOn: job.EvidenceIfOn, Disposable: true, WithoutMail: job.withoutMail,
 		VerifiedSchema: job.report.Info.Schema}
@@ -86,7 +87,8 @@ func (job *restoreJob) mergeOptions() (o sqlite.RestoreOptions, err error) {
 	if job.Consume {
 		o.Consume = cmp.Or(job.ConsumeAs, job.Source)
 	}
-	if job.current.exists {
+	o.OffsiteMail = job.offsiteMailReader(ctx)
+	if job.current.exists || o.OffsiteMail != nil {
 		o.MaxMailBytes, err = job.spaceForMail()
 	}
 	return o, err

@@ -57,14 +57,14 @@ func (job *restoreJob) measureSpace() (free, reserved int64, err error) {
 	return free, reservedSpace(disk), nil
 }
 
-// spaceForMail returns the bytes that the current store's queued mail may add to the new store.
+// spaceForMail returns the bytes that the mail in the current store or the bucket may add to the new store.
 // It leaves some space for new mail, which the relay would otherwise refuse or remove backups for.
 func (job *restoreJob) spaceForMail() (int64, error) {
 	free, reserved, err := job.measureSpace()
 	if err != nil {
 		return 0, err
 	}
-	if !job.current.copied && !job.canLink() { // the rollback copy is written later
+	if job.current.exists && !job.current.copied && !job.canLink() { // the rollback copy is written later
 		free -= job.currentSize()
 	}
 	keepFree := reserved * 5 / 4

@@ -46,6 +46,9 @@ type restorer struct {
 	warnings []string
 	advice   []string // the warnings that report no loss
 
+	// mailFolders are those whose records were read. Without its holds and purges, a folder's mail must wait.
+	mailFolders []*offsite.Folder
+
 	configActive bool   // a restored configuration file now applies
 	configNote   string // says where a configuration file was written
 
@@ -181,6 +184,7 @@ func (r *restorer) restoreFile(ctx context.Context, path, source string) (_ back
 func (r *restorer) chosenOptions(ctx context.Context) (backup.RestoreOptions, error) {
 	o := r.o
 	o.File, o.Source, o.Access, o.Warnings = r.chosen.path, r.chosen.source, r.readRevocations, func() []string { return r.warnings }
+	o.Mail = r.readMail
 	o.Losses = func() []string {
 		return slices.DeleteFunc(slices.Clone(r.warnings), func(w string) bool { return slices.Contains(r.advice, w) })
 	}

@@ -51,12 +51,13 @@ func (r *restorer) readRevocations(ctx context.Context, in store.Info) (list []r
 		folders = append(folders, own)
 	}
 	required := !r.hadStore && !r.o.Force
+	r.mailFolders = nil
 	for _, f := range folders {
 		read, err := r.readRecords(ctx, f, in)
 		earlier, wasRead := r.lastRecords[f.URL()]
 		switch {
 		case err == nil:
-			r.lastRecords[f.URL()] = read
+			r.lastRecords[f.URL()], r.mailFolders = read, append(r.mailFolders, f)
 		case required || ctx.Err() != nil:
 			step := "run agentmbx relay restore FILE --force"
 			if _, onPlatform := config.Platform(); onPlatform && r.o.ForceHint != "" {

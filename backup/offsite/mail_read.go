@@ -1,0 +1,218 @@
+package offsite
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"filippo.io/age"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+const (
+	// maxReadPasses allows for a relay that replaces a generation while it is being read.
+	maxReadPasses = 3
+	// readAhead limits the bytes of the segments that are downloaded at the same time.
+	readAhead = 8 << 20
+)
+
+// MailReader reads the waiting mail that a store lacks. It is not safe for concurrent use.
+type MailReader struct {
+	// Has is what the store has. Read adds each generation that it has read in full.
+	Has Segments
+	// StoreCreated excludes the mail of earlier stores, unless Has names their generations.
+	StoreCreated time.Time
+	// Only, if not nil, excludes the generations that it does not name.
+	Only       Segments
+	Identities []age.Identity
+	Now        time.Time // segments that have expired by then are not read
+	// Add receives the items of each segment, oldest first. An item may come twice.
+	Add func([]store.Item) error
+
+	done map[string]bool // the segments that Add has taken
+}
+
+// Read reads the mail in f that the store has inherited and lacks. lost describes each generation that
+// it could not read in full. err is an error of Add or ctx, or of the first listing. Another call
+// skips the segments that this one has read.
+func (r *MailReader) Read(ctx context.Context, f *Folder) (lost []error, err error) {
+	if r.done == nil {
+		r.done = map[string]bool{}
+	}
+	failed := map[string]bool{}
+	for pass := range maxReadPasses {
+		list, err := f.listGenerations(ctx)
+		switch {
+		case err != nil && (pass == 0 || ctx.Err() != nil):
+			return nil, err
+		case err != nil:
+			return lost, nil
+		}
+		if lost, err = r.readPass(ctx, f, list, failed); err != nil || !slices.ContainsFunc(lost, mayPass) {
+			return lost, err
+		}
+	}
+	return lost, nil
+}
+
+// mayPass reports whether another pass could read more in spite of err.
+func mayPass(err error) bool {
+	return !errors.Is(err, backup.ErrEncrypted) && !errors.Is(err, backup.ErrOtherIdentity)
+}
+
+// plannedGeneration is a generation that a pass reads.
+type plannedGeneration struct {
+	generation
+	after    int64    // the last segment that is not needed
+	replaces Segments // nil if its base is unfinished
+	problem  error
+}
+
+// readPass adds to failed the generations that it could not read. Those replace nothing in the next
+// pass, which therefore falls back to any earlier ones.
+func (r *MailReader) readPass(ctx context.Context, f *Folder, list []generation, failed map[string]bool) (lost []error, err error) {
+	plan, err := r.plan(ctx, f, list, failed)
+	if err != nil {
+		return []error{err}, ctx.Err()
+	}
+	for _, g := range slices.Backward(plan) {
+		problem, err := r.readGeneration(ctx, f, g)
+		if err != nil {
+			return nil, err
+		}
+		if problem = cmp.Or(g.problem, problem); problem != nil {
+			lost, failed[g.name] = append(lost, problem), true
+			continue
+		}
+		r.Has.Add(Segments{g.name: g.last()})
+		r.Has.Add(g.replaces)
+	}
+	return lost, nil
+}
+
+// wants reports whether g is of the right store. It does not check the lineage.
+func (r *MailReader) wants(g generation) bool {
+	if _, named := r.Only[g.name]; r.Only != nil {
+		return named
+	}
+	n, named := r.Has[g.name]
+	return n != AllSegments && (named || g.storeCreated.UnixMilli() >= r.StoreCreated.UnixMilli())
+}
+
+// plan returns the generations to read, newest first. It leaves out those that a later one replaces,
+// whose removal may have begun.
+func (r *MailReader) plan(ctx context.Context, f *Folder, list []generation, failed map[string]bool) (plan []plannedGeneration, err error) {
+	list = slices.DeleteFunc(list, func(g generation) bool { return !r.wants(g) })
+	if len(list) == 0 {
+		return nil, nil
+	}
+	s, err := f.scanWriters(ctx)
+	if err != nil {
+		return nil, err
+	}
+	unneeded := maps.Clone(r.Has)
+	for _, listed := range slices.Backward(list) {
+		g := plannedGeneration{generation: listed, after: unneeded[listed.name]}
+		if g.after == AllSegments || !f.inheritsMail(s, g.writer) {
+			continue
+		}
+		r.Has.Add(Segments{g.name: 0})
+		if err := f.listSegments(ctx, &g.generation); err != nil {
+			return nil, err
+		}
+		if g.last() <= g.after {
+			continue
+		}
+		g.replaces, g.problem = f.readReplaced(ctx, g.generation, g.after)
+		if n := g.firstMissing(g.after, g.last()); n > 0 && g.problem == nil {
+			g.problem = f.missingError(g.generation, n)
+		}
+		if g.expires().Before(r.Now) && errors.Is(g.problem, ErrMailDamaged) { // a lifecycle rule may be removing it
+			g.problem = nil
+		}
+		if g.problem == nil && !failed[g.name] {
+			unneeded.Add(g.replaces)
+		}
+		plan = append(plan, g)
+	}
+	return plan, nil
+}
+
+// readReplaced returns what g replaces, if its base has ended after the given segment.
+func (f *Folder) readReplaced(ctx context.Context, g generation, after int64) (Segments, error) {
+	i := slices.IndexFunc(g.segments, func(s segment) bool { return s.part == partEnd && s.n > after })
+	if i < 0 {
+		return nil, nil
+	}
+	h, _, err := f.readSegment(ctx, g, g.segments[i], nil)
+	if err != nil {
+		return nil, err
+	}
+	return h.Replaces, nil
+}
+
+func (f *Folder) readSegment(ctx context.Context, g generation, s segment, ids []age.Identity) (segmentHeader, []store.Item, error) {
+	dir := f.mailAt().join(g.name)
+	body, err := f.client.readListed(ctx, dir, s.listed, maxSegment)
+	if err != nil {
+		return segmentHeader{}, nil, err
+	}
+	h, items, err := f.openSegment(g.name+"/"+s.listed.name, body, ids)
+	if err != nil {
+		return h, nil, fmt.Errorf("%s: %w", dir.join(s.listed.name), err)
+	}
+	return h, items, nil
+}
+
+// readGeneration passes the segments of g to Add. problem is the first reason for which one was skipped.
+func (r *MailReader) readGeneration(ctx context.Context, f *Folder, g plannedGeneration) (problem, err error) {
+	key := func(s segment) string { return g.name + "/" + s.listed.name }
+	rest := slices.DeleteFunc(slices.Clone(g.segments), func(s segment) bool {
+		return s.n <= g.after || s.part == partEnd || s.expires.Before(r.Now) || r.done[key(s)]
+	})
+	slices.SortStableFunc(rest, func(a, b segment) int { return cmp.Compare(a.part, b.part) })
+	for len(rest) > 0 {
+		batch := rest[:batchLength(rest)]
+		rest = rest[len(batch):]
+		items, problems := make([][]store.Item, len(batch)), make([]error, len(batch))
+		var group sync.WaitGroup
+		for i, s := range batch {
+			group.Go(func() { _, items[i], problems[i] = f.readSegment(ctx, g.generation, s, r.Identities) })
+		}
+		group.Wait()
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		for i, s := range batch {
+			if problems[i] != nil {
+				problem = cmp.Or(problem, problems[i])
+				continue
+			}
+			if err := r.Add(items[i]); err != nil {
+				return nil, err
+			}
+			r.done[key(s)] = true
+		}
+		// Anything but damage would recur for thousands of segments: an outage, or the wrong identity.
+		if len(batch) > 1 && !slices.ContainsFunc(problems, func(err error) bool { return err == nil || errors.Is(err, ErrMailDamaged) }) {
+			break
+		}
+	}
+	return problem, nil
+}
+
+// batchLength returns how many of the first segments to download at the same time.
+func batchLength(list []segment) int {
+	n, size := 1, list[0].listed.size
+	for n < min(len(list), maxParallelReads) && size+list[n].listed.size <= readAhead {
+		n, size = n+1, size+list[n].listed.size
+	}
+	return n
+}

@@ -1,0 +1,103 @@
+package offsite
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"filippo.io/age"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// MailWriter uploads the segments of one generation of waiting mail. It claims no number and raises no
+// beat, because the generation's name is its writer's own. It is not safe for concurrent use.
+//
+// Each segment is first added and then flushed. Between the two, the store must record [MailWriter.Last].
+type MailWriter struct {
+	folder     *Folder
+	name       string
+	recipients []age.Recipient
+
+	last    segment
+	pending []byte    // the object of last, until it is uploaded
+	retried bool      // an earlier upload of pending may have arrived
+	expires time.Time // of all its mail
+}
+
+// NewMailWriter begins a generation that sorts after those in has. The Member must have checked in
+// since its process started, or a copy of a store would write as the original.
+func (f *Folder) NewMailWriter(ctx context.Context, storeCreated, now time.Time, has Segments, to []age.Recipient) (*MailWriter, error) {
+	state, _, err := f.member.Load(ctx)
+	if err != nil {
+		return nil, err
+	}
+	number := now.UnixMilli()
+	for name := range has {
+		g, _ := parseGenerationName(name)
+		number = max(number, g.number+1)
+	}
+	name := fmt.Sprintf("%015d-%d-%s", number, max(storeCreated.UnixMilli(), 0), parseMembership(state).ID)
+	if _, ok := parseGenerationName(name); !ok {
+		return nil, fmt.Errorf("copy waiting mail to %s: the store is not a writer of the bucket yet", f.mailAt())
+	}
+	return &MailWriter{folder: f, name: name, recipients: to}, nil
+}
+
+// Last returns the name of the generation, and the number of the segment that was added last, or 0.
+func (w *MailWriter) Last() (generation string, n int64) { return w.name, w.last.n }
+
+// Pending reports whether a segment has been added and not flushed.
+func (w *MailWriter) Pending() bool { return w.pending != nil }
+
+// Add prepares a segment of items. Set base if they were waiting when the generation began.
+func (w *MailWriter) Add(items []store.Item, base bool) error {
+	s := segment{part: partNew}
+	if base {
+		s.part = partBase
+	}
+	for _, it := range items {
+		if it.ExpiresAt.IsZero() {
+			it.ExpiresAt = neverExpires
+		}
+		s.expires = later(s.expires, it.ExpiresAt)
+	}
+	return w.prepare(s, items, nil)
+}
+
+// EndBase prepares the segment which says that the generation has all the waiting mail of the replaced ones.
+func (w *MailWriter) EndBase(replaced Segments) error {
+	return w.prepare(segment{part: partEnd, expires: w.expires}, nil, replaced)
+}
+
+func (w *MailWriter) prepare(s segment, items []store.Item, replaced Segments) error {
+	if w.Pending() {
+		return errors.New("the previous segment of waiting mail was not uploaded")
+	}
+	s.n = w.last.n + 1
+	body, err := sealSegment(w.folder.signer, segmentHeader{Name: w.name + "/" + s.objectName(), Replaces: replaced}, items, w.recipients)
+	if err != nil {
+		return fmt.Errorf("encode waiting mail: %w", err)
+	}
+	w.last, w.pending, w.retried, w.expires = s, body, false, later(w.expires, s.expires)
+	return nil
+}
+
+// Flush uploads the pending segment. After an error, call it again: it sends the same bytes under the
+// same name, so the numbers have no gap, and an upload that arrives late changes nothing.
+func (w *MailWriter) Flush(ctx context.Context) error {
+	client, at := w.folder.client, w.folder.mailAt().join(w.name).join(w.last.objectName())
+	err := client.putBytes(ctx, at, w.pending)
+	if errors.Is(err, ErrRejected) && (w.retried || client.appendOnly) { // the bucket may refuse to overwrite it
+		if stored, readErr := client.getSmall(ctx, at, int64(len(w.pending))); readErr == nil && bytes.Equal(stored, w.pending) {
+			err = nil
+		}
+	}
+	w.retried = w.retried || errors.Is(err, ErrUnavailable) || ctx.Err() != nil
+	if err == nil {
+		w.pending = nil
+	}
+	return err
+}
