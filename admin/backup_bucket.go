@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -20,11 +22,16 @@ type Offsite struct {
 	Init bool
 	// WrongIdentity is set if the configured identity cannot decrypt new backups.
 	WrongIdentity bool
+	// CopyMail keeps a copy of the waiting mail in the bucket. It has no effect on a shared store.
+	CopyMail bool
 }
 
 // OffsiteStatus is the state of the bucket at the last contact: its newest verified
 // backup, the lag of its revocation record, and the last error.
 type OffsiteStatus = backupjobs.BucketStatus
+
+// OffsiteMailStatus says how far the bucket's copy of the waiting mail lags.
+type OffsiteMailStatus = backupjobs.MailStatus
 
 // AccessStore is a Store that can export its revocations. A bucket requires one.
 type AccessStore interface {
@@ -57,3 +64,22 @@ func MergeBucket(ctx context.Context, o MergeOptions) error {
 // bucket yet. It is for a command, or a relay that has stopped its jobs. If a shared store
 // has a leader, the upload is left to it.
 func (l *Local) FlushRevocations(ctx context.Context) error { return l.backups.FlushRevocations(ctx) }
+
+// FlushMail uploads the waiting mail that is not in the bucket yet. It is for a relay that has stopped its jobs.
+func (l *Local) FlushMail(ctx context.Context) error { return l.backups.FlushMail(ctx) }
+
+// dismissKeptMail ends the condition BucketMailKept. The mail stays in the bucket until it has expired.
+func (l *Local) dismissKeptMail(ctx context.Context, a AcknowledgeAction) (AcknowledgeResult, error) {
+	result := AcknowledgeResult{DryRun: a.DryRun}
+	err := l.applyLogged(ctx, opAcknowledge, a.Action, a.DryRun, func(tx store.Tx, _ time.Time, h logHeader) (any, error) {
+		c, dismissErr := l.backups.DismissKeptMail(tx)
+		epochs, err := acknowledgedEpochs(tx) // repeated, because only the latest entries are read
+		result.Condition = l.exportCondition(c)
+		return acknowledgeLogEntry{h, a.ID, epochs}, cmp.Or(dismissErr, err)
+	})
+	if err != nil {
+		return AcknowledgeResult{}, err
+	}
+	l.monitor.Wake()
+	return result, nil
+}

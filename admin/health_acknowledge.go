@@ -44,6 +44,8 @@ func (l *Local) Acknowledge(ctx context.Context, a AcknowledgeAction) (Acknowled
 		return l.acceptStore(ctx, a)
 	case kind == health.BucketUnset:
 		return l.dismissBucket(ctx, a)
+	case kind == health.BucketMailKept:
+		return l.dismissKeptMail(ctx, a)
 	case kind == health.BackupsStopped:
 		return l.dismissStoppedBackups(ctx, a)
 	case kind != health.RecoveryDegraded:

@@ -183,7 +183,7 @@ func NewLocal(o Options) (l *Local, err error) {
 		Relay: o.Relay, Key: o.Key, IdentityFile: o.IdentityFile, Identities: o.Identities, AllowUnencrypted: o.AllowUnencrypted,
 		Evidence: o.Evidence, FolderTimeout: o.FolderTimeout, BackupSchedule: o.BackupSchedule, DrillSchedule: o.DrillSchedule,
 		Version: o.Version, Log: o.Log, Now: o.Now, Store: l.store, Source: o.Store, Folder: o.Backups,
-		Bucket: bucket.Folder, NewStore: bucket.Init, WrongIdentity: bucket.WrongIdentity, NeedsIdentity: o.RestoreIfEmpty, Changed: registry.Wake,
+		Bucket: bucket.Folder, NewStore: bucket.Init, WrongIdentity: bucket.WrongIdentity, CopyMail: bucket.CopyMail, NeedsIdentity: o.RestoreIfEmpty, Changed: registry.Wake,
 		Leader: l.replicas.elector, Started: l.started, Serving: &l.serving, RecoveryDegraded: isRecoveryDegraded, Monitors: l.listMonitors,
 		BackupState: func(ctx context.Context) (*jobs.State, error) {
 			states, err := l.jobs.StatesOf(ctx, JobBackup)

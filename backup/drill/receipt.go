@@ -19,12 +19,19 @@ type Receipt struct {
 	Source  string         `json:"source"`
 	Passed  bool           `json:"passed"`
 	TakenAt time.Time      `json:"taken_at,omitzero"` // see backup.Report.TakenAt
-	RPO     float64        `json:"rpo_seconds"`       // age of the backup; senders would have to resend newer mail
+	RPO     float64        `json:"rpo_seconds"`       // age of the oldest mail that a recovery could lose; see MailCovered
 	RTO     float64        `json:"rto_seconds"`       // time from the start until the restored relay responded
 	Took    float64        `json:"took_seconds"`
 	Items   int64          `json:"items"` // queued and held items of real hosts
 	Checks  []backup.Check `json:"checks"`
 	Removed []string       `json:"removed_for_room,omitempty"` // backups that an earlier release removed to free space for the drill
+	// MailCovered is set if RPO allows for the waiting mail in the bucket. Otherwise RPO is the backup's age.
+	MailCovered bool `json:"mail_covered,omitempty"`
+}
+
+// CoverMail records that the bucket has all the waiting mail that is older than lag.
+func (r *Receipt) CoverMail(lag time.Duration) {
+	r.RPO, r.MailCovered = min(r.RPO, lag.Seconds()), true
 }
 
 // Values of [Options.Source], which describe the file that was drilled.
@@ -63,7 +70,11 @@ func (r Receipt) Verdict() string {
 	if r.Source == FromOffsiteHash {
 		return "checked only the hash of the off-site copy: set MBX_BACKUP_AGE_IDENTITY to rehearse its restore"
 	}
-	return fmt.Sprintf("passed: %s; the backup is %s old and took %s to restore", display.Plural(len(r.Checks), "check"), FormatSeconds(r.RPO), FormatSeconds(r.RTO))
+	age, loss := r.RPO, ""
+	if r.MailCovered {
+		age, loss = max(r.At.Sub(r.TakenAt), 0).Seconds(), "; at most "+FormatSeconds(r.RPO)+" of waiting mail would be lost"
+	}
+	return fmt.Sprintf("passed: %s; the backup is %s old and took %s to restore%s", display.Plural(len(r.Checks), "check"), FormatSeconds(age), FormatSeconds(r.RTO), loss)
 }
 
 // FormatSeconds formats a number of seconds for display.

@@ -70,7 +70,7 @@ func (d *drill) restoreBackup(ctx context.Context) (err error) {
 	if age < -time.Minute {
 		d.passCheck("age", "the backup is dated %s in the future: a clock was or is wrong", FormatSeconds(-age.Seconds()))
 	} else {
-		d.passCheck("age", "%s: senders would have to resend newer mail", FormatSeconds(d.receipt.RPO))
+		d.passCheck("age", "%s: the backup lacks newer mail", FormatSeconds(d.receipt.RPO))
 	}
 	return nil
 }

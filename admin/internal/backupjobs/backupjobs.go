@@ -3,6 +3,7 @@
 //
 // [Manager] has the jobs. It uses a folder, which guards against a backup folder that
 // hangs, and a bucket, which keeps the off-site copies and the revocation record current.
+// The bucket's mailUploader and mailKeeper do the same for the waiting mail.
 package backupjobs
 
 import (
@@ -55,6 +56,7 @@ type Options struct {
 	Folder                  *backup.Folder
 	Bucket                  *offsite.Folder // nil if backups are only local
 	NewStore, WrongIdentity bool            // see admin.Offsite
+	CopyMail                bool            // likewise
 	Leader                  *leader.Elector // nil unless the store is shared
 	Started                 time.Time       // when this process started
 	Serving                 *atomic.Bool    // false in a command that has opened a stopped relay's store
@@ -85,7 +87,7 @@ func New(o Options) *Manager {
 	m := &Manager{env: e, folderWorker: &folder{env: e, lock: semaphore.NewWeighted(1)}}
 	if o.Bucket != nil {
 		e.Bucket = o.Bucket.As(bucketMember{o.Store, o.Folder.StoreDir, o.RecoveryDegraded, o.Monitors}, o.Key)
-		m.bucketWorker = &bucket{env: e, writing: semaphore.NewWeighted(1), wake: make(chan struct{}, 1), pollNow: make(chan struct{}, 1)}
+		m.bucketWorker = newBucket(e)
 	}
 	return m
 }
@@ -107,9 +109,19 @@ func (m *Manager) Lead(ctx context.Context) {
 	if err := m.followRecipients(ctx); ctx.Err() == nil {
 		fault.Task(m.Log, "check whether the age recipient has changed", err)
 	}
-	if m.bucketWorker != nil {
-		m.bucketWorker.keepInSync(ctx)
+	b := m.bucketWorker
+	if b == nil {
+		return
 	}
+	ctx, stop := context.WithCancel(ctx)
+	var group sync.WaitGroup
+	group.Go(func() { b.keeper.run(ctx) })
+	if b.copiesMail() {
+		group.Go(func() { b.uploader.run(ctx) })
+	}
+	b.keepInSync(ctx) // it also returns when the term has ended
+	stop()
+	group.Wait()
 }
 
 // Begin removes temporary files and tests the backup folder; see admin.Local.Begin.

@@ -32,6 +32,8 @@ type BucketStatus struct {
 	// that is not in the bucket, or 0 if all are.
 	Lag   float64 `json:"revocation_lag_seconds"`
 	Error string  `json:"error,omitempty"`
+	// Mail is nil with PostgreSQL, if the relay is not running, and before version 0.12.0.
+	Mail *MailStatus `json:"waiting_mail,omitempty"`
 }
 
 const (
@@ -51,6 +53,9 @@ type bucket struct {
 	wake    chan struct{}       // asks for an audit
 	pollNow chan struct{}       // ends the wait for the next poll
 
+	uploader *mailUploader
+	keeper   *mailKeeper
+
 	mu       sync.Mutex
 	list     []offsite.Backup
 	listedAt time.Time // when that listing began
@@ -62,6 +67,8 @@ type bucket struct {
 	synced   bool             // a sync has succeeded in this process
 	unsent   *backup.Manifest // the local backup whose upload failed
 
+	formerKeys []string // as of the last full record
+
 	waitEpoch string    // the epoch in which hosts last had to wait for a merge
 	waitSince time.Time // when this process first saw that
 
@@ -69,6 +76,12 @@ type bucket struct {
 	checkedIn    bool            // checked in during this term; used only by keepInSync
 	conflict     string          // the conflict that was last logged
 	rivalRunning bool
+}
+
+func newBucket(e *env) *bucket {
+	b := &bucket{env: e, writing: semaphore.NewWeighted(1), wake: make(chan struct{}, 1), pollNow: make(chan struct{}, 1)}
+	b.uploader, b.keeper = &mailUploader{bucket: b}, &mailKeeper{bucket: b, wake: make(chan struct{}, 1)}
+	return b
 }
 
 // requestAudit makes the relay compare the bucket with the store soon.
@@ -97,6 +110,7 @@ func (m *Manager) BeginTerm() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		b.err, b.failures, b.unsent, b.record, b.checkedIn, b.uploaded = nil, 0, nil, offsite.Stored{}, false, uploadedChanges{}
+		b.keeper.requestReview()
 	}
 }
 
@@ -246,6 +260,7 @@ func (b *bucket) requestBackup(ctx context.Context, why string) error {
 func (b *bucket) noteSync(ctx context.Context, err error) (failures int) {
 	b.mu.Lock()
 	recovered := err == nil && b.failures > 0
+	reviewMail := err == nil && !b.synced || recovered
 	retryUpload := recovered && b.unsent != nil
 	b.err, b.failures = err, b.failures+1
 	if err == nil {
@@ -253,6 +268,9 @@ func (b *bucket) noteSync(ctx context.Context, err error) (failures int) {
 	}
 	failures = b.failures
 	b.mu.Unlock()
+	if reviewMail {
+		b.keeper.requestReview()
+	}
 	switch {
 	case failures == 1:
 		b.Log.Error("cannot update the bucket; retrying", "err", err)

@@ -176,5 +176,8 @@ func (b *bucket) logConflict(v bucketView) {
 	} else if v.conflict != b.conflict {
 		b.Log.Error("two relays use the bucket", "problem", v.conflict, "other_machine", v.rival.Host)
 	}
+	if v.conflict != b.conflict { // a copy may have removed this relay's waiting mail
+		b.keeper.requestReview()
+	}
 	b.conflict, b.rivalRunning = v.conflict, b.now().Before(v.rival.Until)
 }

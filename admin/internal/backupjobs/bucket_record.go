@@ -141,6 +141,9 @@ func (b *bucket) uploadFullRecord(ctx context.Context) error {
 			b.Log.Warn(warning)
 		}
 	}
+	b.mu.Lock()
+	b.formerKeys = u.Access.FormerKeys
+	b.mu.Unlock()
 	b.uploaded.epoch = u.epoch
 	if n := len(u.Access.Denials); n > 0 { // LastDenial may count one that was not committed yet
 		b.uploaded.lastDenial = u.Access.Denials[n-1].ID
@@ -171,4 +174,10 @@ func (b *bucket) lastRecord() offsite.Stored {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.record
+}
+
+func (b *bucket) listFormerKeys() []string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.formerKeys
 }

@@ -139,6 +139,9 @@ func (m *Manager) CheckBucket(ctx context.Context, backupJob *jobs.State, last L
 	case !last.CoveredBy(v.Backup):
 		c.Found = append(c.Found, health.BucketBackupMissing.If(true))
 	}
+	if err := m.bucketWorker.checkMail(ctx, &c); err != nil {
+		return BucketCheck{}, fmt.Errorf("read the state of the waiting mail: %w", err)
+	}
 	return c, nil
 }
 

@@ -67,7 +67,11 @@ func (m *Manager) drillOffsite(ctx context.Context, source string, o drill.Optio
 		m.markOffsite(ctx, b, r, err)
 		return nil
 	}
-	return m.Bucket.Drill(ctx, b, o)
+	r, err := m.Bucket.Drill(ctx, b, o)
+	if err == nil && r.Passed && m.copiesMail() {
+		err = m.bucketWorker.drillMail(ctx, &r, b, o)
+	}
+	return r, err
 }
 
 // markOffsite records the result of a verification in the bucket.

@@ -151,16 +151,16 @@ var ErrGivenIdentity = errors.New("cannot use the given identity")
 
 // readIdentities returns the identities that decrypt a backup: those sent with the request,
 // those in file, or the configured ones. They are read only now, so mail never depends on them.
-func (m *Manager) readIdentities(t *jobs.Task, file string) (ids []age.Identity, err error) {
+func (e *env) readIdentities(t *jobs.Task, file string) (ids []age.Identity, err error) {
 	switch {
 	case len(t.Secret) > 0:
 		ids, err = backup.ParseIdentities(file, t.Secret)
 	case file != "":
 		ids, err = backup.ReadIdentities(file)
-	case m.IdentityFile != "":
-		return backup.ReadIdentities(m.IdentityFile)
+	case e.IdentityFile != "":
+		return backup.ReadIdentities(e.IdentityFile)
 	default:
-		return m.Identities, nil
+		return e.Identities, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrGivenIdentity, err)

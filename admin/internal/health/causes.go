@@ -26,11 +26,12 @@ var consequences = map[*Kind][]*Kind{
 	BackupBad:         {BackupMissing, BucketDamaged},
 	IdentityMissing:   {DrillFailed},
 
-	BucketAhead:        {BucketFailing, BucketLag, PublicURLFailing},
-	BucketFailing:      {BucketLag, BucketUnreadable, BucketBackupMissing, BackupFailed, BackupIncomplete, DrillFailed},
-	BucketEarlierStore: {BackupFailed, BackupOverdue},
-	BucketIdentity:     {DrillFailed},
-	BucketUnset:        {NoBucket},
+	BucketAhead:         {BucketFailing, BucketLag, PublicURLFailing},
+	BucketFailing:       {BucketLag, BucketUnreadable, BucketBackupMissing, BackupFailed, BackupIncomplete, DrillFailed, BucketMailFailing, BucketMailUndeleted, BucketMailKept},
+	BucketEarlierStore:  {BackupFailed, BackupOverdue, BucketMailKept},
+	BucketIdentity:      {DrillFailed},
+	BucketMailUndeleted: {BucketMailFailing},
+	BucketUnset:         {NoBucket},
 }
 
 var storeFaults = []*Kind{StoreFailing, StoreDamaged, StoreFull}

@@ -202,6 +202,17 @@ var (
 	BucketBackupMissing = declareBucket(Kind{ID: "bucket-backup-missing", AlertSubject: "bucket-backup-missing",
 		Summary: "the bucket lacks the last backup", Next: "run agentmbx relay backup"})
 
+	// Only the process that looks after the waiting mail knows these, so they are not shared.
+	BucketMailFailing = declare(Kind{ID: "bucket-mail-failing", Severity: Notice, FollowsStore: true, Alert: "offsite-failed", AlertSubject: "waiting mail", AlertAfter: 30 * time.Second,
+		Summary: "waiting mail is not being copied to the bucket, so it would be lost with the volume",
+		Next:    "check the bucket and its permissions, or set MBX_BACKUP_WAITING_MAIL=off", Docs: "docs/troubleshoot/bucket.md#waiting-mail"})
+	BucketMailUndeleted = declare(Kind{ID: "bucket-mail-undeleted", Severity: Notice, Alert: "offsite-failed", AlertSubject: "delivered mail", AlertAfter: 30 * time.Second,
+		Summary: "delivered or purged mail cannot be removed from the bucket, so the relay stops copying waiting mail within a day",
+		Next:    "let the credentials delete objects, or set MBX_BACKUP_APPEND_ONLY=true", Docs: "docs/troubleshoot/bucket.md#waiting-mail"})
+	BucketMailKept = declare(Kind{ID: "bucket-mail-kept", Severity: Notice, Private: true, Alert: "offsite-failed", AlertSubject: "unmerged mail",
+		Summary: "the bucket has waiting mail that this store may lack",
+		Next:    "fix the cause, or run agentmbx relay admin conditions acknowledge bucket-mail-kept", Docs: "docs/troubleshoot/bucket.md#waiting-mail"})
+
 	// Each replica has its own settings, so these are not shared.
 	BucketIdentity = declare(Kind{ID: "bucket-identity", Severity: Warning, Alert: "offsite-failed", AlertSubject: "identity", AlertAfter: promptly,
 		Summary: "the age identity does not match the recipient, so a restore would fail", Next: "correct MBX_BACKUP_AGE_IDENTITY or MBX_BACKUP_AGE_RECIPIENT",

@@ -184,6 +184,14 @@ func (s Settings) CheckRestoreSource() error {
 // heartbeat URL, and so must not use them unless admin.Local.IsStagingCopy shows otherwise.
 func (s Settings) IsRehearsal() bool { return s.S3.ReadOnly && !s.Staging }
 
+// CopiesMail reports whether a relay that writes to a bucket keeps its waiting mail there.
+func (s Settings) CopiesMail() bool {
+	if s.DatabaseURL != "" || s.WaitingMail == "off" {
+		return false
+	}
+	return s.WaitingMail == "on" || !s.S3.AppendOnly
+}
+
 // CheckEncryption returns a usage error if backups would reach a bucket unencrypted.
 func (s Settings) CheckEncryption() error {
 	if s.BackupURL == "" || s.S3.ReadOnly || s.AgeRecipient != "" || s.AllowUnencrypted {

@@ -41,6 +41,7 @@ type Settings struct {
 	AgeRecipient                  string
 	AgeIdentity, AgeIdentityFile  string
 	AllowUnencrypted              bool
+	WaitingMail                   string // "on", "off" or "auto"; see CopiesMail
 	BackupURL                     string // "" keeps backups only in BackupDir
 	S3                            offsite.Config
 	Staging                       bool   // see IsRehearsal

@@ -113,6 +113,8 @@ func (s *Settings) Table() []Setting {
 			doc: "with `backup.read_only`: this is a lasting copy, which stays healthy and uses its alert channels and heartbeat URL even if they may be production's"},
 		{Key: "backup.append_only", Env: []string{"MBX_BACKUP_APPEND_ONLY"}, value: boolean(&s.S3.AppendOnly), def: "false", agreed: true,
 			doc: "never delete from the bucket; for Object Lock, or credentials that may not delete"},
+		{Key: "backup.waiting_mail", Env: []string{"MBX_BACKUP_WAITING_MAIL"}, value: choice(&s.WaitingMail, "on", "off", "auto"), def: "auto",
+			doc: "keep a copy of queued and held mail in the bucket; `auto` does so unless the bucket is append-only, and a relay on PostgreSQL never does"},
 		{Key: "s3.endpoint", Env: []string{"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"}, value: checked(&s.S3.Endpoint, "https://HOST[:PORT]", nil),
 			doc: "the bucket's server (default Amazon S3); `http://` also works, without TLS"},
 		{Key: "s3.region", Env: []string{"AWS_REGION", "AWS_DEFAULT_REGION"}, value: checked(&s.S3.Region, "a region, or auto", nil),

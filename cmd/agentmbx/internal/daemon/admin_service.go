@@ -22,11 +22,26 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
+// flushTimeout limits the last uploads before the store is closed.
+const flushTimeout = 5 * time.Second
+
 // flushRevocations makes a last attempt before the store is closed.
 func flushRevocations(l *admin.Local) error {
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 	defer cancel()
 	return l.FlushRevocations(ctx)
+}
+
+// flushBucket is flushRevocations for a relay that has served. Its waiting mail gets the time that is left.
+func flushBucket(l *admin.Local, log *slog.Logger) {
+	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
+	defer cancel()
+	if err := flushRevocations(l); err != nil {
+		log.Error("cannot upload revocations to the bucket; the relay will retry at its next start", "err", err)
+	}
+	if err := l.FlushMail(ctx); err != nil {
+		log.Warn("the newest waiting mail is not in the bucket; the relay will upload it at its next start", "err", err)
+	}
 }
 
 // servingOptions holds the parts of admin.Options that only a serving relay has.
@@ -89,7 +104,7 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 	if bucket := s.Offsite(pub); bucket != nil && s.S3.ReadOnly {
 		o.ReadOnlyBucket = bucket.URL()
 	} else if bucket != nil {
-		o.Offsite = &admin.Offsite{Folder: bucket, Init: s.Platform.Init, WrongIdentity: s.CheckIdentity() != nil}
+		o.Offsite = &admin.Offsite{Folder: bucket, Init: s.Platform.Init, WrongIdentity: s.CheckIdentity() != nil, CopyMail: s.CopiesMail()}
 	}
 	return admin.NewLocal(o)
 }

@@ -186,9 +186,7 @@ func (p *process) run(ctx context.Context, e cmdutil.Streams, reader *config.Rea
 		} else {
 			up.alertFailure(context.WithoutCancel(ctx), err)
 		}
-		if err := flushRevocations(up.admin); err != nil {
-			log.Error("cannot upload revocations to the bucket; the relay will retry at its next start", "err", err)
-		}
+		flushBucket(up.admin, log)
 		err = errors.Join(err, up.projector.Close(), up.store.Close())
 	}
 	if err == nil {

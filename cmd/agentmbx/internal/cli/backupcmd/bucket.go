@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -92,7 +93,14 @@ func drillRemote(ctx context.Context, e cmdutil.Streams, s config.Settings, o dr
 	}
 	o.File, o.Scratch = "", b.scratchFolder(s)
 	o.Record = func(r backup.Report, err error) error { b.recordVerification(ctx, e, r, err); return nil }
-	return b.folder.Drill(ctx, b.Backup, o)
+	r, err := b.folder.Drill(ctx, b.Backup, o)
+	if err != nil || !r.Passed || r.Source == drill.FromOffsiteHash {
+		return r, err
+	}
+	// Without the store, nothing shows how far that mail lags, so the RPO stays the backup's age.
+	check, _ := b.folder.DrillMail(ctx, b.Backup, o, func(store.Item) {}) // the check describes the problem
+	r.Checks, r.Passed = append(r.Checks, check), check.OK
+	return r, ctx.Err()
 }
 
 // displayName is the file name of a local backup, and the whole URL of an off-site one.

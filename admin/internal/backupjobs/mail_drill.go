@@ -1,0 +1,69 @@
+package backupjobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/backup/drill"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+)
+
+// drillMail reads the waiting mail in the bucket back, and sets the RPO of r by comparing it with the
+// store's. Only damage that would cost mail fails the drill, because other failures have their own notices.
+func (b *bucket) drillMail(ctx context.Context, r *drill.Receipt, of offsite.Backup, o drill.Options) error {
+	began := b.now()
+	status, failure := b.describeMail(b.uploader.lastProgress(), b.keeper.lastReview())
+	if r.Source == drill.FromOffsiteHash { // there is no identity to read it with
+		if !status.Through.IsZero() {
+			r.CoverMail(max(began.Sub(status.Through), maxLag))
+		}
+		return nil
+	}
+	inBucket := map[[32]byte]bool{}
+	check, problem := b.Bucket.DrillMail(ctx, of, o, func(it store.Item) { inBucket[it.Hash] = true })
+	lacked, err := storeio.View(ctx, b.Store, func(v store.Reader) (lackedMail, error) {
+		return findLacked(v, inBucket, r.TakenAt, began.Add(-maxLag))
+	})
+	if err != nil {
+		return err
+	}
+	if errors.Is(problem, offsite.ErrMailDamaged) {
+		b.uploader.renew.Store(true)
+	}
+	if lacked.items > 0 {
+		check.Text += fmt.Sprintf("; a recovery would lose %s", display.Plural(lacked.items, "waiting item"))
+		r.CoverMail(began.Sub(lacked.oldest))
+	} else if failure == nil && problem == nil {
+		r.CoverMail(maxLag)
+	}
+	check.OK = check.OK || lacked.items == 0
+	r.Checks, r.Passed = append(r.Checks, check), check.OK
+	return nil
+}
+
+// lackedMail is waiting mail that neither a backup nor the bucket's copy has.
+type lackedMail struct {
+	items  int64
+	oldest time.Time
+}
+
+// findLacked checks the mail that was accepted between two times.
+func findLacked(r store.Reader, inBucket map[[32]byte]bool, from, to time.Time) (l lackedMail, err error) {
+	count := func(it store.Item) bool {
+		expired := !it.ExpiresAt.IsZero() && it.ExpiresAt.Before(to.Add(maxLag))
+		if inBucket[it.Hash] || !isCopied(it) || expired || it.AcceptedAt.Before(from) || it.AcceptedAt.After(to) {
+			return true
+		}
+		if l.items++; l.oldest.IsZero() || it.AcceptedAt.Before(l.oldest) {
+			l.oldest = it.AcceptedAt
+		}
+		return true
+	}
+	err = errors.Join(r.Items(store.ItemMark{}, count), r.Quarantine(nil, func(h store.HeldItem) bool { return count(h.Item) }))
+	return l, err
+}
