@@ -79,6 +79,7 @@ func (job *restoreJob) mergeOptions(ctx context.Context) (o sqlite.RestoreOption
 	o = sqlite.RestoreOptions{Epoch: job.receipt.To, At: job.startedAt, Now: job.Now, Access: job.accessRecords, Salvage: job.current.salvage, Key: job.PrivateKey,
 		Finish: job.finishReceipt, Alert: job.restoreAlert, EvidenceIfOn: job.EvidenceIfOn, Disposable: true, WithoutMail: job.withoutMail,
 		VerifiedSchema: job.report.Info.Schema}
+	o.KeepsInvites = job.keepsInvites
 	if job.Evidence != nil {
 		o.Evidence = func(key wire.PublicKey, _ sqlite.MergeResult) (store.Evidence, error) {
 			return job.Evidence(key, job.receipt)

@@ -67,10 +67,7 @@ func (job *restoreJob) finishReceipt(c sqlite.MergeResult) ([]byte, error) {
 	job.receipt.Carried, job.receipt.After, job.receipt.NewerMail = c, c.After, c.NewerMail
 	job.receipt.LostHosts = new(int64(len(c.LostHosts)))
 	job.receipt.LostHostNames = c.LostHosts[:min(len(c.LostHosts), maxLostHostNames)]
-	why := "there was no current store to merge from"
-	if job.current.damage != nil {
-		why = fmt.Sprintf("nothing could be merged from the current store (%s)", firstLine(job.current.damage))
-	}
+	why := job.whyNoCurrentStore()
 	switch {
 	case job.current.previewErr != nil:
 		job.addWarning("the current store is damaged (%s): the restore merges its readable rows, but these figures omit them, because it could not be copied: %s",
@@ -98,19 +95,38 @@ func (job *restoreJob) finishReceipt(c sqlite.MergeResult) ([]byte, error) {
 			"items that were discarded after the backup are held: discard them again, or release them"))
 	}
 	job.receipt.Warnings = append(job.receipt.Warnings, c.Warnings...)
-	job.receipt.Degraded = slices.Clone(c.Losses)
-	if job.Losses != nil {
-		job.receipt.Degraded = slices.Concat(job.Losses(), c.Losses)
-	}
-	if job.current.damage != nil && job.current.salvage == nil && job.current.previewErr == nil {
-		job.receipt.Degraded = append(job.receipt.Degraded, why)
-	}
+	job.receipt.Degraded = job.listLosses(c)
 	if job.onStep != nil { // lets tests fail inside the transaction
 		if err := job.onStep("renewing", false); err != nil {
 			return nil, err
 		}
 	}
 	return json.Marshal(job.receipt)
+}
+
+func (job *restoreJob) whyNoCurrentStore() string {
+	if job.current.damage != nil {
+		return fmt.Sprintf("nothing could be merged from the current store (%s)", firstLine(job.current.damage))
+	}
+	return "there was no current store to merge from"
+}
+
+// listLosses returns the warnings that make the restore degraded.
+func (job *restoreJob) listLosses(c sqlite.MergeResult) []string {
+	losses := slices.Clone(c.Losses)
+	if job.Losses != nil {
+		losses = slices.Concat(job.Losses(), c.Losses)
+	}
+	if job.current.damage != nil && job.current.salvage == nil && job.current.previewErr == nil {
+		losses = append(losses, job.whyNoCurrentStore())
+	}
+	return losses
+}
+
+// keepsInvites trusts the revocation records unless the restore is degraded. A preview that could not
+// read a damaged store does not know that, so it promises nothing.
+func (job *restoreJob) keepsInvites(c sqlite.MergeResult) bool {
+	return len(job.listLosses(c)) == 0 && job.current.previewErr == nil
 }
 
 // mailWarnings say why queued mail of the replaced store was not preserved.
@@ -151,7 +167,18 @@ func (job *restoreJob) restoreAlert(c sqlite.MergeResult) store.Alert {
 	case len(job.accessRecords) > 0:
 		merged = fmt.Sprintf("merged from the revocation record: %s, %s and %s", display.Plural(c.Revocations, "revocation"), display.Plural(c.Denials, "denial"), display.Plural(c.Rotations, "rotation"))
 	}
+	switch {
+	case job.current.exists:
+	case job.Remote != nil:
+		merged = "the database was empty; " + merged
+	default:
+		merged = "the volume was empty; " + merged
+	}
 	text := fmt.Sprintf("restored from a backup of %s, %s old; the new epoch is %s; %s",
 		wire.FormatTime(job.receipt.TakenAt), max(time.Duration(job.receipt.AgeSeconds)*time.Second, 0), job.receipt.To, merged)
-	return store.Alert{At: job.startedAt, Kind: alertRestored, Text: strings.Join(slices.Concat([]string{text}, job.callerWarnings, job.mailWarnings(c)), "; ")}
+	parts := slices.Concat([]string{text}, job.callerWarnings, job.mailWarnings(c))
+	if c.Invites != "" {
+		parts = append(parts, c.Invites)
+	}
+	return store.Alert{At: job.startedAt, Kind: alertRestored, Text: strings.Join(parts, "; ")}
 }

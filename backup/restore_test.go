@@ -396,7 +396,7 @@ func TestRestoreRaisesAlert(t *testing.T) {
 		}{
 			{dir, fmt.Sprintf("merged from the replaced store: 0 revocations, 0 denials, %s, 1 alert and %d alert deliveries",
 				map[bool]string{false: "0 held items", true: "1 held item"}[redact], map[bool]int{false: 3, true: 6}[redact]), 6},
-			{t.TempDir(), "nothing was merged", map[bool]int64{false: 3}[redact]},
+			{t.TempDir(), "the volume was empty; nothing was merged", map[bool]int64{false: 3}[redact]},
 		} {
 			r, err := restoreInto(t, c.into, file, nil)
 			if err != nil {

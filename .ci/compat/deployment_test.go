@@ -151,7 +151,7 @@ func TestStoredDeployment(t *testing.T) {
 }
 
 // Whatever is called "late" in the fixture happened after the backup, so only the bucket's
-// incremental records have it. A restore closes invites, and holds what was discarded since.
+// incremental records have it. A recovery keeps the invite for several uses, and holds what was discarded since.
 func TestRecoveryOfStoredDeployment(t *testing.T) {
 	t.Parallel()
 	for name, restore := range map[string]func(*deployment){
@@ -168,7 +168,8 @@ func TestRecoveryOfStoredDeployment(t *testing.T) {
 			for _, section := range []string{"hosts", "tokens", "items", "denials", "move"} {
 				d.expectObserved("lists."+section, lists[section])
 			}
-			d.checkAccess(relay, "spent", "revoked", "invite")
+			d.checkAccess(relay, "spent", "revoked")
+			d.host("guest").run("join --name guest --timeout 1m", d.link("invite"))
 			d.checkHolds("discarded late", "held", "held late")
 			d.checkPairing(d.host("tablet"))
 			d.checkMove()

@@ -81,7 +81,7 @@ func (d divergence) countUnretiredKeys() (n int) {
 }
 
 // countStaleInvites counts the invites that they revoked or used, and that our store may still accept.
-// It compares states instead of times, because every recovery rewrites the open invites to close them.
+// It compares states instead of times, because a recovery rewrites open invites to close them.
 func (d divergence) countStaleInvites() (n int) {
 	ours, usedThere := invitesIn(d.ours), d.invitesOfUnknownHosts()
 	for id, their := range invitesIn(d.theirs) {

@@ -90,7 +90,8 @@ const (
 	// PolicyDenialLift is a relay.denialLift, whose subject is a digest of the denied host and client.
 	PolicyDenialLift = "denial-lift"
 	// PolicyInvite is a store.Invite, whose subject is its ID. A merge closes an open one unless the replaced
-	// store is intact. Only a use or revocation of an invite that is open here is a Restriction.
+	// store is intact, or it is for several uses and a recovery that is not degraded finds it in the bucket.
+	// Only a use or revocation of an invite that is open here is a Restriction.
 	PolicyInvite = "invite"
 	// PolicyWithheld is a list of store.WithheldCopy, whose subject names an item. A merge holds the
 	// queued copies again.

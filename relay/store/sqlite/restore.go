@@ -29,6 +29,9 @@ type RestoreOptions struct {
 	// Key, if set, becomes the key of a backup that has another. The caller has
 	// established that the backup's key is an earlier key of the same relay.
 	Key wire.PrivateKey
+	// KeepsInvites, if set, is called after a merge without losses. If it returns true, the open invites
+	// for several uses stay open if Access has their state. Otherwise only an intact current store keeps any.
+	KeepsInvites func(MergeResult) bool
 	// Finish, if set, is called inside the transaction and returns the "restore" log entry.
 	Finish func(MergeResult) ([]byte, error)
 	// Alert, if set, is called after Finish and returns the alert for the operator.
@@ -93,7 +96,7 @@ func (o RestoreOptions) run(ctx context.Context, path, current string, snapshot 
 		return MergeResult{}, err
 	}
 	opts := merge.Options{Epoch: o.Epoch, At: o.At, Now: o.Now, Consume: o.Consume, Records: o.Access, Key: o.Key, Disposable: o.Disposable,
-		MaxMailBytes: o.MaxMailBytes, WithoutMail: o.WithoutMail, OffsiteMail: o.OffsiteMail,
+		MaxMailBytes: o.MaxMailBytes, WithoutMail: o.WithoutMail, OffsiteMail: o.OffsiteMail, KeepsInvites: o.KeepsInvites,
 		VerifiedSchema: o.VerifiedSchema, Snapshot: snapshot, Report: o.recordRestore}
 	if o.Salvage != nil {
 		opts.Salvage = o.Salvage.db

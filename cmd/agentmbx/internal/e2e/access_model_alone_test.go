@@ -14,12 +14,10 @@ type loneRestriction struct {
 	authority string
 	before    func(s *scenario, k *hostKey) // runs on the first machine; may be nil
 	apply     func(s *scenario, k *hostKey) // k is the key of a host that has sent mail
-	// needsVolume is set if apply requires an open invite, which a recovery closes.
-	needsVolume bool
 }
 
 var loneRestrictions = []loneRestriction{
-	{name: "used invite", authority: approvalAuthority, needsVolume: true, apply: func(s *scenario, _ *hostKey) { s.presentInvite(s.invites[0], true) }},
+	{name: "used invite", authority: approvalAuthority, apply: func(s *scenario, _ *hostKey) { s.presentInvite(s.invites[0], true) }},
 	{name: "revoked invite", authority: approvalAuthority, apply: func(s *scenario, _ *hostKey) { s.revokeInvite(s.invites[0]) }},
 	{name: "account block", authority: accountAuthority, apply: func(s *scenario, _ *hostKey) { s.blockAccount() }},
 	{name: "revocation", authority: approvalAuthority, apply: func(s *scenario, k *hostKey) { s.revokeKey(k, false) }},
@@ -93,9 +91,7 @@ func tryEachRestrictionAlone(t *testing.T) {
 	everyWay := os.Getenv("MBX_MODEL_SEEDS") != ""
 	for i, r := range loneRestrictions {
 		for j, way := range waysBack {
-			chosen := everyWay || j == i%len(waysBack)
-			impossible := r.needsVolume && way.recovered
-			if !chosen || impossible {
+			if !everyWay && j != i%len(waysBack) {
 				continue
 			}
 			t.Run(r.name+"/"+way.name, func(t *testing.T) {

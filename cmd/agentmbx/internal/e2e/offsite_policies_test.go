@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // change runs an admin command that must succeed.
@@ -53,4 +55,51 @@ func TestLostVolumeKeepsPolicies(t *testing.T) {
 	if got, err := r.alpha.push(r.url, r.key, r.alpha.item(r.beta)); err != nil || !strings.Contains(got[0].Status, "quota") {
 		t.Errorf("push over the quota: got %+v, %v; want a rejection", got, err)
 	}
+}
+
+// An invite for several uses survives recoveries with its count, until one is degraded.
+func TestLostVolumeKeepsStandingInvites(t *testing.T) {
+	r := newBucketRelay(t, "MBX_RELAY_AUTHORITY=approval")
+	r.serve()
+	create := func(uses string) string {
+		return strings.TrimSpace(r.change("invites", "create", "--uses", uses).out)
+	}
+	joins := func(name, token string, want int) {
+		t.Helper()
+		testkit.Equal(t, name+" enrols", newClient(name).enrolInvited(t, r.url, token), want)
+	}
+	recoverVolume := func() {
+		r.awaitRecord()
+		r.loseVolume()
+		r.serve()
+		r.awaitBackup()
+	}
+	standing, once, leaked := create("9"), create("1"), create("9")
+	r.backup()
+	pair := create("2")
+	r.change("invites", "revoke", leaked)
+	joins("first", pair, http.StatusOK)
+
+	recoverVolume()
+	r.awaitHealthy()
+	wantSubstrings(t, r.Output.String(), "kept 2 open invites", "closed 1 open invite")
+	joins("second", pair, http.StatusOK)
+
+	recoverVolume()
+	joins("job", standing, http.StatusOK)
+	for name, token := range map[string]string{"third": pair, "laptop": once, "stranger": leaked} {
+		joins(name, token, http.StatusForbidden)
+	}
+
+	_, newest := r.backup()
+	r.awaitRecord()
+	r.loseVolume()
+	r.flipBit(newest)
+	r.serve()
+	joins("late", standing, http.StatusForbidden)
+	r.awaitBackup()
+	r.acknowledgeRecovery()
+
+	recoverVolume()
+	joins("later", standing, http.StatusForbidden)
 }

@@ -34,7 +34,8 @@ func Merge(ctx context.Context, tx *tables.Tx, records []Record, at time.Time) (
 			return lacked, warnings, err
 		}
 	}
-	return lacked, warnings, nil
+	_, err = m.SettleInvites(false) // the store went back in time, and nothing has reviewed the records
+	return lacked, warnings, err
 }
 
 // Options configures a [Merger].
@@ -70,7 +71,7 @@ type Counts struct {
 }
 
 // A Merger merges revocation records into a store. Run its steps in this order: EntrySteps,
-// HoldSteps, RemovalSteps, LogSteps, IndexSteps.
+// HoldSteps, RemovalSteps, LogSteps, IndexSteps. Then call SettleInvites.
 type Merger struct {
 	Options
 	Counts Counts
@@ -121,7 +122,6 @@ func (m *Merger) EntrySteps() []Step {
 		{"denials", m.mergeDenials},
 		{"deny lists", m.mergeDenyLists},
 		{"policies", m.mergePolicies},
-		{"invites", m.closeUnconfirmedInvites},
 		{"admin tokens", m.revokeUnconfirmedTokens},
 	}
 }

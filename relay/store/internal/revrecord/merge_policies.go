@@ -32,49 +32,6 @@ func (m *Merger) mergePolicies() error {
 	return nil
 }
 
-// closeUnconfirmedInvites closes each open invite whose latest state did not come from an intact
-// replaced store. A backup or a revocation record may predate its last use or its revocation.
-func (m *Merger) closeUnconfirmedInvites() error {
-	current := map[string]string{}
-	if m.Replaced != nil && !m.Replaced.Salvaged {
-		for _, p := range m.Replaced.Record.Policies {
-			if p.Kind == store.PolicyInvite {
-				current[p.Subject] = p.Value
-			}
-		}
-	}
-	var unconfirmed []store.Policy
-	err := m.Tx.Policies(store.PolicyInvite, "", func(p store.Policy) bool {
-		if current[p.Subject] != string(p.Value) {
-			unconfirmed = append(unconfirmed, p)
-		}
-		return true
-	})
-	if err != nil {
-		return err
-	}
-	closed := 0
-	for _, p := range unconfirmed {
-		var invite store.Invite
-		if json.Unmarshal(p.Value, &invite) != nil || invite.State(m.At) != store.InviteOpen {
-			continue // a malformed invite admits no host
-		}
-		invite.Ended, p.ChangedAt = store.InviteClosed, m.At
-		if p.Value, err = json.Marshal(invite); err != nil {
-			return err
-		}
-		if err := m.Tx.SetPolicy(p); err != nil {
-			return err
-		}
-		closed++
-	}
-	if closed > 0 {
-		m.Warn("closed %s that may have been used or revoked since the backup: create new ones with agentmbx relay admin invites create",
-			display.Plural(closed, "open invite"))
-	}
-	return nil
-}
-
 // revokeUnconfirmedTokens revokes the admin tokens that neither a revocation record nor an intact
 // replaced store has. Nothing else could show that they were revoked after the backup.
 func (m *Merger) revokeUnconfirmedTokens() error {

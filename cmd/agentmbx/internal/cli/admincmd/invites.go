@@ -30,7 +30,8 @@ func newAdminInvites(e cmdutil.Streams) *cobra.Command {
 		Short: "List, create and revoke invites",
 		Long: `An invite lets hosts enrol without waiting for approval on a relay that has
 MBX_RELAY_AUTHORITY=approval. Its state is open, spent, expired, revoked or closed.
-A restore closes an invite if its latest uses may have been lost.`,
+A recovery from the bucket keeps the open invites for several uses, unless it is degraded.
+Otherwise a restore closes an invite if its latest uses may have been lost.`,
 		Example: `  agentmbx relay admin invites --store-dir ./data
   agentmbx relay admin invites create --uses 3 --expires 7d --reason "CI runners"`,
 	}, list, newInvitesCreate(e), newInvitesRevoke(e)))

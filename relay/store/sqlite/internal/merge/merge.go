@@ -40,6 +40,8 @@ type Options struct {
 	WithoutMail    bool
 	OffsiteMail    OffsiteMail
 
+	KeepsInvites func(Result) bool
+
 	// Snapshot, if set, is the current store in a read transaction, which the caller ends.
 	Snapshot *dbfile.File
 	// Report records the restore in the merged store, after all tables are merged.
@@ -73,6 +75,7 @@ type Result struct {
 	NewerMail int64        `json:"-"` // queued in the replaced store, but neither in the backup nor merged
 	HeldAgain int          `json:"-"` // held in the backup but not in the replaced store
 	LostHosts []string     `json:"-"` // sorted names of the replaced store's live hosts that must enrol again
+	Invites   string       `json:"-"` // for an alert: names the open invites that were kept or closed
 	Warnings  []string     `json:"-"`
 	Losses    []string     `json:"-"` // the warnings about data that was not merged
 }
@@ -307,7 +310,7 @@ func (m *merger) mergeAll(ctx context.Context) (err error) {
 	}
 	if err := tables.InOrder(
 		func() error { return m.tx.SetEpoch(m.opts.Epoch) },
-		m.endOpenRuns, m.setInitialState, m.reportRestore, m.tx.FlushCounters,
+		m.endOpenRuns, m.setInitialState, m.settleInvites, m.reportRestore, m.tx.FlushCounters,
 		func() error { return dbfile.ClearChecksum(m.tx.Conn) },
 	); err != nil {
 		return err
