@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -161,4 +162,20 @@ func TestRestoreAlertNamesInvites(t *testing.T) {
 	if strings.Contains(alert, "empty") || strings.Contains(alert, "invite") {
 		t.Errorf("got the alert %q; want nothing about the volume or invites", alert)
 	}
+}
+
+func TestRecoveryOfADatabaseKeepsInvites(t *testing.T) {
+	t.Parallel()
+	file, full := backupWithInvites(t, inviteAt(0, "ci", store.Invite{MaxUses: 9}))
+	loaded := t.TempDir()
+	_, err := restoreInto(t, t.TempDir(), file, func(o *RestoreOptions) {
+		o.Access = func(context.Context, store.Info) ([]revocation.Record, error) { return []revocation.Record{full}, nil }
+		o.Remote = &Remote{Dir: testkit.Must(os.MkdirTemp(o.StoreDir, "")), Load: func(_ context.Context, path string) error {
+			return os.WriteFile(filepath.Join(loaded, sqlite.FileName), backuptest.ReadFile(t, path), 0o600)
+		}}
+	})
+	testkit.NoError(t, err)
+	_, alert := restoredStore(t, loaded)
+	testkit.Contains(t, "alert", alert, "; the database was empty; ")
+	testkit.Contains(t, "alert", alert, "; kept 1 open invite (ci), ")
 }

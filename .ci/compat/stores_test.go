@@ -114,6 +114,10 @@ func TestRestoreFromStoredBucket(t *testing.T) {
 			f.useBucket()
 			f.loseVolume()
 			restore(f)
+			// The release closed the invite for two hosts. A recovery now keeps it as the store had it.
+			for section, name := range map[string]string{"lists": "invites", "enrolments": "guest with the open invite"} {
+				at(f.expected, "restored."+section).(map[string]any)[name] = at(f.expected, "store."+section+"."+name)
+			}
 			f.expectObserved("restored", f.observeRelay())
 		})
 	}
