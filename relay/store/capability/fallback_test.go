@@ -47,8 +47,9 @@ var (
 	_ optionalMethods = capability.Tx{}
 
 	// These only save round trips, so they fall back even if they are hidden.
-	_ optional.KeySetReader = capability.Reader{}
-	_ optional.Prefetcher   = capability.Reader{}
+	_ optional.ExpiryScanner = capability.Reader{}
+	_ optional.KeySetReader  = capability.Reader{}
+	_ optional.Prefetcher    = capability.Reader{}
 )
 
 var (

@@ -47,6 +47,26 @@ func (r Reader) AccountHosts(account string) ([]store.Enrolment, error) {
 	return lister.AccountHosts(account)
 }
 
+// ScanExpiry takes one step of a scan for waiting messages.
+func (r Reader) ScanExpiry(q store.ExpiryQuery) (store.ExpiryStep, error) {
+	scanner, err := Require[optional.ExpiryScanner](r.Reader)
+	if err != nil {
+		return store.ExpiryStep{}, err
+	}
+	return scanner.ScanExpiry(q)
+}
+
+// CountShortLived counts the items that were accepted at or after from, and expire less than
+// retention after their acceptance. It examines about limit queued items and as many held ones,
+// and sets more if there may be others.
+func (r Reader) CountShortLived(from time.Time, retention time.Duration, limit int) (n int64, more bool, err error) {
+	scanner, err := Require[optional.ExpiryScanner](r.Reader)
+	if err != nil {
+		return 0, false, err
+	}
+	return scanner.CountShortLived(from, retention, limit)
+}
+
 // QueueItems implements [store.AccountReader].
 func (r Reader) QueueItems(target wire.PublicKey, after int64, limit int) ([]store.Item, error) {
 	accounts, err := Require[store.AccountReader](r.Reader)

@@ -30,7 +30,7 @@ func TestCostDoesNotGrowWithTheStore(t *testing.T) {
 		for i := 0; i < rows && err == nil; i++ {
 			id := fmt.Sprint(i)
 			it := storetest.Mail(storetest.Key(id), alice, id, 10)
-			it.ExpiresAt, it.AcceptedAt = at, at.Add(time.Duration(i)*time.Second)
+			it.ExpiresAt, it.AcceptedAt = at.Add(time.Duration(i)*time.Millisecond), at.Add(time.Duration(i)*time.Second)
 			_, err = tx.Insert(it)
 			err = errors.Join(err, tx.SetState("index/"+id, []byte("true")), tx.AppendLog(at, fmt.Sprint("op", min(i, 1)), []byte("{}")))
 			err = errors.Join(err, push(id)(tx), tx.PutEnrolment(store.Enrolment{Key: storetest.Key(id), Name: "h" + id, EnrolledAt: at}))
@@ -51,7 +51,21 @@ func TestCostDoesNotGrowWithTheStore(t *testing.T) {
 		"state":              func(x *tx) error { _, err := x.StateNames("index/50", "index/50", 500); return err },
 		"log":                func(x *tx) error { _, err := x.Log("op0", 0, 1); return err },
 		"expired":            func(x *tx) error { _, err := x.Expired(at, later, limit); return err },
-		"trace":              func(x *tx) error { _, err := x.Copies("999", limit); return err },
+		"expiry scan": func(x *tx) error {
+			step, err := x.ScanExpiry(store.ExpiryQuery{After: at, Until: later, Notice: time.Hour, Limit: limit})
+			if len(step.Hosts) != limit {
+				t.Errorf("got %+v; want %d hosts", step, limit)
+			}
+			return err
+		},
+		"short-lived": func(x *tx) error {
+			n, more, err := x.CountShortLived(at, time.Hour, limit)
+			if n < limit || !more {
+				t.Errorf("got %d, %t; want at least %d, and more", n, more, limit)
+			}
+			return err
+		},
+		"trace": func(x *tx) error { _, err := x.Copies("999", limit); return err },
 		"redeliver": func(x *tx) error {
 			_, err := x.WasAcked(store.DedupKey{Sender: alice, ItemID: "999", Target: bob})
 			return err

@@ -52,6 +52,10 @@ func TestPlans(t *testing.T) {
 	}{
 		{"expired", func(tx store.Tx) error { _, err := tx.Expired(at, at, 10); return err }, []string{"items_expiry (expires_at<", "quarantine_expiry (expires_at<"}, false},
 		{"count expired", func(tx store.Tx) error { _, err := tx.CountExpired(at, at); return err }, []string{"items_expiry (expires_at<", "quarantine_expiry (expires_at<"}, false},
+		{"expiry scan", func(tx store.Tx) error { _, err := txImpl(tx).ScanExpiry(store.ExpiryQuery{Limit: 9}); return err },
+			[]string{"COVERING INDEX items_expiry (expires_at>?)", "items_expiry (expires_at>? AND expires_at<?)", "enrolments USING PRIMARY KEY (host_pubkey=?)"}, false},
+		{"short-lived", func(tx store.Tx) error { _, _, err := txImpl(tx).CountShortLived(at, time.Hour, 9); return err },
+			[]string{"items_expiry (expires_at>?)", "quarantine_expiry (expires_at>?)"}, true}, // scans its bounded subqueries
 		{"prunable", func(tx store.Tx) error { _, err := tx.Prunable(at, 10); return err },
 			append(byTime, items+"(target_pubkey=? AND seq=?)", held+" (target_pubkey=? AND seq=?)"), false},
 		{"forget", func(tx store.Tx) error {

@@ -22,6 +22,12 @@ type DeparturePruner interface {
 	PruneDeparted(key wire.PublicKey) error
 }
 
+// ExpiryScanner examines a limited number of items in the order of their expiry.
+type ExpiryScanner interface {
+	ScanExpiry(q store.ExpiryQuery) (store.ExpiryStep, error)
+	CountShortLived(from time.Time, retention time.Duration, limit int) (n int64, more bool, err error)
+}
+
 // Prefetcher combines several reads in one round trip.
 type Prefetcher interface {
 	Prefetch(reads func())

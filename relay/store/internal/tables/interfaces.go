@@ -21,6 +21,7 @@ type BackendTx interface {
 type OptionalReads interface {
 	BackendReader
 	optional.AccountHostLister
+	optional.ExpiryScanner
 	optional.KeySetReader
 	optional.Prefetcher
 	store.ListingReader
