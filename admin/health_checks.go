@@ -32,6 +32,8 @@ type survey struct {
 
 	folder     backupjobs.FolderStatus
 	lastBackup backupjobs.LastBackup
+
+	expiryCovered time.Time // MailExpiring reports the mail that was urgent by then
 }
 
 // checkedJobs are the jobs whose state a condition depends on.
@@ -94,6 +96,9 @@ func (s *survey) run(ctx context.Context) (err error) {
 	s.add(l.issuer.listConditions(s.Status)...)
 	s.checkChannels()
 	s.checkJobs()
+	if err := s.checkExpiry(ctx); err != nil {
+		return err
+	}
 	return s.checkForecast(ctx)
 }
 

@@ -34,6 +34,8 @@ type Status struct {
 	Replica string `json:"replica,omitempty"`
 	// Setup is nil if no relay is running, or if its release does not report it.
 	Setup *Setup `json:"setup,omitempty"`
+	// NextExpiry is when the first queued message for a live host expires, or zero if none does.
+	NextExpiry time.Time `json:"next_expiry,omitzero"`
 	// Oldest is when the oldest queued item was accepted.
 	Oldest  time.Time `json:"oldest_item,omitzero"`
 	Denials int64     `json:"denials"`       // deny list entries, including those that expired in the last day

@@ -107,6 +107,8 @@ type Options struct {
 	Reload func() (applied, needRestart []string, err error)
 	// PlanReload is like Reload, but applies nothing.
 	PlanReload func() (applied, needRestart []string, err error)
+	// PlanRetention, if not nil, returns the retention in days that Reload would apply.
+	PlanRetention func() (days int64, err error)
 	// PlanRestore checks the restore of a.File into a store with the epoch id. Restores keeps the
 	// plans. Both are nil unless this process serves the relay and can restart it.
 	PlanRestore func(ctx context.Context, id string, a RestoreAction, progress func(stage string, done, total int64)) (RestorePlan, error)
@@ -159,6 +161,7 @@ type Local struct {
 	monitor  *health.Monitor
 	origin   originCheck
 	growth   growthCache
+	expiry   atomic.Pointer[expiryScan]
 
 	statusCall fault.Single[Status] // shared by concurrent calls of Conditions
 

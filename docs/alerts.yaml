@@ -63,14 +63,16 @@ groups:
           summary: The disk of the relay at {{ $labels.instance }} has only {{ $value | humanizePercentage }} free. New mail is refused when it fills up.
           do: Check what is growing with agentmbx relay admin queues and agentmbx relay backups, then free space or enlarge the disk.
 
-      # With the default retention, 80% leaves almost three days.
+      # The relay's notice decides what is near, because a message keeps the retention that it was accepted with.
       - alert: AgentmbxMailNearExpiry
-        expr: time() - agentmbx_oldest_item_timestamp_seconds > 0.8 * agentmbx_retention_seconds
+        expr: >-
+          agentmbx_next_expiry_timestamp_seconds - time()
+          and on (instance, job) agentmbx_condition{id="mail-expiring"} > 0
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: Mail at {{ $labels.instance }} has been queued for {{ $value | humanizeDuration }} and will soon expire undelivered.
-          do: Run agentmbx relay admin queues --sort oldest to find the host. Mail from v1 senders never expires, but also triggers this alert.
+          summary: Mail at {{ $labels.instance }} will expire undelivered in {{ $value | humanizeDuration }}.
+          do: Bring the hosts that agentmbx relay status names online, or acknowledge mail-expiring. A longer retention does not save queued mail.
 
       - alert: AgentmbxServerErrors
         expr: >-

@@ -177,16 +177,25 @@ tests:
           - {labels: '{alertname="AgentmbxStoreFull"}', value: 1}
       - {expr: 'ALERTS', eval_time: 65m}
 
-  # The item reaches 80% of 14 days at 10m, and the alert fires an hour later.
+  # At a, the notice begins at 10m, and a longer retention at 30m changes nothing. At b, the mail has four days left.
   - name: mail that nobody pulls
     interval: 1m
     input_series:
-      - {series: 'agentmbx_retention_seconds{job="agentmbx", instance="a"}', values: '1209600x120'}
-      - {series: 'agentmbx_oldest_item_timestamp_seconds{job="agentmbx", instance="a"}', values: '-967080x120'}
-      - {series: 'agentmbx_retention_seconds{job="agentmbx", instance="b"}', values: '1209600x120'}
-      - {series: 'agentmbx_oldest_item_timestamp_seconds{job="agentmbx", instance="b"}', values: '-900000x120'}
+      - {series: 'agentmbx_retention_seconds{job="agentmbx", instance="a"}', values: '1209600x29 2592000x90'}
+      - {series: 'agentmbx_next_expiry_timestamp_seconds{job="agentmbx", instance="a"}', values: '259800x120'}
+      - {series: 'agentmbx_condition{job="agentmbx", instance="a", id="mail-expiring", severity="notice"}', values: '0x9 1x110'}
+      - {series: 'agentmbx_next_expiry_timestamp_seconds{job="agentmbx", instance="b"}', values: '345600x120'}
+      - {series: 'agentmbx_condition{job="agentmbx", instance="b", id="mail-expiring", severity="notice"}', values: '0x120'}
+    alert_rule_test:
+      - eval_time: 70m
+        alertname: AgentmbxMailNearExpiry
+        exp_alerts:
+          - exp_labels: {severity: warning, job: agentmbx, instance: a}
+            exp_annotations:
+              summary: Mail at a will expire undelivered in 2d 23h 0m 0s.
+              do: Bring the hosts that agentmbx relay status names online, or acknowledge mail-expiring. A longer retention does not save queued mail.
     promql_expr_test:
-      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 70m}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 69m}
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 71m
         exp_samples:

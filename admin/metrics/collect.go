@@ -127,6 +127,7 @@ func (e emitter) emitStatus(st admin.Status) {
 	e.emitGauge(descItems, float64(t.Held), "held")
 	e.emitGauge(descBytes, float64(t.Bytes))
 	e.emitTime(descOldest, st.Oldest)
+	e.emitTime(descNextExpiry, st.NextExpiry)
 	e.emitGauge(descEnrolments, float64(t.Enrolments))
 	e.emitGauge(descPolls, float64(st.LongPolls))
 	e.emitGauge(descDenials, float64(st.Denials))

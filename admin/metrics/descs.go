@@ -22,7 +22,7 @@ var (
 	descStart      = newDesc("start_timestamp_seconds", "When this relay started.")
 	descCreated    = newDesc("store_created_timestamp_seconds", "When the store was created.")
 	descHeartbeat  = newDesc("heartbeat_timestamp_seconds", "When the last heartbeat was written to the store.")
-	descRetention  = newDesc("retention_seconds", "How long mail is kept.")
+	descRetention  = newDesc("retention_seconds", "How long new mail is kept.")
 
 	descLeader   = newDesc("leader", "1 while this process runs the scheduled jobs. Always 1 on SQLite.")
 	descLock     = newDesc("write_lock_held_ratio", "Share of the last two minutes for which any replica held the database's write lock. Always 0 on SQLite.")
@@ -31,6 +31,7 @@ var (
 	descItems      = newDesc("items", "Items in the store: queued for their hosts, or held in quarantine.", "status")
 	descBytes      = newDesc("items_bytes", "Bytes of the items in the store, queued and held.")
 	descOldest     = newDesc("oldest_item_timestamp_seconds", "When the oldest queued item was accepted.")
+	descNextExpiry = newDesc("next_expiry_timestamp_seconds", "When the first queued message for a host that is not revoked expires.")
 	descEnrolments = newDesc("enrolments", "Hosts that are enrolled and not revoked.")
 	descPolls      = newDesc("long_polls", "Pulls currently waiting for mail.")
 	descDenials    = newDesc("denials", "Deny list entries, including those that expired in the last day.")

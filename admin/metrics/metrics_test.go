@@ -37,6 +37,7 @@ func TestScrapeDescribesTheRelay(t *testing.T) {
 		`agentmbx_job_runs_total{job_name="backup",outcome="ok"}`, "1", `agentmbx_job_last_failed{job_name="drill"}`, "0",
 		`agentmbx_job_scheduled{job_name="backup"}`, "1", `agentmbx_job_scheduled{job_name="verify"}`, "0",
 		"agentmbx_jwks_keys", "2", "agentmbx_jwks_usable", "1", "agentmbx_jwks_last_fetch_failed", "0",
+		"agentmbx_next_expiry_timestamp_seconds", "1.792152e+09",
 		"agentmbx_oldest_item_timestamp_seconds", "1.7909424e+09", "agentmbx_backup_newest_timestamp_seconds", "1.7909424e+09",
 		"agentmbx_disk_size_bytes", "1.073741824e+09", "agentmbx_disk_free_bytes", "5.36870912e+08", "agentmbx_disk_low", "0",
 		"agentmbx_commit_errors_total", "0", "agentmbx_clock_suspected", "0",

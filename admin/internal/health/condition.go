@@ -38,6 +38,7 @@ type Kind struct {
 	Next     string // what the operator should do
 
 	Docs    string // a page in the docs folder that explains more
+	Ended   string // added to the "resolved" message, if the end of the condition need not be a repair
 	Private bool   // /readyz omits it
 	// Shared means that every replica finds the same condition, so only the leader records
 	// it and alerts.

@@ -37,6 +37,10 @@ var (
 		Summary: "maintenance mode is on: new mail is refused", Next: "run agentmbx relay admin maintenance off", Docs: "docs/operate/queues.md#pause-new-mail"})
 	QueueFull = declare(Kind{ID: "queue-full", Severity: Warning, Shared: true, Private: true, HostCaused: true, Alert: "queue-full", AlertAfter: promptly,
 		Summary: "a queue, sender or account is near its quota", Next: "see agentmbx relay admin quotas", Docs: "docs/operate/queues.md#change-a-quota"})
+	MailExpiring = declare(Kind{ID: "mail-expiring", Severity: Notice, Shared: true, Private: true, HostCaused: true,
+		Summary: "uncollected mail is close to its expiry", Ended: "the mail has expired, or was collected or held, or you revoked its host or acknowledged the notice",
+		Next: "bring each host online, or run agentmbx relay admin conditions acknowledge mail-expiring to let the mail expire, after which its senders can resend it",
+		Docs: "docs/operate/queues.md#a-host-is-away-for-long"})
 	Certificate = declare(Kind{ID: "certificate", Severity: Warning, Alert: "certificate", AlertAfter: promptly,
 		Summary: "the TLS certificate expires soon", Next: "replace its files", Docs: "docs/deploy/proxy.md#tls-without-a-proxy"})
 	CertificateInvalid = declare(Kind{ID: "certificate-invalid", Severity: Critical, Alert: "certificate", AlertAfter: promptly,

@@ -202,6 +202,9 @@ func (l *Ledger) resolve(ended endedAlert, now time.Time) (a store.Alert, send b
 	l.Episodes[ended.key] = e
 	lasted := max(ended.at.Sub(e.Since), time.Second).Round(time.Second)
 	text := fmt.Sprintf("resolved after %s: %s", display.Duration(lasted), e.condition().Cause)
+	if note := Lookup(e.ID).Ended; note != "" {
+		text += "; " + note
+	}
 	if ended.acknowledged {
 		text = "resolved by the operator's acknowledgement: " + e.condition().Cause
 	}

@@ -46,6 +46,7 @@ var Kinds = []Kind{
 	{AlertLedger, "0.6.0", Newest, Keep, Keep, AsMissing},
 	{AlertsNotified, "0.9.0", Newest, Keep, Keep, AsMissing},
 	{Copied, "0.6.0", Newest, Keep, Keep, Fails},
+	{ExpirySeen, "0.12.0", Newest, Keep, Keep, AsMissing},
 	{KeyMismatch, "0.9.0", Newest, Keep, Keep, AsMissing},
 	{Probe, "0.8.0", Newest, Keep, Keep, AsSet},
 	{PublicURL, "0.9.0", Newest, Keep, Keep, AsMissing},
@@ -159,6 +160,9 @@ const (
 	// Copied is when the store was reported to be a copy. No alert is sent until the pending ones are
 	// marked for review.
 	Copied = "copied"
+	// ExpirySeen is a time. The operator has acknowledged mail-expiring for the hosts with a message
+	// that was close to its expiry by then.
+	ExpirySeen = "expiry-seen"
 	// KeyMismatch is the last admin.keyMismatch.
 	KeyMismatch = "key-mismatch"
 	// Probe is when the health monitor last tested a write.

@@ -48,6 +48,7 @@ var acknowledgeWarnings = map[string]string{
 	"store-replaced":    "This keeps the new store. Hosts that the earlier one had revoked can enrol again.",
 	"alert-unconfirmed": "This resolves the alerts without a success. The next failure alerts again.",
 	"backups-stopped":   "This ends the notice until backups resume and stop again. The relay takes none by itself.",
+	"mail-expiring":     "This ends the notice for these hosts until the reported mail has gone. That mail still expires.",
 	"bucket-unset":      "This keeps the relay without a bucket. Losing its volume then loses its revocations and backups.",
 }
 

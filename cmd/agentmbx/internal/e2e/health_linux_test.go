@@ -55,6 +55,7 @@ var healthFaults = []healthFault{
 	}},
 	{name: "a volume that will be too small", condition: "store-will-not-fit", cause: "needs a size of", delay: time.Minute, inject: outgrowVolume},
 	{name: "a sweep that falls behind", condition: "sweep-behind", cause: "grew by 90000 rows", inject: fallBehind},
+	{name: "mail that nobody collects", condition: "mail-expiring", cause: "waits for beta", inject: leaveMailUncollected},
 	{name: "deleted store", condition: "store-failing", cause: "moved or deleted", losesStore: true, inject: func(r *watchedRelay) func() {
 		r.serveHosts()
 		r.run("backup").want(r.t, 0, "")

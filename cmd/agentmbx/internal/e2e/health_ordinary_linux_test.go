@@ -161,6 +161,7 @@ var ordinaryEvents = []ordinaryEvent{
 		testkit.NoError(r.t, err)
 		testkit.NoError(r.t, r.beta.ack(r.url, mail.Epoch, mail.Items[len(mail.Items)-1].Seq))
 	}},
+	{name: "a shorter retention while mail waits", happen: shortenRetention},
 	{name: "a load test on a new relay", happen: func(r *watchedRelay) { r.serveAfterTraffic(4) }},
 	{name: "a sweep that catches up", happen: serveAfterOutage},
 	{name: "a rolling restart", happen: func(r *watchedRelay) {

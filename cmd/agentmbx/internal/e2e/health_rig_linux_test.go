@@ -197,7 +197,11 @@ func (r *watchedRelay) awaitUntil(deadline time.Time, what string, ok func() boo
 // hasCondition reports whether status exits 5 with a condition whose cause matches.
 func (r *watchedRelay) hasCondition(id string, cause *regexp.Regexp) bool {
 	got := r.run("status", "--json")
-	if got.code != 5 || got.out == "" {
+	code := 5
+	if admin.ConditionSeverities()[id] == admin.SeverityNotice {
+		code = 0
+	}
+	if got.code != code || got.out == "" {
 		return false
 	}
 	status := decode[relaycmd.StatusOutput](r.t, got)

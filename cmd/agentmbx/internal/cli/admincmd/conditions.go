@@ -48,8 +48,9 @@ func newAcknowledge(e cmdutil.Streams) *cobra.Command {
 		Long: `End the condition recovery-degraded, once you have checked what the restore may have
 lost. End store-replaced to keep the new store, without the earlier one's revocations,
 approvals and queued mail. End bucket-unset to stay without a bucket, and backups-stopped if
-you have stopped them on purpose. Other conditions end when their cause is repaired, and
-cannot be acknowledged while they are active.
+you have stopped them on purpose. End mail-expiring to let the reported mail expire; other
+hosts' mail raises it again. Other conditions end when their cause is repaired, and cannot be
+acknowledged while they are active.
 
 An alert stays open until what failed has succeeded, even after a restart. If that will not
 happen, give the ID of its condition to resolve it, or alert-unconfirmed to resolve all that
