@@ -13,10 +13,18 @@ import (
 type ReloadResult struct {
 	Applied     []string `json:"applied"`
 	NeedRestart []string `json:"need_restart"`
-	// Warning is set if the reload was applied but is missing from the relay log, or did
-	// not reach the other replicas.
+	// Warning is set if the reload was applied but is missing from the relay log, did
+	// not reach the other replicas, or raised the retention while items are queued.
 	Warning string `json:"warning,omitempty"`
 	DryRun  bool   `json:"dry_run,omitempty"`
+	// EarlierExpiry is set if the reload raises the retention, unless the count fails.
+	EarlierExpiry *EarlierExpiry `json:"earlier_expiry,omitempty"`
+}
+
+func (r *ReloadResult) addWarning(w string) {
+	if w != "" {
+		r.Warning = strings.TrimPrefix(r.Warning+"; "+w, "; ")
+	}
 }
 
 // reloadLogEntry is the relay log entry of a reload. It omits the error of a failed one,
@@ -37,6 +45,7 @@ func (l *Local) Reload(ctx context.Context, a Action) (ReloadResult, error) {
 		return ReloadResult{}, relay.ErrDetached
 	}
 	log := l.log.With("actor", a.Actor)
+	retention := l.o.Relay.Limits().RetentionDays
 	applied, needRestart, err := l.o.Reload()
 	res := ReloadResult{Applied: append([]string{}, applied...), NeedRestart: append([]string{}, needRestart...)}
 
@@ -50,8 +59,9 @@ func (l *Local) Reload(ctx context.Context, a Action) (ReloadResult, error) {
 		log.Error("configuration not reloaded", "err", err)
 		return ReloadResult{}, &kindError{ErrBadRequest, "configuration not reloaded: " + err.Error()}
 	}
-	if w := l.reloadWarning(ctx); w != "" {
-		res.Warning = strings.TrimPrefix(res.Warning+"; "+w, "; ")
+	res.addWarning(l.reloadWarning(ctx))
+	if w := l.countEarlierExpiry(ctx, &res, retention, l.o.Relay.Limits().RetentionDays); w != "" {
+		log.Warn(w)
 	}
 	l.backups.PublishMonitors()
 	l.monitor.Wake() // other replicas compare the new settings
@@ -69,7 +79,7 @@ func (l *Local) reloadWarning(ctx context.Context) string {
 }
 
 // PlanReload implements [Planner].
-func (l *Local) PlanReload(_ context.Context, a Action) (ReloadResult, error) {
+func (l *Local) PlanReload(ctx context.Context, a Action) (ReloadResult, error) {
 	if err := a.validate(reasonOptional); err != nil {
 		return ReloadResult{}, err
 	}
@@ -77,8 +87,14 @@ func (l *Local) PlanReload(_ context.Context, a Action) (ReloadResult, error) {
 		return ReloadResult{}, relay.ErrDetached
 	}
 	applied, needRestart, err := l.o.PlanReload()
+	var retention int64
+	if err == nil && l.o.PlanRetention != nil {
+		retention, err = l.o.PlanRetention()
+	}
 	if err != nil {
 		return ReloadResult{}, &kindError{ErrBadRequest, "the configuration would not be reloaded: " + err.Error()}
 	}
-	return ReloadResult{Applied: append([]string{}, applied...), NeedRestart: append([]string{}, needRestart...), DryRun: true}, nil
+	res := ReloadResult{Applied: append([]string{}, applied...), NeedRestart: append([]string{}, needRestart...), DryRun: true}
+	l.countEarlierExpiry(ctx, &res, l.o.Relay.Limits().RetentionDays, retention)
+	return res, nil
 }

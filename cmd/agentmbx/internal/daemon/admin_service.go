@@ -77,6 +77,7 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 	if lr := serve.live; lr != nil {
 		o.Reload = func() ([]string, []string, error) { return lr.reload(false) }
 		o.PlanReload = func() ([]string, []string, error) { return lr.reload(true) }
+		o.PlanRetention = lr.planRetention
 		o.PlanRestore, o.Restores = lr.planRestore, &lr.process.restores
 		o.RestoreFromProblem = storage.RestoreFromProblem(s)
 		o.Diagnostics, o.Setup = lr.diagnostics, lr.setup

@@ -52,6 +52,14 @@ func (lr *liveRelay) reload(dryRun bool) (applied, needRestart []string, err err
 	return applied, needRestart, nil
 }
 
+// planRetention implements admin.Options.PlanRetention.
+func (lr *liveRelay) planRetention() (days int64, err error) {
+	lr.reloading.Lock()
+	defer lr.reloading.Unlock()
+	next, err := readSettings(new(*lr.reader))
+	return next.Limits.RetentionDays, err
+}
+
 // reloadOnHangup reloads the configuration after each SIGHUP until ctx ends.
 func (lr *liveRelay) reloadOnHangup(ctx context.Context) {
 	for {

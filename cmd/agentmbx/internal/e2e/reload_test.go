@@ -113,6 +113,21 @@ func TestReloadSettings(t *testing.T) {
 	wantSubstrings(t, c.command(4, "config", "reload"), "no relay is running")
 }
 
+func TestReloadReportsMailThatKeepsItsExpiry(t *testing.T) {
+	t.Parallel()
+	c := serveConfigured(t, "")
+	alpha, beta := newClient("alpha"), newClient("beta")
+	alpha.enrol(t, c.url)
+	beta.enrol(t, c.url)
+	testkit.Must(alpha.push(c.url, relayKey(t, c.url), alpha.item(beta)))
+	const warning = "1 queued item keeps its earlier expiry time"
+	c.write("agentmbx.yaml", "limits: {retention_days: 20}")
+	wantSubstrings(t, c.command(0, "config", "reload", "--dry-run"), warning)
+	c.hangUp(warning)
+	c.write("agentmbx.yaml", "limits: {retention_days: 30}")
+	wantSubstrings(t, c.command(0, "config", "reload", "--json"), warning, `"earlier_expiry"`)
+}
+
 func TestReloadTokens(t *testing.T) {
 	t.Parallel()
 	hash := func(token string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(token))) }

@@ -31,6 +31,9 @@ The relay keeps the flags, environment and file path it started with. The option
 this command only locate the relay. With several replicas, only the one that gets the
 request reloads.
 
+A longer retention applies only to new mail. A warning says how many queued items keep
+their earlier expiry time.
+
 If a setting is invalid, nothing changes and the exit code is 2.`,
 		Example: `  agentmbx relay config reload --store-dir ./data
   agentmbx relay config reload --url https://relay.example:7375 --token-file admin.token --json`,
