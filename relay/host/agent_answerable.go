@@ -21,14 +21,18 @@ func (h *Host) checkAnswerable(t *tx, m SentMessage) error {
 	}
 	var reason string
 	for _, r := range m.Routes {
-		noMailbox, err := hostdb.ReachedNoMailbox(t, m.ID, wire.FoldName(r.Host))
+		id, r, err := currentRoute(t, m.ID, r)
+		if err != nil {
+			return err
+		}
+		noMailbox, err := hostdb.ReachedNoMailbox(t, id, wire.FoldName(r.Host))
 		if err != nil {
 			return err
 		}
 		if noMailbox || r.State == "undelivered" {
 			continue
 		}
-		gone, err := h.explainDeadRoute(t, m.ID, r)
+		gone, err := h.explainDeadRoute(t, id, r)
 		if err != nil || gone == "" {
 			return err
 		}

@@ -14,7 +14,20 @@ const replyLease = time.Minute
 func (a Agent) leaseReplies(t *tx, id, client string) error {
 	lease := a.host.newLease(replyLease, 0, 0)
 	lease.Client = client
-	return hostdb.LeaseOnReplies(id, a.Mailbox()).Save(t, lease)
+	return a.eachReplyLease(t, id, func(f replyLeaseFact, t *tx) error { return f.Save(t, lease) })
+}
+
+type replyLeaseFact = hostdb.MailFact[hostdb.Lease]
+
+// eachReplyLease changes the leases on the replies to a sent message and to its replacements.
+func (a Agent) eachReplyLease(t *tx, id string, change func(replyLeaseFact, *tx) error) error {
+	ids, err := hostdb.WithReplacements(t, id)
+	for _, id := range ids {
+		if err == nil {
+			err = change(hostdb.LeaseOnReplies(id, a.Mailbox()), t)
+		}
+	}
+	return err
 }
 
 // ReserveReplies keeps the replies to messages that the agent sent from the mailbox's other workers, for
@@ -28,7 +41,7 @@ func (a Agent) ReserveReplies(ctx context.Context, client string, ids ...string)
 func (a Agent) ReleaseReplies(ctx context.Context, client string, ids ...string) error {
 	return a.changeReservations(ctx, client, ids, func(t *tx, id string) error {
 		t.Delivered = true
-		return hostdb.LeaseOnReplies(id, a.Mailbox()).Delete(t)
+		return a.eachReplyLease(t, id, replyLeaseFact.Delete)
 	})
 }
 

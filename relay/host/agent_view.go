@@ -172,6 +172,18 @@ func (v View) SentMail(ctx context.Context, id string) (SentMessage, error) {
 	return v.host.SentMail(ctx, id)
 }
 
+// Routes returns the routes of a sent message. Unlike SentMail, it does not need to read the message.
+func (v View) Routes(ctx context.Context, id string) ([]Route, error) {
+	return hostdb.ReadValue(ctx, v.host.db, func(t *tx) (_ []Route, err error) {
+		var m SentMessage
+		if m.ID, err = v.findID(t, hostdb.Sent, id); err != nil {
+			return nil, err
+		}
+		err = v.host.loadProgress(t, &m)
+		return m.Routes, err
+	})
+}
+
 // WaitingMail returns the view's mail that [Host.Cancel] can stop, oldest first.
 func (v View) WaitingMail(ctx context.Context) ([]Waiting, error) {
 	routes, err := hostdb.ReadValue(ctx, v.host.db, hostdb.AllWaiting)

@@ -106,7 +106,7 @@ func (a Agent) explainQuietThread(t *tx, thread string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if reply, err := hostdb.FirstReply(t, id, a.Mailbox()); err != nil || reply != "" {
+	if reply, err := firstReply(t, id, a.Mailbox()); err != nil || reply != "" {
 		return id + " was already answered by " + reply + ", which is in its thread", err
 	}
 	m := SentMessage{Message: Message{ID: id}}
@@ -136,7 +136,7 @@ func (a Agent) WaitForReply(ctx context.Context, id string, w Wait) (reply Messa
 			return false, err
 		}
 		err = a.host.db.WriteIf(ctx, func(t *tx) (mustRenew bool, err error) {
-			if replyID, err = hostdb.FirstReply(t, id, a.Mailbox()); err != nil || replyID != "" {
+			if replyID, err = firstReply(t, id, a.Mailbox()); err != nil || replyID != "" {
 				return false, err
 			}
 			if err := a.host.checkAwaited(t, id); err != nil {
@@ -150,7 +150,7 @@ func (a Agent) WaitForReply(ctx context.Context, id string, w Wait) (reply Messa
 	defer a.host.requestTick()
 	err = a.host.db.Write(context.WithoutCancel(ctx), func(t *tx) (err error) {
 		t.Delivered = true
-		if err := hostdb.LeaseOnReplies(id, a.Mailbox()).Delete(t); err != nil || waitErr != nil {
+		if err := a.eachReplyLease(t, id, replyLeaseFact.Delete); err != nil || waitErr != nil {
 			return err
 		}
 		reply, err = a.claimMessage(t, replyID, claimQuery{lease: DefaultLease, read: true})

@@ -126,6 +126,9 @@ func (h *Host) markExpired(t *tx, msg, hostID string) error {
 	if err != nil || uncertain { // an earlier copy may have arrived, so the deadline decides
 		return err
 	}
+	if err := hostdb.DoubtEarlierEpoch(t, msg, hostID); err != nil {
+		return err
+	}
 	return h.markUndelivered(t, msg, hostID, "expired", "it expired at the relay before the host fetched it")
 }
 

@@ -71,6 +71,13 @@ func (h *Host) markUndelivered(t *tx, msg, hostID, relayState, reason string) er
 	if err := hostdb.EndRoute(t, msg, hostID, relayState, "undelivered"); err != nil {
 		return err
 	}
+	canReplace, err := hostdb.HasExpired(t, msg, hostID)
+	if err != nil {
+		return err
+	}
+	if canReplace { // the stored cause has no advice, which would not stay true
+		return errors.Join(hostdb.SetRouteError(t, msg, hostID, reason), h.alertSender(t, msg, p.Name, "Undelivered", reason+resendAdvice(msg)))
+	}
 	return h.reportRouteFailure(t, msg, p.Name, "Undelivered", reason)
 }
 

@@ -230,5 +230,5 @@ func (h *Host) acceptReceipt(t *tx, raw []byte, caller string) (result string, e
 	if err != nil {
 		return "", err
 	}
-	return resultAccepted, hostdb.MarkConfirmed(t, r.Msg, p)
+	return resultAccepted, errors.Join(hostdb.MarkConfirmed(t, r.Msg, p), cancelReplacement(t, r.Msg, p.HostID))
 }

@@ -164,7 +164,10 @@ func (h *Host) storeEnvelope(t *tx, e wire.Envelope, raw, body []byte, p *hostdb
 	if err != nil {
 		return "", err
 	}
-	return resultAccepted, h.storeMessage(t, id, e, opened, p.HostID, boxes, overRelay)
+	if err := h.storeMessage(t, id, e, opened, p.HostID, boxes, overRelay); err != nil {
+		return "", err
+	}
+	return resultAccepted, h.ackIfRepeated(t, id, e, p.HostID, boxes, overRelay)
 }
 
 func (h *Host) isLocalAddress(addr string) bool {

@@ -35,6 +35,9 @@ type Route struct {
 	// Stopped is "discarded" or "cancelled" if the relay's operator or the sender ended the
 	// route. State is then undelivered, or unconfirmed if a copy may arrive anyway.
 	Stopped string `json:"stopped,omitempty"`
+
+	// ResentAs is the ID of the newest message that [Host.Resend] has sent to the host in place of this expired one.
+	ResentAs string `json:"resent_as,omitempty"`
 }
 
 // Confirmation is the latest delivery state that a recipient's host reported in a receipt.
@@ -121,6 +124,9 @@ func (h *Host) loadProgress(t *tx, m *SentMessage) error {
 			return err
 		}
 	}
+	if err := h.explainExpired(t, m); err != nil {
+		return err
+	}
 	receipts, err := hostdb.Confirmations(t, m.ID)
 	m.Confirmations = make([]Confirmation, len(receipts))
 	for i, r := range receipts {
@@ -175,6 +181,9 @@ type Waiting struct {
 	Subject string   `json:"subject"`
 	Stage   Stage    `json:"stage"`
 
+	Expired bool   `json:"expired,omitempty"` // it is from [View.ExpiredMail]
+	NewID   string `json:"new_id,omitempty"`  // of the message with which [Host.Resend] has replaced it
+
 	hostID string
 }
 
@@ -190,6 +199,13 @@ func (s Stage) Effect() string {
 		return "after an attempt that may have succeeded, so it may still be delivered"
 	}
 	return "after the relay accepted it, so it may still be delivered"
+}
+
+func (s Stage) stateIfCancelled() string {
+	if s == "unsent" {
+		return "undelivered"
+	}
+	return "unconfirmed"
 }
 
 func waitingMail(routes []hostdb.WaitingRoute) (list []Waiting) {
@@ -212,10 +228,11 @@ func (h *Host) Cancel(ctx context.Context, mail []Waiting, progress func(done in
 }
 
 // Resend queues mail that [View.FailedMail] returned, to be sealed for the key that its peer has
-// now. Its results are like those of [Host.Cancel].
+// now. For mail that [View.ExpiredMail] returned, it queues a new message in the same thread, at most
+// once for each host. Its results are like those of [Host.Cancel].
 func (h *Host) Resend(ctx context.Context, mail []Waiting, progress func(done int)) (queued []Waiting, err error) {
 	defer h.requestTick()
-	return h.changeMail(ctx, mail, progress, resendBatch)
+	return h.changeMail(ctx, mail, progress, h.resendBatch)
 }
 
 func (h *Host) changeMail(ctx context.Context, mail []Waiting, progress func(int), change func(*tx, []Waiting) ([]Waiting, error)) (changed []Waiting, err error) {
@@ -230,13 +247,25 @@ func (h *Host) changeMail(ctx context.Context, mail []Waiting, progress func(int
 	return changed, nil
 }
 
-func resendBatch(t *tx, batch []Waiting) (done []Waiting, err error) {
+func (h *Host) resendBatch(t *tx, batch []Waiting) (done []Waiting, err error) {
+	var expired []Waiting
 	for _, planned := range batch {
+		if planned.Expired {
+			expired = append(expired, planned)
+			continue
+		}
 		queued, err := hostdb.QueueAgain(t, planned.ID, planned.hostID)
 		if err != nil {
 			return nil, err
 		}
 		done = append(done, waitingMail(queued)...)
+	}
+	for _, copies := range byMessage(expired) {
+		replaced, err := h.replaceExpired(t, copies)
+		if err != nil {
+			return nil, err
+		}
+		done = append(done, replaced...)
 	}
 	return done, hostdb.Audit(t, "mail.resent", display.Plural(len(done), "message"))
 }
@@ -250,11 +279,7 @@ func cancelBatch(t *tx, batch []Waiting) (done []Waiting, err error) {
 		done = append(done, waitingMail(current)...)
 	}
 	for _, w := range done {
-		state := "unconfirmed"
-		if w.Stage == "unsent" {
-			state = "undelivered"
-		}
-		if err := hostdb.StopRoute(t, w.ID, w.hostID, state, hostdb.Cancelled, w.Stage.Effect()); err != nil {
+		if err := hostdb.StopRoute(t, w.ID, w.hostID, w.Stage.stateIfCancelled(), hostdb.Cancelled, w.Stage.Effect()); err != nil {
 			return nil, err
 		}
 	}

@@ -65,6 +65,7 @@ func (s *TaskStop) setEffect(e stopEffect) {
 // StopTasks withdraws messages that the view has sent, wherever they are. It cancels the copies that
 // are still on their way, as [Host.Cancel] does, and asks each host that may have one to close it with
 // a failed reply. It returns a result for each message and host, in order, and is safe to repeat.
+// It includes the messages with which [Host.Resend] has replaced them, and prevents further ones.
 // A w.Timeout of zero means 30 seconds. If an ID is unknown or is not that of a task, nothing changes.
 func (v View) StopTasks(ctx context.Context, ids []string, w Wait) ([]TaskStop, error) {
 	plan := &stopPlan{host: v.host, asked: map[*peerQuery][]int{}}
@@ -125,11 +126,36 @@ func (v View) loadTasks(t *tx, ids []string) (tasks []SentMessage, err error) {
 		if !m.IsTask() {
 			return nil, fmt.Errorf("%w: %s is a reply or a notice, and only a task can be stopped", ErrBadMail, id)
 		}
-		if !slices.ContainsFunc(tasks, func(earlier SentMessage) bool { return earlier.ID == id }) {
-			tasks = append(tasks, m)
+		tasks = appendNew(tasks, m)
+	}
+	for _, m := range tasks {
+		related, err := v.host.relatedTasks(t, m)
+		if err != nil {
+			return nil, err
 		}
+		tasks = appendNew(tasks, related...)
+	}
+	if len(tasks) > MaxStoppedTasks {
+		return nil, fmt.Errorf("%w: stop at most %d tasks at once, counting those that were sent again", ErrBadMail, MaxStoppedTasks)
 	}
 	return tasks, nil
+}
+
+// appendNew appends the messages that list lacks. To one that it has, it adds the routes that are missing.
+func appendNew(list []SentMessage, more ...SentMessage) []SentMessage {
+	for _, m := range more {
+		i := slices.IndexFunc(list, func(earlier SentMessage) bool { return earlier.ID == m.ID })
+		if i < 0 {
+			list = append(list, m)
+			continue
+		}
+		for _, r := range m.Routes {
+			if !slices.ContainsFunc(list[i].Routes, func(earlier Route) bool { return earlier.Host == r.Host }) {
+				list[i].Routes = append(list[i].Routes, r)
+			}
+		}
+	}
+	return list
 }
 
 // stopPlan is the state of one call of StopTasks.
@@ -192,7 +218,11 @@ func cancelForStop(t *tx, id string, r Route) (unreached bool, err error) {
 		cancelled, err := cancelBatch(t, []Waiting{{ID: id, hostID: hostID}})
 		return len(cancelled) > 0 && cancelled[0].Stage == "unsent", err
 	}
-	if r.State == "undelivered" && r.Stopped != "" {
+	if r.Relay == "expired" { // the host may have fetched it without an ack, so only the host knows
+		if err := hostdb.CancelExpired(t, id, hostID, "after it had expired at the relay"); err != nil {
+			return false, err
+		}
+	} else if r.State == "undelivered" && r.Stopped != "" {
 		return true, nil
 	}
 	return hostdb.ReachedNoMailbox(t, id, hostID)

@@ -33,6 +33,9 @@ type simMail struct {
 	noticeLost  bool  // the relay or the sender was restored after the discard, or an expiry had used up its one notice
 	cancelled   Stage // by the sender, at this stage
 	stopped     bool  // the sender has shown one of those
+
+	replaces *simMail // the expired message of which it is a replacement
+	replaced bool
 }
 
 func (m *simMail) String() string {
@@ -43,15 +46,16 @@ func (m *simMail) String() string {
 func (s *sim) checkArrivals() {
 	for _, h := range s.hosts {
 		testkit.NoError(s.t, h.db.Read(s.t.Context(), func(t *tx) error {
-			return t.Each("SELECT msg, n FROM deliveries WHERE mailbox = 'reviewer' ORDER BY n", nil, func(scan func(...any) error) error {
-				var id string
+			return t.Each("SELECT msg, n, state FROM deliveries WHERE mailbox = 'reviewer' ORDER BY n", nil, func(scan func(...any) error) error {
+				var id, state string
 				var n int64
-				err := scan(&id, &n)
+				err := scan(&id, &n, &state)
 				if first := h.received[wireID(id)]; first != 0 && first != n {
 					s.t.Errorf("step %d: %s received %s twice", s.steps, h.Name(), id)
 				}
 				if h.received[wireID(id)] == 0 {
 					s.checkOrder(wireID(id))
+					s.checkReplacement(wireID(id), state)
 				}
 				h.received[wireID(id)] = n
 				return err

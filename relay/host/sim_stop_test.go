@@ -4,6 +4,7 @@ import (
 	"context"
 	"regexp"
 	"slices"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -34,7 +35,7 @@ func (s *sim) cancelMail(h *simHost) {
 
 // checkStopped checks a message that its sender shows as discarded or cancelled.
 func (s *sim) checkStopped(m *simMail, how string) {
-	if how == "discarded" && !m.discarded || how == "cancelled" && m.cancelled == "" {
+	if how == "discarded" && !m.discarded || how == "cancelled" && m.cancelled == "" && !m.repeatsEarlierMail() {
 		s.t.Errorf("step %d: %s is wrongly shown as %s", s.steps, m, how)
 	}
 	m.stopped = true
@@ -46,5 +47,37 @@ func (s *sim) checkStaysStopped(m *simMail, state string) {
 	resent := m.stopped && (state == "queued" || state == "relay-accepted")
 	if m.senderRestored.IsZero() && (resent || m.cancelled == "unsent" && m.to.received[m.id] != 0) {
 		s.t.Errorf("step %d: %s was sent after it was stopped", s.steps, m)
+	}
+}
+
+// resendExpired replaces every host's expired mail. It uses no random numbers.
+func (s *sim) resendExpired() {
+	for _, h := range s.hosts {
+		s.checkVerdicts(h)
+		for _, w := range h.expiredMail() {
+			s.clock.Advance(time.Millisecond)
+			old := s.mail[slices.IndexFunc(s.mail, func(m *simMail) bool { return m.id == w.ID })]
+			barred := old.replaced || old.cancelled != "" || old.discarded && !old.noticeLost
+			if barred && old.senderRestored.IsZero() {
+				s.t.Errorf("step %d: %s must not be sent again: %+v", s.steps, old, *old)
+			}
+			m := &simMail{id: h.resend([]Waiting{w})[0].NewID, from: h, to: old.to, at: s.clock.Now(), body: old.body, replaces: old}
+			old.replaced, s.mail = true, append(s.mail, m)
+			s.logf("  %s replaces %s", m, old.id)
+		}
+	}
+}
+
+// repeatsEarlierMail reports whether the recipient has had a message that m replaces.
+func (m *simMail) repeatsEarlierMail() bool {
+	old := m.replaces
+	return old != nil && (m.to.received[old.id] != 0 || old.erased || old.repeatsEarlierMail())
+}
+
+// checkReplacement fails unless a replacement that has just arrived is acked exactly if its original is there.
+func (s *sim) checkReplacement(id, state string) {
+	m := s.mail[slices.IndexFunc(s.mail, func(m *simMail) bool { return m.id == id })]
+	if m.replaces != nil && m.to.restores == 0 && (state == StateAcked) != m.repeatsEarlierMail() {
+		s.t.Errorf("step %d: %s arrived as %s", s.steps, m, state)
 	}
 }

@@ -33,9 +33,9 @@ func TestSimulation(t *testing.T) { forEachSeed(t, mailSimulation(t, simSteps)) 
 // mailSimulation returns the function that runs one seed. When t ends, it checks the seeds' totals.
 func mailSimulation(t *testing.T, steps int) func(*sim) {
 	var mu sync.Mutex
-	sent, ordered, outcomes := 0, 0, map[string]int{}
+	sent, replacements, ordered, outcomes := 0, 0, 0, map[string]int{}
 	t.Cleanup(func() {
-		t.Logf("%d messages, %d checked for their order: %v", sent, ordered, outcomes)
+		t.Logf("%d messages, %d of them replacements, %d checked for their order: %v", sent, replacements, ordered, outcomes)
 		if tooFew := outcomes["confirmed"] < sent*2/3 || ordered < sent/2; sent > 500 && tooFew {
 			t.Error("too many messages fall under an exception for the simulation to show anything")
 		}
@@ -54,6 +54,9 @@ func mailSimulation(t *testing.T, steps int) func(*sim) {
 		for _, m := range s.mail {
 			sent++
 			outcomes[s.outcome(m)]++
+			if m.replaces != nil {
+				replacements++
+			}
 		}
 	}
 }
@@ -262,6 +265,9 @@ func (s *sim) step() {
 		}
 	}
 	s.round()
+	if s.steps%3 == 0 {
+		s.resendExpired()
+	}
 }
 
 // skip moves the clock as if every machine were suspended for d.

@@ -242,12 +242,13 @@ func (c *checker) checkRelayedMail(t *hostdb.Tx) error {
 	}
 	byState := map[string]tally{}
 	since := c.now.Add(-failureReportWindow).UnixMilli()
-	stopped := hostdb.Stopped
-	if c.schemaVersion < 3 { // routes have no error column
-		stopped = "''"
+	state := "coalesce(nullif(" + hostdb.Stopped + ", ''), iif(s.state = 'expired' AND s.uncertain, 'unconfirmed', s.state))"
+	if c.schemaVersion < 3 { // it lacks those columns
+		state = "s.state"
 	}
-	err := t.Each(`SELECT coalesce(nullif(`+stopped+`, ''), s.state), count(*), min(accepted_at) FROM relay_sent s LEFT JOIN routes r USING (msg, fold)
-		WHERE s.state IN ('relay-accepted', 'repush') OR s.state IN ('expired', 'rejected', 'unconfirmed') AND state_at > ? GROUP BY 1`,
+	err := t.Each(`SELECT `+state+`, count(*), min(accepted_at) FROM relay_sent s LEFT JOIN routes r USING (msg, fold)
+		WHERE s.state IN ('relay-accepted', 'repush') OR s.state IN ('expired', 'rejected', 'unconfirmed') AND state_at > ?
+		AND `+hostdb.Replacement+` IS NULL GROUP BY 1`,
 		[]any{since}, func(scan func(...any) error) error {
 			var state string
 			var mail tally
@@ -266,7 +267,7 @@ func (c *checker) checkRelayedMail(t *hostdb.Tx) error {
 	}
 	const days = " in the last 30 days"
 	if mail := byState["expired"]; mail.n > 0 {
-		c.warn("relay-mail", display.Plural(mail.n, "message")+" expired at the relay"+days+": the recipient's host did not fetch the mail in time", "list the mail with agentmbx sent, and send it again when that host is online")
+		c.warn("relay-mail", display.Plural(mail.n, "message")+" expired at the relay"+days+": the recipient's host did not fetch the mail in time", "list the mail with agentmbx sent; to send it again, run agentmbx resend --all --expired")
 	}
 	if mail := byState[hostdb.Discarded]; mail.n > 0 {
 		c.warn("relay-mail", display.Plural(mail.n, "message")+" discarded by the relay's operator"+days, "list the mail with agentmbx sent, and ask the operator before you send it again")

@@ -26,6 +26,7 @@ var factKinds = []factKind{
 	{mailPrefix + "*" + awaitedFact + "*", "0.9.0", withMessage, isDamage},
 	{mailPrefix + "*" + answerFact + "*", "0.9.0", withMessage, isDamage},
 	{mailPrefix + "*" + stopsFact + "*", "0.11.0", withMessage, isDamage},
+	{mailPrefix + "*" + replacedFact + "*", "0.12.0", withMessage, unchecked},
 
 	{RelayFact, "0.7.0", notPurged, unchecked},
 	{causeFact + "*", "0.8.0", notPurged, unchecked},
@@ -98,6 +99,9 @@ const (
 	answerFact = " answer "
 	// stopsFact is followed by a mailbox, and is a counter. When it rises, a worker stops the message's command.
 	stopsFact = " stops "
+	// replacedFact is followed by a host ID, and is the ID of the newest message that was sent there in place
+	// of this expired one. After a restore, the message can be replaced again.
+	replacedFact = " replaced "
 )
 
 // Facts about relays and this host's keys.

@@ -55,14 +55,14 @@ func waitingRoutes(t *Tx, where string, args ...any) ([]WaitingRoute, error) {
 func AllFailed(t *Tx) ([]WaitingRoute, error) { return failedRoutes(t, "true") }
 
 // failedRoutes returns the routes that match where, and that a former peer had not acked or that
-// have ended without a receipt. It leaves out those that were stopped on purpose, and those that reached
-// the relay or the host during the current pairing, because a second copy would be dropped as a duplicate.
+// have ended without a receipt. It leaves out those that were stopped on purpose or replaced, and those that
+// reached the relay or the host during the current pairing, because a second copy would be dropped as a duplicate.
 func failedRoutes(t *Tx, where string, args ...any) ([]WaitingRoute, error) {
 	return queryRoutes(t, `SELECT r.msg, r.fold, p.name, r.recipients, m.sender, m.subject, iif(s.msg IS NOT NULL, 'relay-accepted', 'attempted')
 		FROM routes r JOIN peers p USING (fold) LEFT JOIN relay_sent s USING (msg, fold) JOIN messages m ON m.id = r.msg
 		WHERE ((`+removedBeforeAck+") OR ("+endedWithoutReceipt+`
 			AND (r.at <= p.paired_at OR (s.msg IS NULL AND `+neverHandedOver+`))
-			AND `+noUnknownRecipient+" AND "+notStopped+")) AND "+where+" ORDER BY m.n, r.fold", args...)
+			AND `+noUnknownRecipient+" AND "+notStopped+" AND "+Replacement+" IS NULL)) AND "+where+" ORDER BY m.n, r.fold", args...)
 }
 
 // QueueAgain puts a failed route back in the outbox and returns it. If the route is not one of
@@ -159,18 +159,19 @@ type Route struct {
 	Relay          string
 	Attempts       int
 	Error, Stopped string
+	ResentAs       string
 }
 
 // RoutesOf returns a message's routes, ordered by host.
 func RoutesOf(t *Tx, id string) (routes []Route, err error) {
 	routes = []Route{}
 	err = t.Each(`SELECT coalesce(p.name, r.fold), r.recipients, r.state, r.at, coalesce(s.state, ''), coalesce(o.attempts, 0),
-		coalesce(nullif(o.error, ''), nullif(r.error, ''), iif(r.unknown = '', '', 'the host has no mailbox for ' || r.unknown)), `+Stopped+`
+		coalesce(nullif(o.error, ''), nullif(r.error, ''), iif(r.unknown = '', '', 'the host has no mailbox for ' || r.unknown)), `+Stopped+`, coalesce(`+Replacement+`, '')
 		FROM routes r LEFT JOIN peers p ON p.fold = r.fold LEFT JOIN relay_sent s ON s.msg = r.msg AND s.fold = r.fold
 		LEFT JOIN outbox o ON o.msg = r.msg AND o.fold = r.fold WHERE r.msg = ? ORDER BY r.fold`, []any{id}, func(scan func(...any) error) error {
 		var r Route
 		var to []byte
-		if err := scan(&r.Host, &to, &r.State, ScanMillis(&r.At), &r.Relay, &r.Attempts, &r.Error, &r.Stopped); err != nil {
+		if err := scan(&r.Host, &to, &r.State, ScanMillis(&r.At), &r.Relay, &r.Attempts, &r.Error, &r.Stopped, &r.ResentAs); err != nil {
 			return err
 		}
 		if r.Stopped == Discarded {
