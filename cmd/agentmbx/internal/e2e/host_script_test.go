@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"database/sql"
 	"io"
 	"os/exec"
 	"regexp"
@@ -22,6 +23,7 @@ import (
 //	end NAME                 stops the process, requires exit code 0 and prints its output
 //	until REGEXP COMMAND...  repeats a command until its stdout matches
 //	capture VAR REGEXP       sets $VAR to the first group matched in the last stdout
+//	expire DIR               makes the queued mail in a relay's store due for the next sweep
 
 // running holds the background processes, keyed by script and name.
 var running sync.Map
@@ -88,6 +90,17 @@ func untilScript(ts *testscript.TestScript, neg bool, args []string) {
 	testkit.WaitUntil(testOf(ts), strings.Join(args[1:], " ")+" says "+args[0], func() bool {
 		return ts.Exec(args[1], args[2:]...) == nil && want.MatchString(ts.ReadFile("stdout"))
 	})
+}
+
+func expireScript(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 1 {
+		ts.Fatalf("usage: expire DIR")
+	}
+	db, err := sql.Open("sqlite", "file:"+ts.MkAbs(args[0])+"/relay.db?_pragma=busy_timeout(10000)")
+	ts.Check(err)
+	defer db.Close()
+	_, err = db.Exec("UPDATE items SET expires_at = accepted_at; UPDATE meta SET v = 0 WHERE k = 'expiry_from'")
+	ts.Check(err)
 }
 
 func captureScript(ts *testscript.TestScript, neg bool, args []string) {

@@ -69,7 +69,7 @@ func TestScripts(t *testing.T) {
 			"exits": exits, "same-exit": sameExit, "start": startScript, "end": endScript, "until": untilScript, "capture": captureScript,
 			"mail": mailScript, "flood": floodScript, "malformed": malformedScript, "fetch": fetchScript, "accept": acceptScript, "scrape": scrapeScript,
 			"hook": hookScript, "hook-status": hookStatusScript, "hook-received": hookReceivedScript, "utf16": utf16Script,
-			"certificate": certificateScript, "get": getScript, "become": becomeScript,
+			"certificate": certificateScript, "get": getScript, "become": becomeScript, "expire": expireScript,
 		},
 	})
 }

@@ -33,7 +33,8 @@ not confirmed. Select it by ID, with --to or with --all. The daemon can keep run
 
 A copy that has left this host cannot be recalled: only the relay's operator can discard
 it. The plan says how much mail may still be delivered. Recipients on the same host
-share one copy, so a message is cancelled for all of them.
+share one copy, so a message is cancelled for all of them. The ID of an expired message
+also selects the message with which "agentmbx resend" has replaced it.
 
 If an ID or the recipient has no waiting mail, nothing changes and the exit code is 4.
 
@@ -49,7 +50,7 @@ does not respond within --timeout.`,
 	}
 	return outboxCommand{
 		verb: "cancel", past: "cancelled", state: "waiting", confirmsIDs: true, stop: bindStop(e, cmd),
-		list: host.View.WaitingMail, apply: (*host.Host).Cancel,
+		tooLate: "arrived or failed", find: findWaiting, apply: (*host.Host).Cancel,
 		effect: func(w host.Waiting) string { return w.Stage.Effect() },
 		result: func(mail []host.Waiting, tooLate int, dryRun bool, lines []string) *cmdutil.Result {
 			return cmdutil.Lines(cancelOutput{mail, tooLate, dryRun}, lines...)
@@ -57,48 +58,17 @@ does not respond within --timeout.`,
 	}.bind(e, cmd)
 }
 
-// resendOutput is what `resend --json` prints.
-type resendOutput struct {
-	Resent  []host.Waiting `json:"resent"`
-	TooLate int            `json:"too_late"` // changed its state after the plan was made
-	DryRun  bool           `json:"dry_run,omitempty"`
-}
-
-func NewResend(e cmdutil.Streams) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "resend {ID... | --to ADDRESS | --all}",
-		Short: "Send failed mail again, as after a host was replaced",
-		Long: `Send mail again that a host had not acked when it was replaced or removed, or that
-never reached the relay. It keeps its ID, and is sealed for the machine that has the host's
-name now. The former machine may have received it too.
-
-Mail that was acked, cancelled or discarded is not eligible. If an ID or the recipient
-has no eligible mail, nothing changes and the exit code is 4.`,
-		Example: `  agentmbx resend --to laptop --dry-run
-  agentmbx resend --to laptop --mailbox builder --yes
-  agentmbx resend 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB`,
-		Args: cobra.ArbitraryArgs,
-	}
-	return outboxCommand{
-		verb: "resend", past: "queued", state: "eligible", queuesMail: true,
-		list: host.View.FailedMail, apply: (*host.Host).Resend,
-		effect: func(w host.Waiting) string { return "sealed for the current key of " + w.Host },
-		result: func(mail []host.Waiting, tooLate int, dryRun bool, lines []string) *cmdutil.Result {
-			return cmdutil.Lines(resendOutput{mail, tooLate, dryRun}, lines...)
-		},
-	}.bind(e, cmd)
-}
-
 // outboxCommand is a command that selects sent mail, shows a plan and changes that mail.
 type outboxCommand struct {
 	verb, past  string
-	state       string // describes the mail that list returns
+	state       string // describes the mail that it can change
+	tooLate     string // what may have happened to planned mail that it could not change
 	confirmsIDs bool   // it asks for confirmation even if each message is named
 	queuesMail  bool   // its result depends on the daemon
 
 	stop *stopCommand // nil unless the command has --stop
 
-	list   func(host.View, context.Context) ([]host.Waiting, error)
+	find   func(context.Context, host.View, selection) ([]host.Waiting, error)
 	apply  func(*host.Host, context.Context, []host.Waiting, func(done int)) ([]host.Waiting, error)
 	effect func(host.Waiting) string
 	result func(mail []host.Waiting, tooLate int, dryRun bool, lines []string) *cmdutil.Result
@@ -125,7 +95,10 @@ func (c outboxCommand) bind(e cmdutil.Streams, cmd *cobra.Command) *cobra.Comman
 		if c.stop != nil && c.stop.on {
 			return c.stop.run(ctx, view, ids, f)
 		}
-		mail, err := c.selectMail(ctx, view, ids, *to)
+		if err := expandSentIDs(ctx, view, ids); err != nil {
+			return nil, err
+		}
+		mail, err := c.find(ctx, view, selection{ids, *to})
 		if err != nil {
 			return nil, err
 		}
@@ -147,44 +120,85 @@ func (c outboxCommand) bind(e cmdutil.Streams, cmd *cobra.Command) *cobra.Comman
 		}
 		tooLate := planned - len(mail)
 		if tooLate > 0 {
-			err = fmt.Errorf("%s arrived or failed meanwhile: see agentmbx sent", display.Plural(tooLate, "message"))
+			err = fmt.Errorf("%s %s meanwhile: see agentmbx sent", display.Plural(tooLate, "message"), c.tooLate)
 		}
 		return c.result(append([]host.Waiting{}, mail...), tooLate, f.DryRun, c.describeMail(f.Would(c.past, c.verb), mail)).FailWith(err), nil
 	})
 }
 
-// selectMail returns the listed mail that has one of ids and is for to. Either may be empty.
-func (c outboxCommand) selectMail(ctx context.Context, view host.View, ids []string, to string) ([]host.Waiting, error) {
+// expandSentIDs replaces each prefix of a sent message's ID with that ID.
+func expandSentIDs(ctx context.Context, view host.View, ids []string) error {
 	for i, prefix := range ids {
 		id, err := view.SentID(ctx, prefix)
 		if err != nil && !errors.Is(err, host.ErrNoMessage) {
-			return nil, err
+			return err
 		}
 		ids[i] = cmp.Or(id, prefix)
 	}
-	mail, err := c.list(view, ctx)
+	return nil
+}
+
+// selection is the mail that has one of ids and is for the host or address to. Either may be empty.
+type selection struct {
+	ids []string
+	to  string
+}
+
+func (s selection) isFor(hostName string, addresses []string) bool {
+	isTo := func(name string) bool { return strings.EqualFold(name, s.to) }
+	return s.to == "" || isTo(hostName) || slices.ContainsFunc(addresses, isTo)
+}
+
+func (s selection) filter(mail []host.Waiting) []host.Waiting {
+	return slices.DeleteFunc(mail, func(w host.Waiting) bool {
+		return len(s.ids) > 0 && !slices.Contains(s.ids, w.ID) || !s.isFor(w.Host, w.To)
+	})
+}
+
+// routesOf returns the selected routes of a message.
+func (s selection) routesOf(ctx context.Context, view host.View, id string) ([]host.Route, error) {
+	routes, err := view.Routes(ctx, id)
+	return slices.DeleteFunc(routes, func(r host.Route) bool { return !s.isFor(r.Host, r.To) }), err
+}
+
+// requireMail returns an error if s names a recipient and mail is empty. state describes the mail that was looked for.
+func (s selection) requireMail(mail []host.Waiting, state string) error {
+	if s.to == "" || len(mail) > 0 {
+		return nil
+	}
+	return errkind.NotFound(fmt.Errorf("no mail is %s for %.100q: see agentmbx sent", state, s.to))
+}
+
+func hasAnyID(mail []host.Waiting, ids ...string) bool {
+	return slices.ContainsFunc(mail, func(w host.Waiting) bool { return slices.Contains(ids, w.ID) })
+}
+
+// findWaiting returns the selected mail that can be cancelled, including the replacements of named messages.
+func findWaiting(ctx context.Context, view host.View, s selection) ([]host.Waiting, error) {
+	mail, err := view.WaitingMail(ctx)
 	if err != nil {
 		return nil, err
 	}
-	isTo := func(name string) bool { return to == "" || strings.EqualFold(name, to) }
-	mail = slices.DeleteFunc(mail, func(w host.Waiting) bool {
-		matchesID := len(ids) == 0 || slices.Contains(ids, w.ID)
-		matchesAddress := isTo(w.Host) || slices.ContainsFunc(w.To, isTo)
-		return !matchesID || !matchesAddress
-	})
-	advice := "see agentmbx sent"
-	if c.stop != nil {
-		advice += ", or add --stop if it is a task that has been delivered"
-	}
-	for _, id := range ids {
-		if !slices.ContainsFunc(mail, func(w host.Waiting) bool { return w.ID == id }) {
-			return nil, errkind.NotFound(fmt.Errorf("message %s is not %s: nothing was done; %s", cmdutil.QuoteValue(id), c.state, advice))
+	mail = selection{to: s.to}.filter(mail)
+	for _, id := range s.ids {
+		routes, err := s.routesOf(ctx, view, id)
+		if err != nil && !errors.Is(err, host.ErrNoMessage) {
+			return nil, err
 		}
+		var replacements []string
+		for _, r := range routes {
+			if r.ResentAs != "" {
+				replacements = append(replacements, r.ResentAs)
+			}
+		}
+		if !hasAnyID(mail, id) && !hasAnyID(mail, replacements...) {
+			const advice = "see agentmbx sent, or add --stop if it is a task that has been delivered"
+			return nil, errkind.NotFound(fmt.Errorf("message %s is not waiting: nothing was done; %s", cmdutil.QuoteValue(id), advice))
+		}
+		s.ids = append(slices.Clip(s.ids), replacements...)
 	}
-	if to != "" && len(mail) == 0 {
-		return nil, errkind.NotFound(fmt.Errorf("no mail is %s for %.100q: see agentmbx sent", c.state, to))
-	}
-	return mail, nil
+	mail = s.filter(mail)
+	return mail, s.requireMail(mail, "waiting")
 }
 
 // describeMail counts mail by its recipients and the effect on it.
