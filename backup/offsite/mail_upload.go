@@ -23,7 +23,6 @@ type MailWriter struct {
 
 	last    segment
 	pending []byte    // the object of last, until it is uploaded
-	retried bool      // an earlier upload of pending may have arrived
 	expires time.Time // of all its mail
 }
 
@@ -81,7 +80,7 @@ func (w *MailWriter) prepare(s segment, items []store.Item, replaced Segments) e
 	if err != nil {
 		return fmt.Errorf("encode waiting mail: %w", err)
 	}
-	w.last, w.pending, w.retried, w.expires = s, body, false, later(w.expires, s.expires)
+	w.last, w.pending, w.expires = s, body, later(w.expires, s.expires)
 	return nil
 }
 
@@ -90,12 +89,11 @@ func (w *MailWriter) prepare(s segment, items []store.Item, replaced Segments) e
 func (w *MailWriter) Flush(ctx context.Context) error {
 	client, at := w.folder.client, w.folder.mailAt().join(w.name).join(w.last.objectName())
 	err := client.putBytes(ctx, at, w.pending)
-	if errors.Is(err, ErrRejected) && (w.retried || client.appendOnly) { // the bucket may refuse to overwrite it
+	if errors.Is(err, ErrRejected) { // an earlier attempt may have arrived, and the bucket may refuse to overwrite it
 		if stored, readErr := client.getSmall(ctx, at, int64(len(w.pending))); readErr == nil && bytes.Equal(stored, w.pending) {
 			err = nil
 		}
 	}
-	w.retried = w.retried || errors.Is(err, ErrUnavailable) || ctx.Err() != nil
 	if err == nil {
 		w.pending = nil
 	}

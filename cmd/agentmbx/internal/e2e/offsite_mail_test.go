@@ -1,0 +1,254 @@
+package e2e
+
+//test:file bucket
+
+import (
+	"bytes"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/backup/drill"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// mailSegments returns the keys of the waiting mail in the bucket.
+func (r *bucketRelay) mailSegments() []string {
+	return slices.DeleteFunc(r.bucket.Keys(), func(key string) bool { return !strings.Contains(key, "-mail/") })
+}
+
+// awaitMailCopy waits until a relay that has just started copies its waiting mail.
+func (r *bucketRelay) awaitMailCopy() {
+	r.t.Helper()
+	testkit.WaitUntil(r.t, "the waiting mail is being copied", func() bool { return !r.status().Offsite.Mail.Through.IsZero() })
+}
+
+// leaveMailInBucket takes a backup, and stops the relay after beta was sent one more item.
+func (r *bucketRelay) leaveMailInBucket(env ...string) {
+	r.t.Helper()
+	r.serveHosts(env...)
+	r.backup()
+	r.awaitMailCopy()
+	r.push()
+	r.Stop()
+}
+
+func (r *bucketRelay) removeVolume() { testkit.NoError(r.t, os.RemoveAll(r.dir)) }
+
+// wantRecovery checks the items of a recovered relay, and that it is degraded only if loss is not "".
+func (r *bucketRelay) wantRecovery(items int64, loss string) {
+	r.t.Helper()
+	r.awaitBackup()
+	s := r.status()
+	testkit.Equal(r.t, "items", s.Totals.Items, items)
+	problems := strings.Join(s.Problems, "\n")
+	if degraded := strings.Contains(problems, "waiting mail"); degraded != (loss != "") || !strings.Contains(problems, loss) {
+		r.t.Errorf("got the problems %q; want the loss %q", problems, loss)
+	}
+}
+
+func (r *bucketRelay) awaitNotice(id string) {
+	r.t.Helper()
+	testkit.WaitUntil(r.t, "the notice "+id, func() bool { return strings.Contains(r.run("admin", "conditions").out, id) })
+}
+
+//test:gate
+func TestWaitingMailSurvivesTwoLostVolumes(t *testing.T) {
+	r := newBucketRelay(t)
+	r.serveHosts()
+	r.backup()
+	r.push()
+	testkit.WaitUntil(t, "the mail is in the bucket", func() bool { return len(r.mailSegments()) > 0 })
+	r.loseVolume()
+	r.serve()
+	r.wantRecovery(1, "")
+	r.awaitMailCopy()
+	r.push()
+	r.Stop()
+	r.removeVolume()
+	r.serve()
+	r.wantRecovery(2, "")
+}
+
+func TestWaitingMailSurvivesWithoutABackup(t *testing.T) {
+	r := newBucketRelay(t)
+	r.serveHosts()
+	r.awaitMailCopy()
+	r.push()
+	r.Stop()
+	r.removeVolume()
+	r.serve()
+	r.wantRecovery(1, "")
+}
+
+func TestDamagedWaitingMailDegradesTheRecovery(t *testing.T) {
+	r := newBucketRelay(t)
+	r.leaveMailInBucket()
+	segment := r.mailSegments()[0]
+	r.flipBit(segment)
+	r.removeVolume()
+	r.serve()
+	r.wantRecovery(0, "damaged or missing")
+	r.awaitNotice("bucket-mail-kept")
+	r.run("admin", "conditions", "acknowledge", "bucket-mail-kept", "--yes").want(t, 0, "")
+	if got := r.run("admin", "conditions").out; strings.Contains(got, "bucket-mail-kept") {
+		t.Errorf("the notice remains:\n%s", got)
+	}
+	testkit.Equal(t, "the segment is kept", slices.Contains(r.mailSegments(), segment), true)
+}
+
+func TestUnreadableWaitingMailIsMergedLater(t *testing.T) {
+	r := newBucketRelay(t)
+	r.leaveMailInBucket()
+	r.removeVolume()
+	r.bucket.SetFault(func(w http.ResponseWriter, q *http.Request, next http.Handler) {
+		if q.Method == http.MethodGet && strings.Contains(q.URL.Path, "-mail/") {
+			reject(w, q, next)
+		} else {
+			next.ServeHTTP(w, q)
+		}
+	})
+	r.serve()
+	r.wantRecovery(0, "AccessDenied")
+	r.Stop()
+	r.bucket.SetFault(nil)
+	r.serve()
+	testkit.WaitUntil(t, "the mail is merged", func() bool { return r.status().Totals.Items == 1 })
+}
+
+// Credentials that cover only the relay's own folder worked before there was waiting mail.
+func TestRefusedMailFolderIsOnlyANotice(t *testing.T) {
+	r := newBucketRelay(t)
+	r.bucket.SetFault(func(w http.ResponseWriter, q *http.Request, next http.Handler) {
+		if strings.Contains(q.URL.String(), "-mail") {
+			reject(w, q, next)
+		} else {
+			next.ServeHTTP(w, q)
+		}
+	})
+	r.serveHosts()
+	r.push()
+	r.backup()
+	r.awaitNotice("bucket-mail-failing")
+	r.run("drill").want(t, 0, "")
+	r.run("status").want(t, 0, "")
+	r.loseVolume()
+	r.serve()
+	r.wantRecovery(1, "")
+}
+
+func TestWaitingMailThatDoesNotFitStopsNoRecovery(t *testing.T) {
+	r := newBucketRelay(t)
+	r.serveHosts()
+	r.backup()
+	r.awaitMailCopy()
+	r.Stop()
+	const items = 60
+	queueLargeItems(t, r, items, 512<<10)
+	r.serve()
+	r.awaitMailCopy()
+	r.loseVolume()
+
+	small := "MBX_RELAY_DIR=" + filepath.Join(testkit.SmallVolume(t, 24), "store")
+	r.env = append(r.env, small)
+	r.serve()
+	s := r.status()
+	testkit.Contains(t, "the problems", strings.Join(s.Problems, "\n"), "too little disk space")
+	if s.Totals.Items == 0 || s.Totals.Items == items {
+		t.Errorf("got %d of %d items; want those that fit", s.Totals.Items, items)
+	}
+	r.push() // new mail still fits
+	r.awaitNotice("bucket-mail-kept")
+	r.Stop()
+
+	larger := filepath.Join(t.TempDir(), "store")
+	testkit.NoError(t, os.CopyFS(larger, os.DirFS(strings.TrimPrefix(small, "MBX_RELAY_DIR="))))
+	r.env = append(r.env, "MBX_RELAY_DIR="+larger)
+	r.serve()
+	testkit.WaitUntil(t, "the rest is merged", func() bool { return r.status().Totals.Items == items+1 })
+}
+
+func TestRehearsalRecoversWaitingMailAndChangesNothing(t *testing.T) {
+	r := newBucketRelay(t)
+	r.leaveMailInBucket()
+	before := r.bucket.Keys()
+	r.removeVolume()
+	r.serve("MBX_BACKUP_READ_ONLY=true")
+	testkit.Equal(t, "items", r.status().Totals.Items, 1)
+	r.push()
+	r.Stop()
+	testkit.EqualSlices(t, "the bucket", r.bucket.Keys(), before)
+}
+
+func TestRestoreOverAnEmptyStartMergesTheKeptMail(t *testing.T) {
+	r := newBucketRelay(t)
+	r.serveHosts()
+	taken, _ := r.backup()
+	r.awaitMailCopy()
+	r.push()
+	r.Stop()
+	r.removeVolume()
+	r.serve("MBX_RELAY_RESTORE_IF_EMPTY=false", "MBX_RELAY_INIT=true")
+	r.awaitNotice("bucket-mail-kept")
+	testkit.Equal(t, "items after the empty start", r.status().Totals.Items, 0)
+	r.Stop()
+	r.run("restore", taken.Offsite, "--yes").want(t, 0, "")
+	r.serve()
+	testkit.WaitUntil(t, "the mail is merged", func() bool { return r.status().Totals.Items == 1 })
+}
+
+func TestWaitingMailSetting(t *testing.T) {
+	for env, want := range map[string]bool{
+		"MBX_BACKUP_WAITING_MAIL=false":                            false,
+		"MBX_BACKUP_APPEND_ONLY=true":                              false,
+		"MBX_BACKUP_APPEND_ONLY=true MBX_BACKUP_WAITING_MAIL=true": true,
+	} {
+		t.Run(env, func(t *testing.T) {
+			r := newBucketRelay(t, strings.Fields(env)...)
+			r.serveHosts()
+			testkit.Equal(t, "on", r.status().Offsite.Mail.On, want)
+			if want {
+				r.awaitMailCopy()
+			}
+			r.push()
+			r.Stop()
+			testkit.Equal(t, "uploaded", len(r.mailSegments()) > 0, want)
+		})
+	}
+}
+
+func TestDrillReadsWaitingMailBack(t *testing.T) {
+	r := newBucketRelay(t)
+	r.leaveMailInBucket()
+	got := decode[drill.Receipt](t, r.run("drill", "--json"))
+	check := got.Checks[len(got.Checks)-1]
+	if !got.Passed || !got.MailCovered || got.RPO > 10 || !strings.HasPrefix(check.Text, "1 item read back") {
+		t.Errorf("got %+v; want it to cover the waiting mail", got)
+	}
+
+	r.flipBit(r.mailSegments()[0])
+	withoutStore := r.runWith([]string{"MBX_RELAY_DIR=" + t.TempDir()}, "drill")
+	withoutStore.want(t, 5, "damaged or missing")
+}
+
+// queueLargeItems adds mail for beta to the store of a stopped relay.
+func queueLargeItems(t *testing.T, r *bucketRelay, count, size int) {
+	st := testkit.Must(sqlite.Open(t.Context(), sqlite.Options{Dir: r.dir, Key: r.key}))
+	for i := range count {
+		body, now := bytes.Repeat([]byte{byte(i)}, size), time.Now()
+		testkit.NoError(t, st.Update(t.Context(), func(tx store.Tx) error {
+			_, err := tx.Insert(store.Item{Target: r.beta.Pub(), Sender: wire.PublicKey{1}, SenderHost: "gone", Kind: store.KindEnvelope, ID: fmt.Sprint("large-", i),
+				Hash: wire.Hash(body), AcceptedAt: now, ExpiresAt: now.Add(14 * 24 * time.Hour), Wire: body})
+			return err
+		}))
+	}
+	testkit.NoError(t, st.Close())
+}
