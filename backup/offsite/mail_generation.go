@@ -165,6 +165,8 @@ func (f *Folder) inheritsMail(s folderScan, id string) bool {
 
 // scanWriters is scan for a caller that needs only the lineage.
 func (f *Folder) scanWriters(ctx context.Context) (folderScan, error) {
+	ctx, cancel := context.WithTimeout(ctx, 4*listTimeout) // an append-only bucket may have thousands of manifests
+	defer cancel()
 	s, err := f.scan(ctx, false)
 	return s, cmp.Or(err, s.lineageErr)
 }

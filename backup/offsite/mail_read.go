@@ -178,7 +178,8 @@ func (r *MailReader) readGeneration(ctx context.Context, f *Folder, g plannedGen
 		return s.n <= g.after || s.part == partEnd || s.expires.Before(r.Now) || r.done[key(s)]
 	})
 	slices.SortStableFunc(rest, func(a, b segment) int { return cmp.Compare(a.part, b.part) })
-	for len(rest) > 0 {
+	// Anything but damage may recur for thousands of segments: an outage, or the wrong identity.
+	for failures := 0; len(rest) > 0 && failures < maxParallelReads; {
 		batch := rest[:batchLength(rest)]
 		rest = rest[len(batch):]
 		items, problems := make([][]store.Item, len(batch)), make([]error, len(batch))
@@ -193,16 +194,15 @@ func (r *MailReader) readGeneration(ctx context.Context, f *Folder, g plannedGen
 		for i, s := range batch {
 			if problems[i] != nil {
 				problem = cmp.Or(problem, problems[i])
+				if !errors.Is(problems[i], ErrMailDamaged) {
+					failures++
+				}
 				continue
 			}
 			if err := r.Add(items[i]); err != nil {
 				return nil, err
 			}
-			r.done[key(s)] = true
-		}
-		// Anything but damage would recur for thousands of segments: an outage, or the wrong identity.
-		if len(batch) > 1 && !slices.ContainsFunc(problems, func(err error) bool { return err == nil || errors.Is(err, ErrMailDamaged) }) {
-			break
+			r.done[key(s)], failures = true, 0
 		}
 	}
 	return problem, nil
