@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -33,9 +35,12 @@ func (r *Relay) RevokeStolen(ctx context.Context, key wire.PublicKey, act Action
 		if keys, was, err = tx.revokeWithHeirs(key, entry); err != nil {
 			return false, err
 		}
-		held, err = tx.holdSentMail(keys, act)
+		if held, err = tx.holdSentMail(keys, act); err != nil {
+			return false, err
+		}
 		entry.Change = map[string]any{"stolen": true, "held": held}
-		return was || held > 0, err
+		marked, err := tx.markStolen(keys)
+		return was || held > 0 || marked, err
 	})
 	if isStoreFull(err) && !act.Dry {
 		if was, err = r.RevokeHost(ctx, key, act); err == nil {
@@ -46,6 +51,27 @@ func (r *Relay) RevokeStolen(ctx context.Context, key wire.PublicKey, act Action
 		return false, 0, err
 	}
 	return was, held, nil
+}
+
+// markStolen sets staterow.PolicyStolen, and reports whether a key lacked it. A shared store needs none,
+// because it keeps no waiting mail in the bucket.
+func (tx *txn) markStolen(keys []wire.PublicKey) (changed bool, err error) {
+	if tx.r.Shared() {
+		return false, nil
+	}
+	if supported, err := tx.Supports(capability.WithheldPruning); !supported { // as in recordWithheld
+		return false, err
+	}
+	for _, key := range keys {
+		_, marked, err := readPolicy[bool](tx, staterow.PolicyStolen, key.String())
+		if err == nil && !marked {
+			changed, err = true, tx.setPolicy(staterow.PolicyStolen, key.String(), true)
+		}
+		if err != nil {
+			return false, err
+		}
+	}
+	return changed, nil
 }
 
 // revokeHost resolves key in the transaction, so that no rotation can come in between.

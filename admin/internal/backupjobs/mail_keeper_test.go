@@ -157,6 +157,28 @@ func TestMergeRespectsWhatTheOperatorDidSince(t *testing.T) {
 	r.wantWaiting("queued", "held later held", "discarded held", "held first held", "released")
 }
 
+func TestMailOfAStolenHostIsHeldWhenItIsMergedLater(t *testing.T) {
+	r := newMailRig(t)
+	r.enrol("job", "acme")
+	r.enrol("retired", "acme")
+	putBack := r.snapshot()
+	r.send("stolen")
+	r.sendItem("retired", laptop, "retired", 0)
+	r.settle()
+	r.kill()
+	putBack(r)
+	r.noIdentity = true
+	r.start()
+	_, held, err := r.Relay.RevokeStolen(t.Context(), hostKey("job"), testAction)
+	testkit.NoError(t, err)
+	testkit.Equal(t, "held at once", held, 0)
+	testkit.Must(r.Relay.RevokeHost(t.Context(), hostKey("retired"), testAction))
+
+	r.noIdentity = false
+	r.restart()
+	r.wantWaiting("stolen held", "retired")
+}
+
 func TestCopyLeavesTheOriginalsMailAlone(t *testing.T) {
 	original := newMailRig(t)
 	original.send("shared")

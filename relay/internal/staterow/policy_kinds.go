@@ -10,6 +10,7 @@ var PolicyKinds = []PolicyKind{
 	{PolicyDenialHistory, OfHost, Remove, Never, Remove, LastChange, Harmless},
 	{PolicyDisplaced, OfHost, Remove, Never, Remove, LastChange, Harmless},
 	{PolicyWithheldSender, OfHost, Remove, Never, Remove, OwnStep, Harmless},
+	{PolicyStolen, OfHost, Keep, Never, Remove, LastChange, Harmless},
 	{PolicyLeft, OfHost, Remove, WithDeparture, Remove, LastChange, Harmless},
 	{PolicyForgotten, OfHost, Keep, WithDeparture, Remove, OwnStep, Restriction},
 	{PolicySignIns, OfHost, Keep, WithDeparture, Remove, OwnStep, Harmless},
@@ -47,6 +48,9 @@ const (
 	PolicyDisplaced = "displaced"
 	// PolicyWithheldSender is true. A merge sets it if the store has lost a withheld item of the host.
 	PolicyWithheldSender = "withheld-sender"
+	// PolicyStolen is true. It marks a key that was revoked as stolen, so that its mail is also held if
+	// the store lacked it then, and merges it from the bucket later.
+	PolicyStolen = "stolen"
 	// PolicyLeft is a relay.departedHost. Its key also has a PolicyForgotten.
 	PolicyLeft = "left"
 	// PolicyForgotten is a relay.forgottenHost, which leaving and forgetting write. A merge removes the

@@ -18,6 +18,7 @@ const revokedSenderReason = "sent with a revoked key, to a store that lacked the
 type mailMerger struct {
 	*merger
 	hostOf          func(wire.PublicKey) (mailHost, error)
+	isStolen        func(wire.PublicKey) (bool, error)
 	replacedRevoked map[wire.PublicKey]bool
 	maxPages        int64 // of the merged file; 0 means no limit
 }
@@ -53,7 +54,7 @@ func (m *merger) mergeQueuedMail() (err error) {
 }
 
 func (m *merger) newMailMerger() mailMerger {
-	return mailMerger{merger: m, hostOf: tables.Memoize(m.readMailHost), replacedRevoked: map[wire.PublicKey]bool{}}
+	return mailMerger{merger: m, hostOf: tables.Memoize(m.readMailHost), isStolen: tables.Memoize(m.readStolen), replacedRevoked: map[wire.PublicKey]bool{}}
 }
 
 // ignoreContext makes the queries of the merged store faster, because a cancellable one costs a goroutine.

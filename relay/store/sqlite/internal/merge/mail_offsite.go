@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // OffsiteMail reads the waiting mail in a bucket. has is the store's staterow.OffsiteMail: the function
@@ -103,22 +104,45 @@ func (mm mailMerger) mergeOffsiteItem(it store.Item) (_ store.Item, err error) {
 	if !lacked || err != nil {
 		return it, err
 	}
-	wasHeld := it.Held
-	if it, err = mm.insertQueued(it, sender); err != nil || !wasHeld || it.Held {
+	reason, err := mm.findHoldReason(it)
+	if err != nil {
 		return it, err
 	}
-	// The revocation record lists holds too, but it omits the oldest of very many.
-	if released, err := mm.wasReleased(it); released || err != nil {
+	if it, err = mm.insertQueued(it, sender); err != nil || reason == "" || it.Held {
 		return it, err
 	}
 	it.Held = true
-	hold := revrecord.Hold{At: mm.opts.At, Actor: store.ActorRestore, Reason: store.WithheldCopy{}.Reason()}
+	hold := revrecord.Hold{At: mm.opts.At, Actor: store.ActorRestore, Reason: reason}
 	return it, mm.record.ApplyHold(store.ItemMark{Target: it.Target, Seq: it.Seq}, false, hold)
 }
 
-// wasReleased reports whether the store knows that an operator has released the held copies of an item.
-func (mm mailMerger) wasReleased(it store.Item) (bool, error) {
-	return mm.tx.Conn.Exists("SELECT 1 FROM policies WHERE subject = ? AND kind = ? AND value IS NULL", store.WithheldPrefix+it.ID, store.PolicyWithheld)
+// findHoldReason returns why an item must be held even if the revocation record does not list it, or "".
+// The record omits the oldest of very many holds, and has none for mail that the store lacked.
+func (mm mailMerger) findHoldReason(it store.Item) (reason string, err error) {
+	stolen, err := mm.isStolen(it.Sender)
+	switch {
+	case err != nil:
+		return "", err
+	case stolen:
+		reason = "sent by a host that was revoked as stolen"
+	case it.Held:
+		reason = store.WithheldCopy{}.Reason()
+	default:
+		return "", nil
+	}
+	released, err := mm.tx.Conn.Exists("SELECT 1 FROM policies WHERE subject = ? AND kind = ? AND value IS NULL", store.WithheldPrefix+it.ID, store.PolicyWithheld)
+	if released {
+		return "", err
+	}
+	return reason, err
+}
+
+func (m *merger) readStolen(key wire.PublicKey) (bool, error) {
+	_, err := m.tx.Policy(staterow.PolicyStolen, key.String())
+	if errors.Is(err, store.ErrNotFound) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // IntoOpenStore adds items from the bucket to a store that is being served, as sqlite.MergeMail describes.
