@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // rivalTime is how long a relay waits for the one that it was copied from to respond.
@@ -200,6 +201,23 @@ func TestCopyLeavesTheOriginalsMailAlone(t *testing.T) {
 	original.wantRecoverable("shared", "real")
 	original.wantWaiting("shared", "real")
 	copied.wantWaiting("shared", "test")
+}
+
+func TestMailUnderAFormerKeyLeavesOnceItsFolderIsSilent(t *testing.T) {
+	r := newMailRig(t)
+	r.send("waiting")
+	r.settle()
+	old := r.key.Public()
+	r.key = testkit.Must(wire.GenerateKey())
+	testkit.Must(r.store.Rekey(t.Context(), old, r.key, r.clock.Now(), "ann", "a test"))
+	r.restart()
+	r.wantRecoverable("waiting")
+	r.wait(time.Hour)
+	testkit.Equal(t, "generations while a relay may use the former key", r.generations(), 2)
+	r.wait(time.Hour)
+	testkit.Equal(t, "generations", r.generations(), 1)
+	r.wantRecoverable("waiting")
+	r.wantNotices()
 }
 
 func TestMovedStoreRemovesItsEarlierMail(t *testing.T) {

@@ -20,7 +20,6 @@ type mailMerger struct {
 	hostOf          func(wire.PublicKey) (mailHost, error)
 	isStolen        func(wire.PublicKey) (bool, error)
 	replacedRevoked map[wire.PublicKey]bool
-	maxPages        int64 // of the merged file; 0 means no limit
 }
 
 // mailHost is what the merged store knows about an item's sender or target.
@@ -37,14 +36,14 @@ func (m *merger) mailSteps() []revrecord.Step {
 	return []revrecord.Step{{What: "queued mail", Merge: m.mergeQueuedMail}}
 }
 
-func (m *merger) mergeQueuedMail() (err error) {
+func (m *merger) mergeQueuedMail() error {
 	ctx := m.tx.Conn.Context()
 	defer m.ignoreContext()() // the outer scan watches it
 	mm := m.newMailMerger()
 	for _, e := range m.replacedRecord.Revoked {
 		mm.replacedRevoked[e.Key] = true
 	}
-	if mm.maxPages, err = m.pageLimit(); err != nil {
+	if err := m.setPageLimit(); err != nil {
 		return err
 	}
 	if m.opts.Salvage != nil {
@@ -64,12 +63,12 @@ func (m *merger) ignoreContext() (undo func()) {
 	return func() { m.tx.Conn.Ctx = ctx }
 }
 
-// pageLimit converts Options.MaxMailBytes to a size of the merged file.
-func (m *merger) pageLimit() (int64, error) {
-	if m.opts.MaxMailBytes == 0 {
-		return 0, nil
+// setPageLimit converts Options.MaxMailBytes to a size of the merged file, before the first mail is added.
+func (m *merger) setPageLimit() (err error) {
+	if m.opts.MaxMailBytes != 0 && m.maxPages == 0 {
+		m.maxPages, err = m.tx.Conn.Int("SELECT page_count + ? / page_size FROM pragma_page_count, pragma_page_size", m.opts.MaxMailBytes)
 	}
-	return m.tx.Conn.Int("SELECT page_count + ? / page_size FROM pragma_page_count, pragma_page_size", m.opts.MaxMailBytes)
+	return err
 }
 
 func (m *merger) readMailHost(key wire.PublicKey) (h mailHost, err error) {

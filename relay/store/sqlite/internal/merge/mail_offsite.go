@@ -58,10 +58,10 @@ func (m *merger) readSegments() (map[string]int64, error) {
 	return has, nil
 }
 
-func (m *merger) addOffsiteMail(has map[string]int64) (err error) {
+func (m *merger) addOffsiteMail(has map[string]int64) error {
 	defer m.ignoreContext()() // the reader watches it
 	mm := m.newMailMerger()
-	if mm.maxPages, err = m.pageLimit(); err != nil {
+	if err := m.setPageLimit(); err != nil {
 		return err
 	}
 	losses, err := m.opts.OffsiteMail(has, func(items []store.Item) error {

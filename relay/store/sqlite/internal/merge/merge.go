@@ -143,6 +143,7 @@ type merger struct {
 	backupSchema   int               // the backup's schema before migration
 	backupKey      wire.PublicKey    // the backup's key if rekey replaced it
 	descends       bool              // the replaced store is a continuation of the backup
+	maxPages       int64             // of the merged file, with its mail; 0 means no limit
 	record         *revrecord.Merger // merges the revocation records
 	opts           Options
 	result         Result

@@ -1,0 +1,96 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// offsiteItem returns an item from alpha to a host.
+func offsiteItem(to, id string, size int) store.Item {
+	body := []byte(id + strings.Repeat(" ", size))
+	return store.Item{Target: backuptest.Key(to).Public(), Kind: store.KindEnvelope, ID: id, Sender: backuptest.Key("alpha").Public(), SenderHost: "alpha",
+		Hash: wire.Hash(body), Size: int64(len(body)), AcceptedAt: day0, ExpiresAt: day0.AddDate(0, 0, 14), Wire: body}
+}
+
+// withOffsiteMail makes a restore find items in the first segment of the generation "g".
+func withOffsiteMail(items ...store.Item) func(*RestoreOptions) {
+	return func(o *RestoreOptions) {
+		o.Mail = func(_ context.Context, _ store.Info, has map[string]int64, add func([]store.Item) error) ([]string, error) {
+			err := add(items)
+			if err == nil {
+				has["g"] = 1
+			}
+			return nil, err
+		}
+	}
+}
+
+// segmentsIn returns which off-site mail the closed store in dir claims to have.
+func segmentsIn(t *testing.T, dir string) string {
+	s := openStore(t, dir)
+	row, err := storeio.View(t.Context(), s, func(r store.Reader) ([]byte, error) { return storeio.State(r, store.StateOffsiteMail) })
+	testkit.NoError(t, err, s.Close())
+	return string(row)
+}
+
+func TestRecoveryMergesOnlyTheOffsiteMailThatItLacks(t *testing.T) {
+	t.Parallel()
+	_, file := storeWithNewerChanges(t)
+	without := testkit.Must(restoreInto(t, t.TempDir(), file, nil))
+	expired := offsiteItem("beta", "expired", 0)
+	expired.ExpiresAt = day0
+	dir := t.TempDir()
+	r := testkit.Must(restoreInto(t, dir, file, withOffsiteMail(offsiteItem("beta", "new", 0), offsiteItem("beta", "new", 0),
+		offsiteItem("old beta", "new", 0), offsiteItem("unknown", "to a new host", 0), expired)))
+	testkit.Equal(t, "merged, and from the bucket", fmt.Sprint(r.Carried.Mail, r.Carried.OffsiteMail), "2 2")
+	testkit.Equal(t, "items", r.After.Items, without.After.Items+2)
+	testkit.Equal(t, "enrolments", r.After.Enrolments, without.After.Enrolments)
+	testkit.EqualSlices(t, "losses", r.Degraded, nil)
+	testkit.Equal(t, "segments", segmentsIn(t, dir), `{"g":1}`)
+}
+
+// Another program takes the space after the recovery has measured it.
+func TestRecoveryLeavesOffsiteMailOutIfTheDiskFills(t *testing.T) {
+	t.Parallel()
+	_, file := storeWithNewerChanges(t)
+	var items []store.Item
+	for i := range 20 {
+		items = append(items, offsiteItem("beta", fmt.Sprint("large", i), 1<<20))
+	}
+	dir := testkit.SmallVolume(t, 16)
+	r, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
+		withOffsiteMail(items...)(o)
+		o.Free = func(string) (int64, error) { return 1 << 30, nil }
+	})
+	testkit.NoError(t, err)
+	testkit.Equal(t, "merged", r.Carried.Mail, 0)
+	testkit.Contains(t, "the losses", fmt.Sprint(r.Degraded), "too little disk space for the waiting mail")
+	testkit.Equal(t, "segments", segmentsIn(t, dir), "")
+}
+
+// A store that claimed segments whose mail it lacks would remove them from the bucket.
+func TestRestoreClaimsTheReplacedStoresSegmentsOnlyWithItsMail(t *testing.T) {
+	t.Parallel()
+	base := t.TempDir()
+	file := storeWithLargeMail(t, base)
+	s := openStore(t, base)
+	backuptest.Update(t, s, func(tx store.Tx) error { return tx.SetState(store.StateOffsiteMail, []byte(`{"g":7}`)) })
+	testkit.NoError(t, s.Close())
+	for free, want := range map[int64]string{1 << 30: `{"g":7}`, 5 << 20: ""} {
+		dir := copyDir(t, base)
+		r := testkit.Must(restoreInto(t, dir, file, func(o *RestoreOptions) {
+			withOffsiteMail(offsiteItem("beta", "new", 0))(o)
+			o.Free = func(string) (int64, error) { return free, nil }
+		}))
+		testkit.Equal(t, "mail from the bucket, although the store is intact", r.Carried.OffsiteMail, 0)
+		testkit.Equal(t, fmt.Sprint("segments with ", free, " free bytes"), segmentsIn(t, dir), want)
+	}
+}
