@@ -192,6 +192,18 @@ func (s Settings) CopiesMail() bool {
 	return s.WaitingMail == "on" || !s.S3.AppendOnly
 }
 
+// waitingMailWarnings says why a request to copy waiting mail has no effect.
+func (s Settings) waitingMailWarnings() []string {
+	switch {
+	case s.WaitingMail != "on":
+	case s.DatabaseURL != "":
+		return []string{"MBX_BACKUP_WAITING_MAIL is on, but a relay on PostgreSQL copies no waiting mail to its bucket: unset it"}
+	case s.BackupURL == "":
+		return []string{"MBX_BACKUP_WAITING_MAIL is on, but there is no bucket to copy waiting mail to: set MBX_BACKUP_URL"}
+	}
+	return nil
+}
+
 // CheckEncryption returns a usage error if backups would reach a bucket unencrypted.
 func (s Settings) CheckEncryption() error {
 	if s.BackupURL == "" || s.S3.ReadOnly || s.AgeRecipient != "" || s.AllowUnencrypted {

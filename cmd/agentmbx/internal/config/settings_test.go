@@ -77,6 +77,7 @@ func TestSettingsDefaults(t *testing.T) {
 		BackupDir:      expand("$HOME/.local/share/agentmbx-relay/backups"),
 		BackupSchedule: "17 3 * * *",
 		BackupKeep:     7,
+		WaitingMail:    "auto",
 		DrillSchedule:  "43 4 * * 0",
 		Evidence:       RelayEvidence{Sink: "sqlite", Keep: 90 * 24 * time.Hour},
 		Limits:         relay.DefaultLimits(),

@@ -37,10 +37,10 @@ func (r *Reader) overrideWarnings() (warnings []string) {
 	return warnings
 }
 
-// Warnings returns a warning for each overridden value, and for each setting in s that deletes
-// after a suspiciously short time.
+// Warnings returns a warning for each overridden value, and for each setting in s that has no effect
+// or deletes after a suspiciously short time.
 func (r *Reader) Warnings(s Settings) []string {
-	warnings := r.overrideWarnings()
+	warnings := append(r.overrideWarnings(), s.waitingMailWarnings()...)
 	for _, st := range s.Table() {
 		age, isDuration := st.value.(field[time.Duration])
 		if !isDuration || !age.form.deletes {
