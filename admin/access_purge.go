@@ -169,9 +169,11 @@ func (l *Local) listRemains(ctx context.Context, finished time.Time) *Remains {
 		"backups and replaced stores outside the backup folder",
 	}}
 	if l.backups.Bucket != nil && l.backups.Bucket.Client().AppendOnly() {
-		r.Other = append(r.Other, "names of its earlier revoked keys in the bucket's revocation records, until they expire")
+		r.Other = append(r.Other, "names of its earlier revoked keys in the bucket's revocation records, until they expire",
+			"any copy of its waiting mail in the bucket, until a lifecycle rule removes it")
 	} else if l.o.Offsite != nil {
-		r.Other = append(r.Other, "names of its earlier revoked keys in the bucket's last 10 revocation records")
+		r.Other = append(r.Other, "names of its earlier revoked keys in the bucket's last 10 revocation records",
+			"any copy of its waiting mail in the bucket: normally for minutes, but until that copy expires if this store has not merged it")
 	}
 	if l.o.Evidence {
 		r.Other = append(r.Other, "evidence about other hosts that names a sender, and delivered events for 7 days")

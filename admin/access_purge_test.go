@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -94,4 +95,12 @@ func TestPurgeNamesTheUpgradeCopies(t *testing.T) {
 	if len(got) != 1 || got[0].Path != path || got[0].Expiry() != "until you delete it" {
 		t.Errorf("got %+v; want %s, until it is deleted", got, path)
 	}
+}
+
+func TestPurgeNamesTheWaitingMailInTheBucket(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, admintest.StartBucket(t).Use)
+	r.enrolIn("acme", "a1")
+	remains := r.change(r.PurgeAccount, "acme").Account.Remains
+	testkit.Contains(t, "what remains", strings.Join(remains.Lines(), "\n"), "its waiting mail in the bucket")
 }

@@ -58,7 +58,7 @@ func (job *restoreJob) acceptReport() error {
 		job.addWarning("the backup is dated in the future: its last heartbeat is %s ahead of this machine's clock; check the clock", ahead.Round(time.Second))
 	}
 	if r := job.report.Receipt; r != nil && r.Redacted {
-		job.addWarning("the backup is redacted: senders must resend the queued mail that it omits, unless the replaced store has it")
+		job.addWarning("the backup is redacted: senders must resend the queued mail that it omits, unless the replaced store or the bucket has it")
 	}
 	return nil
 }

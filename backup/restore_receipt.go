@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -30,7 +31,7 @@ type RestoreReceipt struct {
 	To            string             `json:"to"`           // the new epoch
 	Before        *store.Totals      `json:"before"`       // the replaced store's totals; nil if it was missing or unreadable
 	After         store.Totals       `json:"after"`
-	NewerMail     int64              `json:"newer_mail"` // queued items that were not preserved, and must be resent
+	NewerMail     int64              `json:"newer_mail"` // queued items of the replaced store that were left out
 	Carried       sqlite.MergeResult `json:"carried"`
 	Rollback      string             `json:"rollback,omitempty"` // where the replaced store is kept
 	RollbackBytes int64              `json:"rollback_bytes,omitempty"`
@@ -131,12 +132,18 @@ func (job *restoreJob) keepsInvites(c sqlite.MergeResult) bool {
 
 // mailWarnings say why queued mail of the replaced store was not preserved.
 func (job *restoreJob) mailWarnings(c sqlite.MergeResult) (warnings []string) {
+	next := "senders must resend that mail"
+	switch hasBucket := len(job.accessRecords) > 0; {
+	case hasBucket && job.Remote == nil && job.current.isIntact():
+		next = "the running relay merges that mail from the bucket if there is a copy, and otherwise senders must resend it"
+	case hasBucket || c.OffsiteMail > 0:
+		next += " unless the bucket has a copy"
+	}
 	if c.DamagedMail > 0 {
-		warnings = append(warnings, fmt.Sprintf("the restore skips %s of the replaced store: senders must resend that mail",
-			display.Plural(c.DamagedMail, "damaged item")))
+		warnings = append(warnings, fmt.Sprintf("the restore skips %s of the replaced store: %s", display.Plural(c.DamagedMail, "damaged item"), next))
 	}
 	if n := c.NewerMail - c.DamagedMail; n > 0 {
-		text := fmt.Sprintf("there is too little disk space to keep %s of the replaced store: senders must resend that mail", display.Plural(n, "queued item"))
+		text := fmt.Sprintf("there is too little disk space to keep %s of the replaced store: %s", display.Plural(n, "queued item"), next)
 		if job.dryRun {
 			text += "; to keep it, free up space first" + ReplacedNote(job.StoreDir)
 		} else if job.receipt.Undo != "" {
@@ -152,7 +159,7 @@ const alertRestored = "restored"
 
 // restoreAlert reports the restore to the operator.
 func (job *restoreJob) restoreAlert(c sqlite.MergeResult) store.Alert {
-	merged := "nothing was merged"
+	var sources []string
 	switch {
 	case job.current.isIntact() || job.current.salvage != nil:
 		from := "the replaced store"
@@ -162,11 +169,15 @@ func (job *restoreJob) restoreAlert(c sqlite.MergeResult) store.Alert {
 		if len(job.accessRecords) > 0 {
 			from += " and the revocation record"
 		}
-		merged = fmt.Sprintf("merged from %s: %s, %s, %s, %s and %s",
-			from, display.Plural(c.Revocations, "revocation"), display.Plural(c.Denials, "denial"), display.Plural(c.Held, "held item"), display.Plural(c.Alerts, "alert"), display.PluralOf(c.Deliveries, "alert delivery", "alert deliveries"))
+		sources = append(sources, fmt.Sprintf("merged from %s: %s, %s, %s, %s and %s",
+			from, display.Plural(c.Revocations, "revocation"), display.Plural(c.Denials, "denial"), display.Plural(c.Held, "held item"), display.Plural(c.Alerts, "alert"), display.PluralOf(c.Deliveries, "alert delivery", "alert deliveries")))
 	case len(job.accessRecords) > 0:
-		merged = fmt.Sprintf("merged from the revocation record: %s, %s and %s", display.Plural(c.Revocations, "revocation"), display.Plural(c.Denials, "denial"), display.Plural(c.Rotations, "rotation"))
+		sources = append(sources, fmt.Sprintf("merged from the revocation record: %s, %s and %s", display.Plural(c.Revocations, "revocation"), display.Plural(c.Denials, "denial"), display.Plural(c.Rotations, "rotation")))
 	}
+	if c.OffsiteMail > 0 {
+		sources = append(sources, display.Plural(c.OffsiteMail, "waiting item")+" came from the bucket")
+	}
+	merged := cmp.Or(strings.Join(sources, "; "), "nothing was merged")
 	switch {
 	case job.current.exists:
 	case job.Remote != nil:

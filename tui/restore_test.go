@@ -73,7 +73,7 @@ func TestRestore(t *testing.T) {
 	s := newScriptedRestore(t)
 	plan := s.pressLate("R")
 	s.press("enter").types("relay.example.org").press("enter").sees("there is no plan yet").press("ctrl+u", "up").runCmd(plan)
-	s.inOrder("to the backup of", "resend at least 7", "! the bucket was not reached", "type relay.example.org", "on relay relay.example.org").fits()
+	s.inOrder("to the backup of", "at least 7 left out", "! the bucket was not reached", "type relay.example.org", "on relay relay.example.org").fits()
 	s.lacks("the-backup.db").press("ctrl+o").inOrder("the bucket was not reached", "the-backup.db").lacks("nothing was changed").press("ctrl+o")
 	s.press("enter").types("restore").press("enter").sees("type relay.example.org to confirm").press("ctrl+u", "up")
 	if a := <-s.planned; a.Force || a.DryRun || len(s.restarted) > 0 {

@@ -73,14 +73,21 @@ func storeContents(t *store.Totals) string {
 func newerMail(r backup.RestoreReceipt) string {
 	kept := display.Plural(r.Carried.Mail, "queued item") + " kept"
 	switch {
+	case r.Carried.OffsiteMail > 0:
+		return kept + mailFromBucket(r)
 	case r.Before != nil && r.NewerMail == 0:
 		return kept
-	case r.Before != nil:
-		return fmt.Sprintf("%s; senders must resend %d", kept, r.NewerMail)
+	case r.Before != nil: // a warning says how that mail can come back
+		return fmt.Sprintf("%s; %d left out", kept, r.NewerMail)
 	case r.NewerMail > 0: // counted in the readable rows of a damaged store
-		return fmt.Sprintf("%s; senders must resend at least %d", kept, r.NewerMail)
+		return fmt.Sprintf("%s; at least %d left out", kept, r.NewerMail)
 	case r.Carried.Mail > 0:
 		return kept + "; senders must resend any that could not be read"
 	}
 	return "unknown: senders resend any mail that was queued after the backup"
+}
+
+// mailFromBucket follows a count of items. It omits r.NewerMail, because the bucket may have supplied those.
+func mailFromBucket(r backup.RestoreReceipt) string {
+	return ", " + display.Count(r.Carried.OffsiteMail) + " from the bucket; senders must resend only what it lacked"
 }

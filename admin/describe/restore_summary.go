@@ -195,14 +195,16 @@ func mailChanges(r backup.RestoreReceipt) (text string, allKept bool) {
 		queued = display.Count(r.Before.Items) + " -> " + queued
 	}
 	switch {
+	case r.Carried.OffsiteMail > 0:
+		return queued + mailFromBucket(r), false
 	case !isIntact && r.NewerMail > 0:
-		return queued + "; senders must resend at least " + display.Count(r.NewerMail), false
+		return queued + "; at least " + display.Count(r.NewerMail) + " left out", false
 	case !isIntact && r.Carried.Mail > 0:
 		return queued + "; senders must resend any that could not be read", false
 	case !isIntact:
 		return queued + "; senders must resend any newer mail", false
 	case r.NewerMail > 0:
-		return queued + "; senders must resend " + display.Count(r.NewerMail), false
+		return queued + "; " + display.Count(r.NewerMail) + " left out", false
 	case r.After.Items > r.Before.Items:
 		return queued + ", all kept; hosts drop any that they already have", true
 	case r.After.Items < r.Before.Items, r.After.Items == 0: // expiry notices and purged mail are dropped

@@ -47,7 +47,9 @@ undo     the present store is kept`)
 		{"an older relay", func(r *receipt) { r.LostHosts, r.LostHostNames, r.After.Enrolments = nil, nil, 0 }, "ALL hosts", "MOST"},
 		{"a host that the bucket revokes", func(r *receipt) { *r.LostHosts, r.LostHostNames = 0, nil }, "42 -> 41", "enrol"},
 		{"a hostile name", func(r *receipt) { r.LostHostNames[0] = "no host\x1b" }, `"no host?" will`, "\x1b"},
-		{"mail to resend", func(r *receipt) { r.NewerMail, r.After.Items = 7, 11 }, "18 -> 11 queued; senders must resend 7", "all kept"},
+		{"mail that does not fit", func(r *receipt) { r.NewerMail, r.After.Items = 7, 11 }, "18 -> 11 queued; 7 left out", "all kept"},
+		{"mail from the bucket", func(r *receipt) { r.Before, r.Carried.Mail, r.Carried.OffsiteMail = nil, 7, 7 }, "18 queued, 7 from the bucket", "any"},
+		{"damaged mail that the bucket had", func(r *receipt) { r.Undo, r.NewerMail, r.Carried.OffsiteMail = "", 2, 2 }, "2 from the bucket", "left out"},
 		{"a damaged store", func(r *receipt) { r.Undo = "" }, "not possible", "all kept"},
 		{"a lost volume", func(r *receipt) { *r = receipt{After: r.After} }, "41 from the backup", "undo"},
 		{"no later changes", func(r *receipt) { r.Carried.Revocations = 0 }, "undo", "access"},
@@ -60,4 +62,10 @@ undo     the present store is kept`)
 			t.Errorf("%s: got\n%s\nwant %q without %q", tt.name, got, tt.want, tt.avoid)
 		}
 	}
+}
+
+func TestRestorePlanCountsMailFromTheBucket(t *testing.T) {
+	var r backup.RestoreReceipt
+	r.Carried.Mail, r.Carried.OffsiteMail, r.NewerMail = 9, 7, 2
+	testkit.Equal(t, "newer mail", RestorePlan(r).Value("newer mail"), "9 queued items kept, 7 from the bucket; senders must resend only what it lacked")
 }

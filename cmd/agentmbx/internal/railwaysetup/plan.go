@@ -224,7 +224,7 @@ const (
 	storeMustMove = "WARNING: do not redeploy yet. A relay with a SQLite store on its volume does not start with an empty database. To move the store:\n" +
 		"  1. Take a backup and run a drill. The relay must have a bucket, from which the first replica restores.\n" +
 		"  2. Set useDatabase in .railway/railway.ts, and run railway config apply, which detaches the volume.\n" +
-		"  3. Redeploy. Hosts resend the mail that is newer than the backup.\n" +
+		"  3. Redeploy. Mail that is newer than the backup comes from the bucket, or from its senders.\n" +
 		`See "An existing relay on Railway" in docs/deploy/postgresql.md. To stay on SQLite, run railway variable delete ` + config.EnvDatabaseURL + "."
 	nothingChanged = "nothing was changed: "
 )

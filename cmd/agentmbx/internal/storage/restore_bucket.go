@@ -100,8 +100,8 @@ func (r *restorer) restoreNewerLocal(ctx context.Context, remote []offsite.Backu
 	return receipt, false, nil
 }
 
-// restoreWithoutBackups handles a folder that has only revocation records. It starts
-// without mail only if there is no backup under an earlier key or on disk either.
+// restoreWithoutBackups handles a folder that has only revocation records. It starts from
+// an empty store only if there is no backup under an earlier key or on disk either.
 func (r *restorer) restoreWithoutBackups(ctx context.Context, own *offsite.Folder, formerKeys []string) (backup.RestoreReceipt, error) {
 	at, _ := r.s.Bucket()
 	folders, err := own.Client().Folders(ctx, at)
@@ -186,11 +186,11 @@ func (r *restorer) restoreObject(ctx context.Context, folder *offsite.Folder, b 
 	return receipt, fmt.Errorf("%w (a restore from a bucket needs space for the download and for the store)", err)
 }
 
-// restoreRecords makes a store that has only the revocations in the bucket, for a relay
+// restoreRecords makes a store that has only the revocations and the waiting mail in the bucket, for a relay
 // that lost its volume before its first backup.
 func (r *restorer) restoreRecords(ctx context.Context, folder *offsite.Folder) (backup.RestoreReceipt, error) {
 	r.noBackup = true
-	r.warnings = append(r.warnings, "the bucket has revocations but no backup: the store starts without mail, and hosts enrol and send again")
+	r.warnings = append(r.warnings, "the bucket has revocations but no backup: hosts enrol again, and senders must resend any mail that is not in the bucket")
 	return r.restoreTemporary(ctx, folder.URL(), func(dir string) (string, error) {
 		st, err := sqlite.Open(ctx, sqlite.Options{Dir: dir, Key: r.o.Key})
 		if err != nil {

@@ -61,7 +61,8 @@ read their queues from the start, and duplicates are dropped.
 Revocations, denials, key rotations and mail are merged from the current store,
 as are newer sender lists, encryption keys and the relay log. Sequence numbers continue
 above those of both stores. Enrolments are not merged: hosts that enrolled after the
-backup enrol again automatically.
+backup enrol again automatically. If the store is lost or damaged, the waiting mail in
+the bucket is merged too.
 
 The restore is atomic. The store that it replaces is kept in the rollback folder
 inside the store's folder, and the command prints how to undo the restore. The backup

@@ -59,7 +59,7 @@ var salvagedTables = []struct {
 	{"enc_ad_records", 1, "the backup's encryption keys apply until hosts publish theirs again"},
 	{"seqs", 1, "sequence numbers may be used again, under the new epoch"},
 	{"quarantine", 2, "items held since the backup may be delivered"},
-	{"items", 1, "senders must resend any unreadable mail, which is not counted"},
+	{"items", 1, "unreadable mail is not counted, and senders must resend it unless a bucket has a copy"},
 	{"alerts", 5, "pending alerts may be lost"},
 	{"deliveries", 5, "alert deliveries may be lost"},
 	{"totals", 1, "evidence numbers may be used again"},

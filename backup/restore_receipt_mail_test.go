@@ -1,0 +1,39 @@
+package backup
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/testkit"
+)
+
+func TestRestoreAlertCountsMailFromTheBucket(t *testing.T) {
+	t.Parallel()
+	var job restoreJob
+	testkit.Contains(t, "without mail", job.restoreAlert(sqlite.MergeResult{}).Text, "the volume was empty; nothing was merged")
+	testkit.Contains(t, "with mail", job.restoreAlert(sqlite.MergeResult{Mail: 3, OffsiteMail: 3}).Text, "the volume was empty; 3 waiting items came from the bucket")
+}
+
+func TestMailThatDoesNotFitMayComeFromTheBucket(t *testing.T) {
+	t.Parallel()
+	dir, file := t.TempDir(), t.TempDir()+"/backup.db"
+	s := filledStore(t, dir)
+	size := testkit.Must(folderOf(t, s).Create(t.Context(), s, file, nil)).Bytes
+	putItem(t, s, backuptest.Key("beta").Public(), "large", 1<<20)
+	record := testkit.Must(s.RevocationRecord(t.Context()))
+	testkit.NoError(t, s.Close())
+	for want, records := range map[string][]revocation.Record{
+		"store: senders must resend that mail;":                     nil,
+		"store: the running relay merges that mail from the bucket": {record},
+	} {
+		o := besideStore(t, copyDir(t, dir), file)
+		o.Free = freeBeside(size + journalEstimate + reservedSpace(0))
+		o.Access = func(context.Context, store.Info) ([]revocation.Record, error) { return records, nil }
+		testkit.Contains(t, "the warnings", strings.Join(testkit.Must(Preview(t.Context(), o)).Warnings, "\n"), want)
+	}
+}
