@@ -366,6 +366,15 @@ func TestBackupsShowARunStartedElsewhere(t *testing.T) {
 	newDriver(t, f).showTab(atBackups).advance(0).sees("backup: run 7 for 1m00s", "50% copy")
 }
 
+func TestDrillThatCoversWaitingMail(t *testing.T) {
+	t.Parallel()
+	f, r := newFullService(), drillFixture(false)
+	r.CoverMail(10 * time.Second)
+	s := newDriver(t, f).showTab(atBackups).press("d", "y")
+	f.finishRun(9001, "failed", "1 of 12 checks", r)
+	s.pollRuns().reads("loss (RPO) at most 10s of waiting mail")
+}
+
 func TestFailedDrillOpensItsChecks(t *testing.T) {
 	t.Parallel()
 	f := newFullService()

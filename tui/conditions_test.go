@@ -95,6 +95,12 @@ func TestDegradedRecoveryIsAcknowledged(t *testing.T) {
 	}
 }
 
+func TestKeptMailCanBeAcknowledged(t *testing.T) {
+	t.Parallel()
+	svc := withCondition{newRealRelay(t).local, admin.Condition{ID: "bucket-mail-kept", Text: "the bucket has mail"}}
+	newDriver(t, svc).press("1", "enter", "a").sees("Acknowledge bucket-mail-kept?", "without merging")
+}
+
 func TestSuggestedCommandNamesTheContext(t *testing.T) {
 	t.Parallel()
 	r, f := newDegradedRelay(t), newFullService()

@@ -52,6 +52,7 @@ func TestOverviewShowsWhetherRecoveryWorks(t *testing.T) {
 		"backups ✓✓✓✓✓✓✗ 12h00m ago":       func(f *fakeService) { f.runs[2].Outcome = store.OutcomeFailed },
 		"✓ one is damaged; 1":              has("backup-bad"),
 		"off-site revocations lag; 12h00m": has("bucket-lag"),
+		"off-site mail not copied; 12h00m": has("bucket-mail-failing"),
 		"off-site ✗ access denied":         func(f *fakeService) { f.overview.Offsite.Error = "access denied" },
 		"off-site none: set MBX_BACKUP":    func(f *fakeService) { f.overview.Offsite, f.overview.Setup = nil, &admin.Setup{} },
 		"FULL: 1.0 MiB free":               func(f *fakeService) { f.overview.Store = store.Size{Free: 1 << 20, Disk: 1 << 30, Low: true} },
@@ -60,6 +61,21 @@ func TestOverviewShowsWhetherRecoveryWorks(t *testing.T) {
 		f.overview.Drill, f.overview.Offsite = new(drillFixture(true)), &admin.OffsiteStatus{CheckedAt: clock, Backup: &f.backups[0]}
 		change(f)
 		newDriver(t, f).press("1").reads(want)
+	}
+}
+
+func TestOverviewShowsTheLagOfWaitingMail(t *testing.T) {
+	t.Parallel()
+	for want, mail := range map[string]admin.OffsiteMailStatus{
+		"mail up to date": {On: true, Through: clock},
+		"mail 42s behind": {On: true, Lag: 42},
+		"mail not copied": {},
+	} {
+		f := newHealthyService()
+		f.overview.Offsite, f.overview.Forecast = &admin.OffsiteStatus{CheckedAt: clock, Mail: &mail}, &admin.Forecast{Store: 1 << 30}
+		s := newDriver(t, f).press("1").sees(want, "grows to 1.0 GiB")
+		s.resize(160, 45)
+		s.reads("bucket waiting " + want)
 	}
 }
 

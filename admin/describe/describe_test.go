@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
 )
 
@@ -76,5 +77,27 @@ func TestStatus(t *testing.T) {
 	unknown := Describer{Now: now}.Status(admin.Status{}, false)
 	if got := unknown.Values("off-site", "alerts", "heartbeat"); !slices.Equal(got, []string{"-", "-", "-"}) {
 		t.Errorf("got %q for a stopped relay; want no such facts", got)
+	}
+}
+
+func TestStatusShowsTheLagOfWaitingMail(t *testing.T) {
+	now := time.Now()
+	for _, tt := range []struct {
+		mail           *admin.OffsiteMailStatus
+		want, severity string
+	}{
+		{nil, "", ""},
+		{&admin.OffsiteMailStatus{}, "; waiting mail not copied (off)", ""},
+		{&admin.OffsiteMailStatus{On: true}, "; waiting mail not copied yet", ""},
+		{&admin.OffsiteMailStatus{On: true, Through: now}, "; waiting mail up to date", ""},
+		{&admin.OffsiteMailStatus{On: true, Through: now, Lag: 0.001}, "; waiting mail 1s behind", ""},
+		{&admin.OffsiteMailStatus{On: true, Lag: 41.5, Error: "denied"}, "; waiting mail 42s behind", admin.SeverityWarning},
+		{&admin.OffsiteMailStatus{On: true, Through: now, Error: "denied"}, "; waiting mail not copied", admin.SeverityWarning},
+	} {
+		o := admin.OffsiteStatus{URL: "s3://b", CheckedAt: now, Backups: 1, Backup: &backup.Entry{Age: time.Hour}, RevocationsAt: now, Mail: tt.mail}
+		want := Fact{"off-site", "s3://b: 1 backup, the newest 1 hour old; revocations up to date" + tt.want, tt.severity}
+		if got := (Describer{Now: now}).Status(admin.Status{Offsite: &o}, true); !slices.Contains(got, want) {
+			t.Errorf("got %q; want %q", got, want)
+		}
 	}
 }

@@ -232,7 +232,32 @@ func (d Describer) addOffsite(list *Facts, st admin.Status) {
 	case o.RevocationsAt.IsZero():
 		revocations = "not uploaded yet"
 	}
-	list.addAs(warningIf(o.Backup == nil || o.Error != ""), "off-site", fmt.Sprintf("%s: %s; revocations %s", o.URL, backups, revocations))
+	text, mail := fmt.Sprintf("%s: %s; revocations %s", o.URL, backups, revocations), WaitingMail(o)
+	if mail.Value != "" {
+		text += "; " + mail.Label + " " + mail.Value
+	}
+	list.addAs(warningIf(o.Backup == nil || o.Error != "" || mail.Severity != ""), "off-site", text)
+}
+
+// WaitingMail says how far the bucket's copy of the waiting mail lags. It returns a zero Fact if
+// o is nil, or if the relay does not report that.
+func WaitingMail(o *admin.OffsiteStatus) Fact {
+	if o == nil || o.Mail == nil {
+		return Fact{}
+	}
+	m := o.Mail
+	f := Fact{Label: "waiting mail", Value: "up to date", Severity: warningIf(m.Error != "")}
+	switch {
+	case !m.On:
+		f.Value = "not copied (off)"
+	case m.Lag > 0:
+		f.Value = fmt.Sprintf("%.0fs behind", math.Ceil(m.Lag))
+	case m.Error != "":
+		f.Value = "not copied"
+	case m.Through.IsZero():
+		f.Value = "not copied yet"
+	}
+	return f
 }
 
 func (d Describer) addDrill(list *Facts, st admin.Status) {

@@ -211,6 +211,9 @@ func (e emitter) emitIssuer(s relay.IssuerState) {
 func (e emitter) emitOffsite(s admin.OffsiteStatus) {
 	e.emitGauge(descOffsiteLag, s.Lag)
 	e.emitBool(descOffsiteFailing, s.Error != "")
+	if s.Mail != nil && s.Mail.On {
+		e.emitGauge(descOffsiteMailLag, s.Mail.Lag)
+	}
 	if !s.CheckedAt.IsZero() {
 		e.emitGauge(descOffsiteBackups, float64(s.Backups))
 	}

@@ -73,6 +73,7 @@ var (
 	descOffsiteBackup  = newDesc("offsite_backup_newest_timestamp_seconds", "When the newest verified backup in the bucket was taken.")
 	descOffsiteBackups = newDesc("offsite_backups", "Verified backups of this store in the bucket.")
 	descOffsiteLag     = newDesc("offsite_revocation_lag_seconds", "Age of the oldest revocation, denial or key rotation that is not in the bucket; 0 if all are.")
+	descOffsiteMailLag = newDesc("offsite_mail_lag_seconds", "How far the bucket's copy of the waiting mail lags; 0 while the regular uploads keep up.")
 	descOffsiteFailing = newDesc("offsite_failing", "1 while the bucket cannot be updated.")
 
 	descKeys       = newDesc("jwks_keys", "Cached keys of the accounts issuer. Only hosted relays export the jwks metrics.")

@@ -48,8 +48,16 @@ func full(t *testing.T) scraped {
 	t.Helper()
 	r := newRig(t)
 	r.populate()
+	testkit.NoError(t, r.Started(t.Context())) // only a serving relay reports its waiting mail
 	r.scrape()
 	return r.scrape()
+}
+
+func TestLagOfWaitingMailIsKnownOnlyWhileServing(t *testing.T) {
+	r := newRig(t)
+	r.scrape().is("agentmbx_offsite_mail_lag_seconds", "")
+	testkit.NoError(t, r.Started(t.Context()))
+	r.scrape().is("agentmbx_offsite_mail_lag_seconds", "0")
 }
 
 // notMetrics lists PromQL keywords and the series that Prometheus itself adds.

@@ -82,6 +82,7 @@ func newRig(t testing.TB, change ...func(*server.Options)) *rig {
 		Relay: func(o *relay.Options) { o.Limits.PushesPerMinute, o.Limits.EnrolPerMinute = 1e9, 1e9 },
 		Admin: []func(*admin.Options){admintest.WithSchedules, admintest.StartBucket(t).Use, func(o *admin.Options) {
 			o.Issuer, o.Ended = accounts, r.metrics.ObserveRun
+			o.Offsite.CopyMail = true
 		}},
 	})
 	r.metrics.Attach(r.Local, r.Relay.Counts)

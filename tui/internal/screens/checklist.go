@@ -29,12 +29,16 @@ func newDrillChecklist(r drill.Receipt) kit.Screen {
 	if r.Source == drill.FromOffsiteHash {
 		served = "not measured"
 	}
+	loss := drill.FormatSeconds(r.RPO) + ", the age of the backup"
+	if r.MailCovered {
+		loss = "at most " + drill.FormatSeconds(r.RPO) + " of waiting mail; the bucket has the rest"
+	}
 	return newChecklist("drill", checklist{good: r.Passed, verdict: "drill " + r.Verdict(), checks: r.Checks, facts: func(d describe.Describer) describe.Facts {
 		return describe.Facts{
 			fact("backup", r.File),
 			fact("taken", d.Time(r.TakenAt)),
 			fact("drill ran", d.Time(r.At)+", from "+r.Source),
-			fact("age (RPO)", drill.FormatSeconds(r.RPO)),
+			fact("loss (RPO)", loss),
 			fact("restore (RTO)", served),
 			fact("contents", display.Plural(r.Items, "item")),
 		}

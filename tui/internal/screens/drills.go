@@ -78,7 +78,7 @@ func newDrills(history *drillHistory) kit.Screen {
 			{Title: "AGE", AlignRight: true},
 			{Title: "RESULT", Tone: stateTone},
 			{Title: "RESTORE TOOK", AlignRight: true},
-			{Title: "BACKUP AGE", AlignRight: true},
+			{Title: "LOSS (RPO)", AlignRight: true},
 			{Title: "COPY"},
 			{Title: "FILE", KeepEnd: true, Drop: 2},
 			{Title: "FAULT", IsText: true, Min: 16, Drop: 1},

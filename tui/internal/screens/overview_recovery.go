@@ -1,10 +1,13 @@
 package screens
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/relay/display"
@@ -35,8 +38,17 @@ func (m overview) drawRecovery(w, h int) []string {
 	case f != nil && len(lines) == inner.Height:
 		panel.Position = "grows to " + display.Size(f.Store+int64(f.Backups)*f.Backup)
 	}
+	mail := describe.WaitingMail(m.data.Offsite)
+	mailText := kit.Join(" ", mail.Label, mail.Value)
 	if len(lines) == inner.Height {
+		if panel.Position != "" { // the border has no space for both in full
+			mailText = strings.TrimPrefix(mailText, "waiting ")
+		}
+		panel.Note = cmp.Or(panel.Note, mailText)
 		return panel.Draw(panel.Padded(lines), w, h)
+	}
+	if mailText != "" {
+		add("bucket", m.Paint(mail.Severity, widget.Truncate(mailText, cells)))
 	}
 	add("next", plain(kit.Join(", ", m.nextRun(admin.JobBackup), m.nextRun(admin.JobDrill)), widget.Plain))
 	for _, f := range m.Describer().Status(m.data.Status, true) {
@@ -83,6 +95,7 @@ var (
 	offsiteFaults = map[string]string{
 		"bucket-backup-damaged": "one is damaged", "bucket-backup-missing": "the latest is missing", "bucket-backup-unreadable": "one is unreadable",
 		"bucket-conflict": "in conflict", "bucket-identity": "wrong identity", "bucket-lag": "revocations lag",
+		"bucket-mail-failing": "mail not copied",
 	}
 )
 

@@ -7,7 +7,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/relay/input"
 )
 
 func newAdminConditions(e cmdutil.Streams) *cobra.Command {
@@ -49,8 +48,9 @@ func newAcknowledge(e cmdutil.Streams) *cobra.Command {
 lost. End store-replaced to keep the new store, without the earlier one's revocations,
 approvals and queued mail. End bucket-unset to stay without a bucket, and backups-stopped if
 you have stopped them on purpose. End mail-expiring to let the reported mail expire; other
-hosts' mail raises it again. Other conditions end when their cause is repaired, and cannot be
-acknowledged while they are active.
+hosts' mail raises it again. End bucket-mail-kept to go on without the waiting mail that only
+the bucket has. Other conditions end when their cause is repaired, and cannot be acknowledged
+while they are active.
 
 An alert stays open until what failed has succeeded, even after a restart. If that will not
 happen, give the ID of its condition to resolve it, or alert-unconfirmed to resolve all that
@@ -58,9 +58,10 @@ this notice lists.`,
 		Example: `  agentmbx relay admin conditions acknowledge recovery-degraded --reason "revocations checked" --yes`,
 		Args:    cmdutil.NArgs(1, 1, "the ID of a condition"),
 	}
+	cmdutil.Takes(cmd, cmdutil.Suggest("alert-unconfirmed", "backups-stopped", "bucket-mail-kept", "bucket-unset", "mail-expiring", "recovery-degraded", "store-replaced"))
 	f := cmdutil.BindAction(cmd, false)
 	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
-		a := admin.AcknowledgeAction{Action: f.Action(), ID: input.Trim(args[0]), DryRun: true}
+		a := admin.AcknowledgeAction{Action: f.Action(), ID: args[0], DryRun: true}
 		r, err := svc.Acknowledge(ctx, a)
 		if err == nil && !f.DryRun {
 			if err := f.Confirm(e, "acknowledge that "+cmdutil.Printable(e.Suggest(r.Condition.Cause))); err != nil {

@@ -29,8 +29,9 @@ func newAdminDrills(e cmdutil.Streams) *cobra.Command {
 		Use:   "drills",
 		Short: "List past drills (trial restores)",
 		Long: `List drills (trial restores), newest first: the backup that was tested, the result, the
-backup's age (RPO) and the time the restore took (RTO). --json includes every check.
-"relay drill" runs one.`,
+age of the oldest mail that a recovery could lose (RPO) and the time the restore took (RTO).
+The RPO is the backup's age, unless the drill covered the waiting mail in the bucket.
+--json includes every check. "relay drill" runs one.`,
 		Example: `  agentmbx relay admin drills --store-dir ./data`,
 	}, list, cmdutil.Unlisted(newAdminDrillsRun(e))))
 }

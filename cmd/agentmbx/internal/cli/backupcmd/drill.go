@@ -37,10 +37,13 @@ port are not affected, and the scratch folder is removed afterwards.
 Without FILE, the newest verified backup is drilled: the off-site copy, if there is a
 bucket. FILE is a path, a name or s3:// URL as agentmbx relay backups lists it, or
 "latest" for the newest verified backup, from the backup folder if it is there.
-Without the identity of an encrypted off-site copy, only its hash is checked. The result
-is recorded in the relay log, with the age of the backup (RPO) and the time a restore
-takes (RTO). A terminal shows the verdict and any failures; --details or a pipe shows
-every check.
+Without the identity of an encrypted off-site copy, only its hash is checked. Otherwise
+a drill of an off-site copy also reads back the waiting mail in the bucket.
+
+The result is recorded in the relay log, with the age of the oldest mail that a recovery
+could lose (RPO) and the time a restore takes (RTO). The RPO is the backup's age, unless
+the drill covered the waiting mail in the bucket. A terminal shows the verdict and any
+failures; --details or a pipe shows every check.
 
 If the relay is running, it runs the drill. Otherwise this command locks and opens the
 store. If there is no store, or the relay cannot read FILE, this command drills FILE with
@@ -232,8 +235,11 @@ func printDrill(e cmdutil.Streams, r drill.Receipt) error {
 	for _, path := range r.Removed {
 		fmt.Fprintf(e.Out, "removed %s to free disk space\n", cmdutil.Printable(path))
 	}
-	if !r.TakenAt.IsZero() {
-		fmt.Fprintf(e.Out, "RPO %s: the age of the backup; senders would have to resend newer mail\n", drill.FormatSeconds(r.RPO))
+	switch {
+	case r.MailCovered:
+		fmt.Fprintf(e.Out, "RPO %s: the age of the oldest mail that a recovery could lose; the bucket has the waiting mail from before then\n", drill.FormatSeconds(r.RPO))
+	case !r.TakenAt.IsZero():
+		fmt.Fprintf(e.Out, "RPO %s: the age of the backup; senders would have to resend any newer mail that is not in a bucket\n", drill.FormatSeconds(r.RPO))
 	}
 	if r.RTO > 0 {
 		fmt.Fprintf(e.Out, "RTO %s: the time until the restored relay responded\n", drill.FormatSeconds(r.RTO))
