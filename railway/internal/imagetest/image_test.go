@@ -74,8 +74,9 @@ func TestRailwayImageUpgrade(t *testing.T) {
 		o.run(restore)
 	})
 	o.step("return to 0.11.0", func() {
-		o.run("railway variable set MBX_BACKUP_KEEP_DAILY=7 MBX_RELAY_LIMIT_MAX_STREAM_S=60 --skip-deploys")
+		o.run("railway variable set MBX_BACKUP_KEEP_DAILY=7 MBX_RELAY_LIMIT_MAX_STREAM_S=60 MBX_BACKUP_WAITING_MAIL=on --skip-deploys")
 		o.set("COMMIT", latestCommit)
+		o.follow("Remove the variable of 0.12.0", 1)
 		o.failHalfWay(o.guide.blocks(o.t, "Return to the same schema", 1)[0])
 		o.follow("Return to the same schema", 1)
 		testkit.Equal(o.t, "version", o.takeSnapshot().Version, "0.11.0")
