@@ -23,7 +23,7 @@ const slowMailLag = time.Minute
 type MailStatus struct {
 	On bool `json:"on"`
 	// Through is a time before which all the waiting mail was copied. It is zero until the relay
-	// has uploaded the mail from before its start.
+	// has uploaded the mail from before its start, and while the bucket does not list all of it.
 	Through time.Time `json:"copied_through,omitzero"`
 	// Lag is how long ago that was, in seconds, or how long the relay has run. It is 0 while the only
 	// mail that the bucket lacks is waiting for the next regular upload.
@@ -56,9 +56,12 @@ func (b *bucket) describeMail(progress uploadProgress, review reviewResult) (s M
 	if s.On = b.copiesMail(); !s.On {
 		return s, nil
 	}
-	s.Through, failure = progress.through, cmp.Or(progress.err, review.listErr, review.incomplete)
-	if progress.behind || progress.err != nil {
-		s.Lag = max(b.now().Sub(cmp.Or(progress.through, b.Started)), time.Millisecond).Seconds()
+	failure = cmp.Or(progress.err, review.listErr, review.incomplete)
+	if review.listErr == nil && review.incomplete == nil { // otherwise a recovery may not find what was uploaded
+		s.Through = progress.through
+	}
+	if progress.behind || failure != nil {
+		s.Lag = max(b.now().Sub(cmp.Or(s.Through, b.Started)), time.Millisecond).Seconds()
 	}
 	if failure == nil && !s.Through.IsZero() && s.Lag > slowMailLag.Seconds() {
 		failure = errors.New("mail arrives faster than the bucket accepts it")

@@ -237,7 +237,11 @@ func TestSegmentThatTheBucketHasLostIsUploadedAgain(t *testing.T) {
 	_, lost := r.recoverable()
 	testkit.Equal(t, "losses", len(lost), 1)
 	testkit.ErrorIs(t, "the loss", lost[0], offsite.ErrMailDamaged)
-	r.wait(0)
+	r.review()
+	if _, status := r.wantNotices("bucket-mail-failing"); status.Lag == 0 || !status.Through.IsZero() {
+		t.Errorf("got %+v; want a lag, and no time before which all was copied", status)
+	}
+	r.settle()
 	r.wantRecoverable("first", "second")
 	r.wantNotices()
 }

@@ -212,7 +212,7 @@ var (
 		Next:    "check the bucket and its permissions, or set MBX_BACKUP_WAITING_MAIL=off", Docs: "docs/troubleshoot/bucket.md#waiting-mail"})
 	BucketMailUndeleted = declare(Kind{ID: "bucket-mail-undeleted", Severity: Notice, Alert: "offsite-failed", AlertSubject: "delivered mail", AlertAfter: 30 * time.Second,
 		Summary: "delivered or purged mail cannot be removed from the bucket, so the relay stops copying waiting mail within a day",
-		Next:    "let the credentials delete objects, or set MBX_BACKUP_APPEND_ONLY=true", Docs: "docs/troubleshoot/bucket.md#waiting-mail"})
+		Next:    "let the credentials delete objects, or add a lifecycle rule and set MBX_BACKUP_APPEND_ONLY=true and MBX_BACKUP_WAITING_MAIL=on", Docs: "docs/troubleshoot/bucket.md#waiting-mail"})
 	BucketMailKept = declare(Kind{ID: "bucket-mail-kept", Severity: Notice, Private: true, Alert: "offsite-failed", AlertSubject: "unmerged mail",
 		Summary: "the bucket has waiting mail that this store may lack",
 		Next:    "fix the cause, or run agentmbx relay admin conditions acknowledge bucket-mail-kept", Docs: "docs/troubleshoot/bucket.md#waiting-mail"})
