@@ -1,14 +1,15 @@
 # Benchmarks. The Makefile includes this file.
 
-.PHONY: bench bench-release bench-build bench-relay bench-replicas bench-cluster bench-fleet bench-check bench-turn bench-host bench-backup bench-restore bench-desk bench-admin bench-trace bench-accounts bench-metrics bench-evidence bench-alerts
+.PHONY: bench bench-release bench-build bench-relay bench-replicas bench-cluster bench-fleet bench-check bench-turn bench-host bench-backup bench-restore bench-bucket bench-desk bench-admin bench-trace bench-accounts bench-metrics bench-evidence bench-alerts
 
-bench: ## run every benchmark: relay, replicas, fleet, host, backups, admin API, traces, accounts, metrics, alerts, evidence
+bench: ## run every benchmark: relay, replicas, fleet, host, backups, bucket, admin API, traces, accounts, metrics, alerts, evidence
 	$(MAKE) bench-relay
 	$(MAKE) bench-replicas
 	$(MAKE) bench-cluster
 	$(MAKE) bench-fleet
 	$(MAKE) bench-host
 	$(MAKE) bench-backup
+	$(MAKE) bench-bucket
 	$(MAKE) bench-admin
 	$(MAKE) bench-trace
 	$(MAKE) bench-accounts
@@ -67,6 +68,9 @@ bench-backup: export MBX_BENCH_MIB ?= 1024
 bench-backup: bench-restore ## make bench-restore; measure backup, verify, drill, restore and a bucket round trip of a store of MBX_BENCH_MIB (default 1024)
 	$(GO) test -run '^$$' -bench . -benchtime 1x -timeout 30m ./backup/...
 	$(GO) test -run '^$$' -bench Offsite -benchtime 1x -timeout 30m ./cmd/agentmbx/internal/e2e
+
+bench-bucket: build bench-release ## compare pushes and 1,000 hosts with the release when both have a bucket, and recover 100,000 waiting items (BENCH_FLAGS='-only recovery')
+	$(GO) run -trimpath ./relay/bench -bucket -window 15s -fleet-hosts 1000 -fleet-settle 5s -fleet-load 25s -bin bin/agentmbx $(RELEASE_BINARY:%=-other %) $(BENCH_FLAGS)
 
 bench-desk: bench-admin # the released name of this target
 

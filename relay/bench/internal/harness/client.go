@@ -239,3 +239,12 @@ func (c *relayClient) fillQueue(ctx context.Context, sender, n int) error {
 	}
 	return nil
 }
+
+// fillQueues adds n items to each of the first queues.
+func (c *relayClient) fillQueues(ctx context.Context, queues, n int) error {
+	var g errgroup.Group
+	for sender := range queues {
+		g.Go(func() error { return c.fillQueue(ctx, sender, n) })
+	}
+	return g.Wait()
+}

@@ -47,7 +47,8 @@ type fleetOptions struct {
 func (o *fleetOptions) bindFlags(f *flag.FlagSet) {
 	o.ramp, o.leadIn, o.profile = fleet.PollWait, 2*time.Second, 20*time.Second
 	f.BoolVar(&o.enabled, "fleet", false, "measure a relay with many hosts and an aged store; with -replicas, three replicas 2 ms from their database")
-	o.settle, o.step, o.surge = 75*time.Second, 15*time.Second, 2*time.Minute
+	o.step, o.surge = 15*time.Second, 2*time.Minute
+	f.DurationVar(&o.settle, "fleet-settle", 75*time.Second, "with -fleet, how long all hosts are online before the first phase")
 	f.BoolVar(&o.older, "fleet-older-hosts", false, "with -fleet, imitate the daemons of 0.10.0")
 	f.Float64Var(&o.capacity, "fleet-capacity", 0, "with -fleet, the messages per second that the relay sustains (default: found by raising the rate)")
 	f.IntVar(&o.hosts, "fleet-hosts", 10_000, "with -fleet, online hosts, in groups of 10")
@@ -136,6 +137,13 @@ func (r *fleetRun) bringOnline(ctx context.Context, seeded string) error {
 	if err := r.installStore(ctx, seeded); err != nil {
 		return err
 	}
+	if r.bucket {
+		s, err := r.startBucket()
+		if err != nil {
+			return err
+		}
+		r.commandEnv = append(r.commandEnv, s.env...)
+	}
 	if err := r.startReplicas(ctx); err != nil {
 		return err
 	}
@@ -185,6 +193,9 @@ func (r *fleetRun) waitFor(ctx context.Context, what string, done func(fleet.Cou
 // measureCost calls do, and records the resources that the relay and the fleet use meanwhile.
 // coreLimit is the relay's target, or 0.
 func (r *fleetRun) measureCost(ctx context.Context, coreLimit float64, do func() error) error {
+	if r.bucket {
+		defer r.watchBucket()()
+	}
 	var profile errgroup.Group
 	profile.Go(func() error { return r.saveProfile(ctx) })
 	before, errBefore := r.server.cpuUsage()

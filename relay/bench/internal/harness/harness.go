@@ -1,7 +1,8 @@
 // Package harness compares the relay with other servers under the same load. With -hosts,
 // it measures how long an agent waits for a message from another host. With -fleet, it
 // measures a relay that has many hosts and weeks of history. With -backups, it measures
-// backups, drills and restores of that relay's store.
+// backups, drills and restores of that relay's store. With -bucket, it measures the cost of
+// keeping waiting mail in a bucket.
 //
 // Every server is a child process with its data on a real disk. The servers of a row
 // take turns in each round, and a ratio is the median of the same-round ratios,
@@ -79,6 +80,7 @@ type options struct {
 	replicas             bool // compare PostgreSQL with SQLite
 	hosts                bool // measure turns between two hosts
 	backups              bool // measure backups, drills and restores
+	bucket               bool // measure relays that have a bucket
 	fleet                fleetOptions
 	peerCLI              string
 	rounds               int
@@ -96,6 +98,7 @@ type options struct {
 	storedHosts int // hosts in the full store
 	storedItems int
 	polls       int
+	waiting     int // items in each queue before a recovery
 
 	roundTurns            int
 	shortTurns, longTurns int           // in the conversations without pauses
@@ -104,7 +107,7 @@ type options struct {
 }
 
 func parseOptions(args []string) (options, error) {
-	o := options{senders: 16, batch: 100, depth: 9000, page: 500, storedHosts: 100_000, storedItems: 1_000_000, polls: 5000}
+	o := options{senders: 16, batch: 100, depth: 9000, page: 500, storedHosts: 100_000, storedItems: 1_000_000, polls: 5000, waiting: 5000}
 	o.roundTurns, o.shortTurns, o.pause, o.settle = 20, 40, 300*time.Millisecond, 5*time.Second
 	f := flag.NewFlagSet("bench", flag.ExitOnError)
 	f.BoolVar(&o.quick, "quick", false, "check the benchmark in a few seconds, with sizes too small to measure anything")
@@ -112,6 +115,7 @@ func parseOptions(args []string) (options, error) {
 	f.BoolVar(&o.replicas, "replicas", false, "compare replicas on PostgreSQL, which must be installed, with SQLite")
 	f.BoolVar(&o.hosts, "hosts", false, "measure the turns of a conversation between two hosts, and an idle daemon")
 	f.BoolVar(&o.backups, "backups", false, "compare backups, drills and restores with -other and sqlite3; -fleet-hosts, -fleet-days, -fleet-cache and -fleet-timeout apply")
+	f.BoolVar(&o.bucket, "bucket", false, "measure pushes, a fleet and a recovery with a bucket; the -fleet-… flags apply")
 	o.fleet.bindFlags(f)
 	f.StringVar(&o.peerCLI, "peer-cli", "", "with -hosts, the `binary` of the NATS CLI to compare with")
 	f.IntVar(&o.longTurns, "turns", 400, "with -hosts, turns in the long conversation; the default exhausts the relay's rate limit")
@@ -120,7 +124,7 @@ func parseOptions(args []string) (options, error) {
 	f.DurationVar(&o.idle, "idle", 10*time.Second, "how long to watch idle long polls, an idle daemon or an idle fleet")
 	f.DurationVar(&o.syncDelay, "sync-delay", 0, "time to add to each sync of a relay, a daemon or NATS, as on a network volume (requires strace)")
 	f.DurationVar(&o.overload, "overload", time.Minute, "how long the memory row loads each relay")
-	f.StringVar(&o.only, "only", "", "comma-separated `rows` to measure: "+strings.Join(rowNames(rows), ", ")+"; with -replicas: "+strings.Join(rowNames(replicaRows), ", ")+"; with -hosts: "+strings.Join(rowNames(hostRows), ", ")+"; with -fleet: "+strings.Join(rowNames(fleetRows), ", ")+" (default all)")
+	f.StringVar(&o.only, "only", "", "comma-separated `rows` to measure: "+strings.Join(rowNames(rows), ", ")+"; with -replicas: "+strings.Join(rowNames(replicaRows), ", ")+"; with -hosts: "+strings.Join(rowNames(hostRows), ", ")+"; with -fleet: "+strings.Join(rowNames(fleetRows), ", ")+"; with -bucket: "+strings.Join(rowNames(bucketRows), ", ")+" (default all)")
 	f.StringVar(&o.dir, "dir", "", "`directory` on the disk to measure (default: in the user's cache directory, or /var/tmp with -replicas)")
 	f.StringVar(&o.binary, "bin", "", "agentmbx `binary` to measure (default: build this tree)")
 	f.StringVar(&o.other, "other", "", "earlier agentmbx `binary` to measure in the same rounds")
@@ -133,6 +137,7 @@ func parseOptions(args []string) (options, error) {
 		o.rounds, o.window, o.idle, o.overload = 1, 20*time.Millisecond, 50*time.Millisecond, 200*time.Millisecond
 		o.senders, o.batch, o.depth, o.page, o.storedHosts, o.storedItems, o.polls = 2, 5, 20, 5, 50, 200, 12
 		o.roundTurns, o.shortTurns, o.longTurns, o.pause, o.settle = 2, 2, 3, time.Millisecond, 0
+		o.waiting = 10
 		o.fleet.shrink()
 	}
 	if o.rounds < 1 || o.window <= 0 || o.idle <= 0 || o.overload <= 0 || o.body < 1 || o.profileBatch < 1 || o.longTurns < 1 {
@@ -153,7 +158,13 @@ func parseOptions(args []string) (options, error) {
 			return o, errors.New("-backups cannot be combined with -fleet, -hosts, -replicas, -presign, -profile or -only")
 		}
 	}
-	if o.fleet.enabled || o.backups {
+	if o.bucket {
+		if o.fleet.enabled || o.backups || o.hosts || o.replicas || o.presign || o.profile != "" {
+			return o, errors.New("-bucket cannot be combined with -fleet, -backups, -hosts, -replicas, -presign or -profile")
+		}
+		o.senders = 20 // so that a tenth of the targets can be offline
+	}
+	if o.fleet.enabled || o.backups || o.bucket {
 		if err := o.fleet.validate(); err != nil {
 			return o, err
 		}
@@ -175,6 +186,9 @@ func parseOptions(args []string) (options, error) {
 func (o options) selectedRows() []row {
 	if o.fleet.enabled {
 		return fleetRows
+	}
+	if o.bucket {
+		return bucketRows
 	}
 	if o.hosts {
 		return hostRows
@@ -198,6 +212,7 @@ type bench struct {
 	from, to []*load.Host
 	mail     *load.Mail
 	running  []*process
+	buckets  []*bucket
 	postgres *database // nil without -replicas
 	fleetRun *fleetRun // nil without -fleet
 	report   Report

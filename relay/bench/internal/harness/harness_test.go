@@ -187,6 +187,7 @@ func TestBadArguments(t *testing.T) {
 		"-replicas -only full":     `unknown row "full"`,
 		"-replicas -presign":       "cannot be combined",
 		"-hosts -replicas":         "cannot be combined",
+		"-bucket -fleet":           "cannot be combined",
 		"-fleet -hosts":            "cannot be combined",
 		"-fleet -fleet-hosts 15":   "multiple of 10",
 		"-fleet -fleet-days 22":    "from 0 to 21",

@@ -58,10 +58,7 @@ func (h hostPair) Ack(ctx context.Context, agent string, output []byte) error {
 // startHostPairs starts a pair of hosts for the binary, and one for the earlier binary if
 // there is one. Unless lan is set, each pair has a relay with default limits.
 func (b *bench) startHostPairs(ctx context.Context, lan bool) (pairs []hostPair, err error) {
-	for _, binary := range []string{b.binary, b.other} {
-		if binary == "" {
-			continue
-		}
+	for _, binary := range b.binaries() {
 		var relayURL string
 		if !lan {
 			relay, err := b.serveRelay(ctx, "relay", binary, nil)

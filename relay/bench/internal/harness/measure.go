@@ -53,7 +53,7 @@ func (b *bench) compareEntries(ctx context.Context, row string, entries []entry)
 				return fmt.Errorf("%s: acknowledged %d items and stored %d", e.name, s.acknowledged, s.stored)
 			}
 			samples[i] = append(samples[i], s)
-			fmt.Fprintf(b.progress, "%s, round %d, %s: %.0f items/s\n", row, round+1, e.name, s.rate)
+			fmt.Fprintf(b.progress, "%s, round %d, %s: %.0f items/s, %.0f µs of server CPU each\n", row, round+1, e.name, s.rate, s.serverCPU)
 		}
 	}
 	for i, e := range entries {

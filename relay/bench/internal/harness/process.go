@@ -172,7 +172,7 @@ func outputOf(cmd *exec.Cmd) ([]byte, error) {
 	return out, nil
 }
 
-// stopAll stops every server and removes its data.
+// stopAll stops every server and bucket, and removes its data.
 func (b *bench) stopAll() error {
 	errs := make([]error, len(b.running))
 	for _, forwarders := range []bool{false, true} { // replicas need theirs until they have stopped
@@ -184,7 +184,10 @@ func (b *bench) stopAll() error {
 		}
 		wg.Wait()
 	}
-	b.running = nil
+	for _, s := range b.buckets {
+		s.Close()
+	}
+	b.running, b.buckets = nil, nil
 	if b.postgres != nil {
 		errs = append(errs, b.postgres.dropAll())
 	}

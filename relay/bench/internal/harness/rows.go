@@ -164,11 +164,7 @@ func (b *bench) startDeepAndEmpty(ctx context.Context, queues int) error {
 	if err != nil {
 		return err
 	}
-	var g errgroup.Group
-	for sender := range queues {
-		g.Go(func() error { return deep.fillQueue(ctx, sender, b.depth) })
-	}
-	if err := g.Wait(); err != nil {
+	if err := deep.fillQueues(ctx, queues, b.depth); err != nil {
 		return err
 	}
 	deep.keep = true
