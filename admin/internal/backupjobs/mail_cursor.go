@@ -8,8 +8,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// segmentBytes is about how much mail one segment has. New mail may wait for one such upload.
-const segmentBytes = 1 << 20
+const (
+	// segmentBytes is about how much mail one segment has. New mail may wait for one such upload.
+	segmentBytes = 1 << 20
+	// receiptMinAge is how long a receipt waits for its upload, unless a message after it is due. A daemon
+	// that has collected only receipts postpones its ack for up to ten seconds.
+	receiptMinAge = 15 * time.Second
+)
 
 // mailCursor has a seq for each queue that is not empty. Neither times nor rowids would do: a released
 // or moved item keeps its time, and SQLite reuses rowids.
@@ -54,37 +59,42 @@ type mailBatch struct {
 	rest   []mailRange // what did not fit
 }
 
-// readBatch reads about segmentBytes from the start of ranges. It leaves a queue at its first item that
-// is younger than minAge, because a host that is online collects that by itself.
+// readBatch reads about segmentBytes from the start of ranges. It leaves out the mail that is younger than
+// minAge, because a host that is online collects that by itself.
 func readBatch(r store.Reader, ranges []mailRange, now time.Time, minAge time.Duration) (b mailBatch, err error) {
 	b.passed = mailCursor{}
 	for i, next := range ranges {
-		isYoung, isFull := false, false
-		if err := sqlite.WaitingMail(r, next.target, next.after, func(it store.Item) bool {
-			if it.Seq > next.through {
-				return false
-			}
-			if isYoung, isFull = now.Sub(it.AcceptedAt).Abs() < minAge, b.bytes >= segmentBytes; isYoung || isFull {
-				return false
-			}
-			next.after = it.Seq
-			if isCopied(it) && it.Intact() {
-				b.items, b.bytes = append(b.items, it), b.bytes+it.Size
-			}
-			return true
-		}); err != nil {
+		if b.passed[next.target], err = b.readRange(r, next, now, minAge); err != nil {
 			return mailBatch{}, err
 		}
-		b.passed[next.target] = next.through
-		if isYoung || isFull {
-			b.passed[next.target] = next.after
-		}
-		if isFull {
+		if b.bytes >= segmentBytes {
+			next.after = b.passed[next.target]
 			b.rest = append([]mailRange{next}, ranges[i+1:]...)
 			break
 		}
 	}
 	return b, nil
+}
+
+// readRange adds the mail of one range to b, up to its last item that is due, and returns that item's seq.
+func (b *mailBatch) readRange(r store.Reader, from mailRange, now time.Time, minAge time.Duration) (passed int64, err error) {
+	passed = from.after
+	items, bytes := b.items, b.bytes // including those that are not due
+	err = sqlite.WaitingMail(r, from.target, from.after, func(it store.Item) bool {
+		age := now.Sub(it.AcceptedAt).Abs()
+		if it.Seq > from.through || age < minAge {
+			return false
+		}
+		if isCopied(it) && it.Intact() {
+			items, bytes = append(items, it), bytes+it.Size
+		}
+		isFull := bytes >= segmentBytes
+		if awaitsAck := it.Kind == store.KindReceipt && minAge > 0 && age < receiptMinAge; !awaitsAck || isFull {
+			b.items, b.bytes, passed = items, bytes, it.Seq
+		}
+		return !isFull
+	})
+	return passed, err
 }
 
 // isCopied reports whether an item belongs in the bucket. A merge would drop an expiry notice.

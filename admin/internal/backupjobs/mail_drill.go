@@ -36,7 +36,7 @@ func (b *bucket) drillMail(ctx context.Context, r *drill.Receipt, of offsite.Bac
 		b.uploader.renew.Store(true)
 	}
 	if lacked.items > 0 {
-		check.Text += fmt.Sprintf("; a recovery would lose %s", display.Plural(lacked.items, "waiting item"))
+		check.Text += fmt.Sprintf("; a recovery would lose %s", display.Plural(lacked.items, "waiting message"))
 		r.CoverMail(began.Sub(lacked.oldest))
 	} else if failure == nil && problem == nil {
 		r.CoverMail(maxLag)
@@ -52,11 +52,11 @@ type lackedMail struct {
 	oldest time.Time
 }
 
-// findLacked checks the mail that was accepted between two times.
+// findLacked checks the messages that were accepted between two times. Receipts are uploaded later.
 func findLacked(r store.Reader, inBucket map[[32]byte]bool, from, to time.Time) (l lackedMail, err error) {
 	count := func(it store.Item) bool {
 		expired := !it.ExpiresAt.IsZero() && it.ExpiresAt.Before(to.Add(maxLag))
-		if inBucket[it.Hash] || !isCopied(it) || expired || it.AcceptedAt.Before(from) || it.AcceptedAt.After(to) {
+		if inBucket[it.Hash] || it.Kind != store.KindEnvelope || expired || it.AcceptedAt.Before(from) || it.AcceptedAt.After(to) {
 			return true
 		}
 		if l.items++; l.oldest.IsZero() || it.AcceptedAt.Before(l.oldest) {

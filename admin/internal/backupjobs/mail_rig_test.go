@@ -268,12 +268,17 @@ func (r *mailRig) send(ids ...string) {
 	}
 }
 
-func (r *mailRig) sendItem(from, to, id string, padding int) (ref relay.ItemRef) {
+func (r *mailRig) sendItem(from, to, id string, padding int) relay.ItemRef {
+	r.t.Helper()
+	return r.queue(store.KindEnvelope, from, to, id, padding)
+}
+
+func (r *mailRig) queue(kind, from, to, id string, padding int) (ref relay.ItemRef) {
 	r.t.Helper()
 	now, body := r.clock.Now(), append([]byte("the body of "+id), make([]byte, padding)...)
 	r.update(func(tx store.Tx) (err error) {
 		ref = relay.ItemRef{Target: hostKey(to), ID: id}
-		ref.Seq, err = tx.Insert(store.Item{Target: ref.Target, Sender: hostKey(from), SenderHost: from, Kind: store.KindEnvelope, ID: id,
+		ref.Seq, err = tx.Insert(store.Item{Target: ref.Target, Sender: hostKey(from), SenderHost: from, Kind: kind, ID: id,
 			Hash: wire.Hash(body), AcceptedAt: now, ExpiresAt: now.Add(testRetention), Wire: body})
 		return err
 	})

@@ -22,7 +22,7 @@ const slowMailLag = time.Minute
 // MailStatus is the state of the bucket's copy of the waiting mail.
 type MailStatus struct {
 	On bool `json:"on"`
-	// Through is a time before which all the waiting mail was copied. It is zero until the relay
+	// Through is a time before which all the waiting messages were copied. It is zero until the relay
 	// has uploaded the mail from before its start, and while the bucket does not list all of it.
 	Through time.Time `json:"copied_through,omitzero"`
 	// Lag is how long ago that was, in seconds, or how long the relay has run. It is 0 while the only

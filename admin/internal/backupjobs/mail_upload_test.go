@@ -39,6 +39,26 @@ func TestOnlyMailThatWaitsIsUploaded(t *testing.T) {
 	testkit.Equal(t, "the status", status, MailStatus{On: true, Through: r.clock.Now().Add(-mailMinAge)})
 }
 
+func TestReceiptIsUploadedOnlyIfItsAckIsOverdue(t *testing.T) {
+	r := newMailRig(t)
+	r.takeRequests()
+	r.queue(store.KindReceipt, "job", laptop, "acked late", 0)
+	r.upload()
+	r.upload()
+	r.collect()
+	r.upload()
+	testkit.EqualSlices(t, "requests", r.takeRequests(), nil)
+
+	r.queue(store.KindReceipt, "job", laptop, "before a message", 0)
+	r.send("message")
+	r.queue(store.KindReceipt, "job", laptop, "after it", 0)
+	r.upload()
+	r.wantRecoverable("before a message", "message")
+	r.upload()
+	r.upload()
+	r.wantRecoverable("before a message", "message", "after it")
+}
+
 func TestCleanStopUploadsYoungMail(t *testing.T) {
 	r := newMailRig(t)
 	r.send("last")
