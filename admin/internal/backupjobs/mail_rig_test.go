@@ -159,6 +159,14 @@ func (s exportingStore) Size(ctx context.Context) (store.Size, error) {
 // start opens the store, syncs the record, and lets the waiting mail settle.
 func (r *mailRig) start() {
 	r.t.Helper()
+	r.open()
+	r.checkIn()
+	r.settle()
+}
+
+// open is the part of start that makes no request.
+func (r *mailRig) open() {
+	r.t.Helper()
 	ctx, pub := r.t.Context(), r.key.Public()
 	free := func(string) (int64, int64, error) { return 60 << 20, 60 << 20, nil } // for a small reserve
 	st, err := sqlite.Open(ctx, sqlite.Options{Dir: r.dir, Key: pub, Now: r.clock.Now, Free: free})
@@ -177,8 +185,6 @@ func (r *mailRig) start() {
 	r.manager = New(o)
 	r.bucket = r.manager.bucketWorker
 	r.keeper.merger.bucket = r.bucket
-	r.checkIn()
-	r.settle()
 }
 
 func (r *mailRig) checkIn() {

@@ -259,10 +259,23 @@ func (b *bucket) editSegments(ctx context.Context, edit func(offsite.Segments)) 
 
 // FlushMail uploads the waiting mail that is not in the bucket yet; see admin.Local.FlushMail.
 func (m *Manager) FlushMail(ctx context.Context) error {
-	if b := m.bucketWorker; b != nil && b.copiesMail() && b.uploader.cursor != nil {
-		return b.uploader.flush(ctx)
+	b := m.bucketWorker
+	if b == nil || !b.copiesMail() || b.uploader.cursor == nil {
+		return nil
 	}
-	return nil
+	if err := b.uploader.flush(ctx); !errors.Is(err, errMailNotReady) {
+		return err
+	}
+	// The relay has only just started. It removes no generation here, so a restart loop stops at maxGenerations.
+	if !b.hasSynced() {
+		if err := b.syncRecord(ctx, true); err != nil {
+			return err
+		}
+	}
+	if _, _, err := b.keeper.compare(ctx); err != nil {
+		return err
+	}
+	return b.uploader.flush(ctx)
 }
 
 // copiesMail is false with a shared store, which has no volume to lose.

@@ -66,6 +66,25 @@ func TestCleanStopUploadsYoungMail(t *testing.T) {
 	r.wantRecoverable("last")
 }
 
+func TestStopStraightAfterAStartUploadsMail(t *testing.T) {
+	r := newMailRig(t)
+	var ids []string
+	for i := range maxGenerations + 1 {
+		r.kill()
+		r.open()
+		r.upload()
+		id := fmt.Sprint(i)
+		r.send(id)
+		if err := r.manager.FlushMail(t.Context()); i == maxGenerations {
+			testkit.ErrorIs(t, "a stop in a restart loop", err, errMailNotReady)
+		} else {
+			testkit.NoError(t, err)
+			ids = append(ids, id)
+		}
+		r.wantRecoverable(ids...)
+	}
+}
+
 func TestReleasedMailIsUploadedAgain(t *testing.T) {
 	r := newMailRig(t)
 	r.enrol(laptop, "acme")
