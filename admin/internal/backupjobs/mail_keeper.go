@@ -170,6 +170,19 @@ func (k *mailKeeper) compare(ctx context.Context) (found offsite.MailReview, sta
 	return found, state, err
 }
 
+// recordReplaced follows run. If a stop has preceded the review of a new generation, it marks the replaced
+// ones for the next start to remove. That start would otherwise add another, even if deletes are refused.
+func (k *mailKeeper) recordReplaced(ctx context.Context) error {
+	has, err := storeio.View(ctx, k.bucket.Store, readSegments)
+	for name := range k.bucket.uploader.lastProgress().replaced {
+		if n, known := has[name]; known && n != offsite.AllSegments {
+			_, _, err = k.compare(ctx)
+			break
+		}
+	}
+	return err
+}
+
 // noteIncomplete has the mail uploaded again if the bucket has lost some, but not endlessly.
 func (k *mailKeeper) noteIncomplete(err error) {
 	isFirst := k.result.incomplete == nil

@@ -263,6 +263,16 @@ func (m *Manager) FlushMail(ctx context.Context) error {
 	if b == nil || !b.copiesMail() || b.uploader.cursor == nil {
 		return nil
 	}
+	if err := b.flushMail(ctx); err != nil {
+		return err
+	}
+	if err := b.keeper.recordReplaced(ctx); err != nil {
+		b.Log.Warn("cannot record which waiting mail in the bucket was replaced", "err", err)
+	}
+	return nil
+}
+
+func (b *bucket) flushMail(ctx context.Context) error {
 	if err := b.uploader.flush(ctx); !errors.Is(err, errMailNotReady) {
 		return err
 	}

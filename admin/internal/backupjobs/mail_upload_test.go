@@ -2,6 +2,7 @@ package backupjobs
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -83,6 +84,24 @@ func TestStopStraightAfterAStartUploadsMail(t *testing.T) {
 		}
 		r.wantRecoverable(ids...)
 	}
+}
+
+func TestQuickRestartsStopIfDeletesAreRefused(t *testing.T) {
+	r := newMailRig(t)
+	r.refuseMethods(http.MethodDelete)
+	r.send("waiting")
+	r.settle()
+	for range maxGenerations + 1 {
+		r.kill()
+		r.open()
+		r.checkIn()
+		r.review()
+		r.upload() // no review follows
+		if err := r.manager.FlushMail(t.Context()); !errors.Is(err, errMailPilesUp) {
+			testkit.NoError(t, err)
+		}
+	}
+	testkit.Equal(t, "generations", r.generations(), maxGenerations)
 }
 
 func TestReleasedMailIsUploadedAgain(t *testing.T) {
