@@ -335,8 +335,8 @@ func (s *scenario) rekey() bool {
 	d.key = newRelayKey(s.t)
 	if fingerprint := old.Public().Fingerprint(); !d.onPostgres && !d.bucketDown && s.chance(50) {
 		s.reach(rekeyedAtStart)
-		d.repair = []string{"MBX_RELAY_REKEY_FROM=" + fingerprint}
-		defer func() { d.repair = nil }()
+		d.overrides = []string{"MBX_RELAY_REKEY_FROM=" + fingerprint}
+		defer func() { d.overrides = nil }()
 		s.model.add(fact{kind: factRekeyed, text: fingerprint})
 	} else {
 		s.rekeyFrom(old)

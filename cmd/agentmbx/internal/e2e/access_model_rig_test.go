@@ -45,7 +45,7 @@ type modelRelay struct {
 	database   *modelDatabase // nil if it never uses PostgreSQL
 	onPostgres bool
 	settings   startSettings
-	repair     []string // variables that make a start rekey
+	overrides  []string // variables that only a start gets
 }
 
 // startSettings are the settings that differ between starts.
@@ -105,7 +105,7 @@ func (d *modelRelay) serve() bool {
 	cmd := program(d.t, "relay", "serve")
 	// A restore closes and reopens the listeners. Meanwhile, another socket could take a port that is not reserved.
 	ports := []string{"MBX_RELAY_PORT=" + testkit.ReservePort(d.t).String(), "MBX_ADMIN_LISTEN=" + testkit.ReservePort(d.t).Addr()}
-	cmd.Env = slices.Concat(cmd.Env, d.env(), ports, d.repair)
+	cmd.Env = slices.Concat(cmd.Env, d.env(), ports, d.overrides)
 	p := launch(d.t, cmd)
 	d.process = p
 	serving := false

@@ -390,7 +390,11 @@ func (s *scenario) purge() bool {
 	if k == nil || k.host.account == "" || s.model.authority() != accountAuthority || !s.isServed(k) {
 		return false
 	}
-	account := k.host.account
+	s.purgeAccount(k.host.account)
+	return true
+}
+
+func (s *scenario) purgeAccount(account string) {
 	for _, h := range matching(s.hosts, func(h *modelHost) bool { return h.account == account }) {
 		h.mayBePurged = true
 		for _, served := range matching(h.keys, s.isServed) {
@@ -400,7 +404,6 @@ func (s *scenario) purge() bool {
 	s.logf("purge the account %s", account)
 	s.act(true, "accounts", "purge", account)
 	s.model.add(fact{kind: factBlocked, text: account})
-	return true
 }
 
 func (s *scenario) mailNumber(id string) int {
@@ -418,14 +421,18 @@ func (s *scenario) hold() bool {
 	return true
 }
 
-func (s *scenario) discard() bool {
-	target := s.recipient.current()
-	var held []admin.Item
+// heldItems returns the recipient's held items.
+func (s *scenario) heldItems() (held []admin.Item) {
 	for _, entry := range decode[struct{ Items []struct{ Item admin.Item } }](s.t, s.relay.online("admin", "quarantine", "list", "--kind", "held", "--all", "--json")).Items {
-		if entry.Item.Target == target.Pub() {
+		if entry.Item.Target == s.recipient.current().Pub() {
 			held = append(held, entry.Item)
 		}
 	}
+	return held
+}
+
+func (s *scenario) discard() bool {
+	target, held := s.recipient.current(), s.heldItems()
 	if len(held) == 0 {
 		return false
 	}
