@@ -88,6 +88,9 @@ var healthFaults = []healthFault{
 		bucket.SetFault(reject)
 		return func() { bucket.SetFault(nil) }
 	}},
+	{name: "refused uploads of mail", condition: "bucket-mail-failing", cause: "AccessDenied|denied", alert: "waiting mail is not being copied", inject: refuseMailUploads},
+	{name: "refused deletes", condition: "bucket-mail-undeleted", cause: "AccessDenied|denied", alert: "mail cannot be removed", inject: refuseDeletes},
+	{name: "snapshot without the age identity", condition: "bucket-mail-kept", cause: "no age identity", inject: goBackWithoutIdentity},
 	{name: "dead alert channel", condition: "alert-channel-failing", cause: "dead.*connection refused", inject: func(r *watchedRelay) func() {
 		address := "127.0.0.1:" + quietPort(r.t)
 		r.channels += fmt.Sprintf(`,"dead":{"type":"webhook","url":"http://%s/"}`, address)

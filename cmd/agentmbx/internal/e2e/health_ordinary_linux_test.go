@@ -56,6 +56,7 @@ var ordinaryEvents = []ordinaryEvent{
 		time.Sleep(15 * time.Second)
 		proxy.open()
 	}},
+	{name: "restarts while mail waits", happen: restartWithWaitingMail},
 	{name: "a network that cannot reach its public address", happen: func(r *watchedRelay) {
 		r.useProxy().close()
 		r.serveHosts()
