@@ -53,25 +53,31 @@ func (r *Relay) RevokeStolen(ctx context.Context, key wire.PublicKey, act Action
 	return was, held, nil
 }
 
-// markStolen sets staterow.PolicyStolen, and reports whether a key lacked it. A shared store needs none,
-// because it keeps no waiting mail in the bucket.
+// markStolen sets staterow.PolicyStolen for those of keys that were not rotated, and reports whether one lacked it.
 func (tx *txn) markStolen(keys []wire.PublicKey) (changed bool, err error) {
-	if tx.r.Shared() {
-		return false, nil
-	}
 	if supported, err := tx.Supports(capability.WithheldPruning); !supported { // as in recordWithheld
 		return false, err
 	}
-	for _, key := range keys {
+	needsMark := func(key wire.PublicKey) (bool, error) {
+		current, keyErr := tx.CurrentKey(key)
 		_, marked, err := readPolicy[bool](tx, staterow.PolicyStolen, key.String())
-		if err == nil && !marked {
-			changed, err = true, tx.setPolicy(staterow.PolicyStolen, key.String(), true)
+		return current == key && !marked, errors.Join(keyErr, err)
+	}
+	prefetchEach(tx, keys, func(key wire.PublicKey) { _, _ = needsMark(key) })
+	var unmarked []wire.PublicKey // all are read first, because a write drops what was prefetched
+	for _, key := range keys {
+		if needed, err := needsMark(key); err != nil {
+			return false, err
+		} else if needed {
+			unmarked = append(unmarked, key)
 		}
-		if err != nil {
+	}
+	for _, key := range unmarked {
+		if err := tx.setPolicy(staterow.PolicyStolen, key.String(), true); err != nil {
 			return false, err
 		}
 	}
-	return changed, nil
+	return len(unmarked) > 0, nil
 }
 
 // revokeHost resolves key in the transaction, so that no rotation can come in between.

@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -159,25 +160,45 @@ func TestMergeRespectsWhatTheOperatorDidSince(t *testing.T) {
 }
 
 func TestMailOfAStolenHostIsHeldWhenItIsMergedLater(t *testing.T) {
-	r := newMailRig(t)
-	r.enrol("job", "acme")
-	r.enrol("retired", "acme")
-	putBack := r.snapshot()
-	r.send("stolen")
-	r.sendItem("retired", laptop, "retired", 0)
-	r.settle()
-	r.kill()
-	putBack(r)
-	r.noIdentity = true
-	r.start()
-	_, held, err := r.Relay.RevokeStolen(t.Context(), hostKey("job"), testAction)
-	testkit.NoError(t, err)
-	testkit.Equal(t, "held at once", held, 0)
-	testkit.Must(r.Relay.RevokeHost(t.Context(), hostKey("retired"), testAction))
+	for name, revoke := range map[string]func(*mailRig){
+		"this version": func(r *mailRig) {
+			testkit.Must(r.Relay.RevokeHost(r.t.Context(), hostKey("job"), testAction))
+			r.revokeStolen("job")
+		},
+		"0.11.0, which writes only the log": func(r *mailRig) {
+			r.revokeStolen("job")
+			r.update(func(tx store.Tx) error {
+				return capability.TxOf(tx).SetPolicy(store.Policy{Kind: "stolen", Subject: hostKey("job").String(), ChangedAt: r.clock.Now()})
+			})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newMailRig(t)
+			r.enrol("job", "acme")
+			r.enrol("retired", "acme")
+			putBack := r.snapshot()
+			r.send("stolen")
+			r.sendItem("retired", laptop, "retired", 0)
+			r.settle()
+			r.kill()
+			putBack(r)
+			r.noIdentity = true
+			r.start()
+			revoke(r)
+			testkit.Must(r.Relay.RevokeHost(t.Context(), hostKey("retired"), testAction))
 
-	r.noIdentity = false
-	r.restart()
-	r.wantWaiting("stolen held", "retired")
+			r.noIdentity = false
+			r.restart()
+			r.wantWaiting("stolen held", "retired")
+		})
+	}
+}
+
+// revokeStolen revokes a host whose mail the store lacks.
+func (r *mailRig) revokeStolen(name string) {
+	_, held, err := r.Relay.RevokeStolen(r.t.Context(), hostKey(name), testAction)
+	testkit.NoError(r.t, err)
+	testkit.Equal(r.t, "held at once", held, 0)
 }
 
 func TestCopyLeavesTheOriginalsMailAlone(t *testing.T) {

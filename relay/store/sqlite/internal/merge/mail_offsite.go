@@ -2,7 +2,9 @@ package merge
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
@@ -104,7 +106,7 @@ func (mm mailMerger) mergeOffsiteItem(it store.Item) (_ store.Item, err error) {
 	if !lacked || err != nil {
 		return it, err
 	}
-	reason, err := mm.findHoldReason(it)
+	reason, err := mm.findHoldReason(it, sender)
 	if err != nil {
 		return it, err
 	}
@@ -118,8 +120,8 @@ func (mm mailMerger) mergeOffsiteItem(it store.Item) (_ store.Item, err error) {
 
 // findHoldReason returns why an item must be held even if the revocation record does not list it, or "".
 // The record omits the oldest of very many holds, and has none for mail that the store lacked.
-func (mm mailMerger) findHoldReason(it store.Item) (reason string, err error) {
-	stolen, err := mm.isStolen(it.Sender)
+func (mm mailMerger) findHoldReason(it store.Item, sender mailHost) (reason string, err error) {
+	stolen, err := mm.isStolen(sender.currentKey)
 	switch {
 	case err != nil:
 		return "", err
@@ -137,12 +139,24 @@ func (mm mailMerger) findHoldReason(it store.Item) (reason string, err error) {
 	return reason, err
 }
 
+// readStolen reports whether the host with this current key was revoked as stolen.
 func (m *merger) readStolen(key wire.PublicKey) (bool, error) {
-	_, err := m.tx.Policy(staterow.PolicyStolen, key.String())
-	if errors.Is(err, store.ErrNotFound) {
-		return false, nil
+	host, err := m.readMailHost(key)
+	if err != nil || host.enrolment.Live() {
+		return false, err
 	}
-	return err == nil, err
+	if _, err := m.tx.Policy(staterow.PolicyStolen, key.String()); !errors.Is(err, store.ErrNotFound) {
+		return err == nil, err
+	}
+	// Versions before 0.12.0 record a theft only in the relay log.
+	entries, err := m.tx.Log("revoke", 0, store.LogKeep)
+	return slices.ContainsFunc(entries, func(logged store.Op) bool {
+		var e struct {
+			Host   struct{ Key wire.PublicKey }
+			Change struct{ Stolen bool }
+		}
+		return json.Unmarshal(logged.Receipt, &e) == nil && e.Change.Stolen && e.Host.Key == key
+	}), err
 }
 
 // IntoOpenStore adds items from the bucket to a store that is being served, as sqlite.MergeMail describes.
