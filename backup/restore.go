@@ -49,8 +49,10 @@ type RestoreOptions struct {
 	// after the backup is verified, and its error fails the restore. May be nil.
 	Access func(ctx context.Context, backup store.Info) ([]revocation.Record, error)
 	// Mail reads the waiting mail in the bucket, as sqlite.RestoreOptions.OffsiteMail does. It is not
-	// called if the current store is intact. Only an error of add or ctx may be returned. May be nil.
-	Mail func(ctx context.Context, backup store.Info, has map[string]int64, add func([]store.Item) error) (losses []string, err error)
+	// called if the current store is intact, unless MailAlways is set because the relay could not
+	// merge that mail by itself. Only an error of add or ctx may be returned. May be nil.
+	Mail       func(ctx context.Context, backup store.Info, has map[string]int64, add func([]store.Item) error) (losses []string, err error)
+	MailAlways bool
 	// Warnings is called after Access. Its result is added to the receipt's
 	// warnings and to the alert. May be nil.
 	Warnings func() []string

@@ -25,12 +25,13 @@ func (m *offsiteMail) giveUpAfter(err error) bool {
 	return true
 }
 
-// offsiteMailReader returns sqlite.RestoreOptions.OffsiteMail for the next merge. It is nil if the
-// current store is intact: that has the same mail, or else the running relay merges it.
+// offsiteMailReader returns sqlite.RestoreOptions.OffsiteMail for the next merge. An intact
+// current store has the same mail, or else the running relay merges it.
 func (job *restoreJob) offsiteMailReader(ctx context.Context) func(map[string]int64, func([]store.Item) error) ([]string, error) {
 	m := &job.offsiteMail
 	m.added = false
-	if job.Mail == nil || job.current.isIntact() {
+	intact := job.current.isIntact()
+	if skip := intact && (!job.MailAlways || job.withoutMail || m.failure != nil); skip || job.Mail == nil {
 		return nil
 	}
 	return func(has map[string]int64, add func([]store.Item) error) ([]string, error) {
@@ -40,10 +41,15 @@ func (job *restoreJob) offsiteMailReader(ctx context.Context) func(map[string]in
 		case m.failure != nil:
 			return []string{"the waiting mail in the bucket was not merged: " + firstLine(m.failure)}, nil
 		}
-		return job.Mail(ctx, job.report.Info, has, func(items []store.Item) error {
+		losses, err := job.Mail(ctx, job.report.Info, has, func(items []store.Item) error {
 			m.added = true
 			job.Progress("merge the waiting mail", 0, 0)
 			return add(items)
 		})
+		if intact && len(losses) > 0 { // the store lacked that mail before, and the relay reports it
+			job.Log.Warn(losses[0])
+			return nil, err
+		}
+		return losses, err
 	}
 }

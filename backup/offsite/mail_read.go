@@ -36,7 +36,8 @@ type MailReader struct {
 	// Add receives the items of each segment, oldest first. An item may come twice.
 	Add func([]store.Item) error
 
-	done map[string]bool // the segments that Add has taken
+	done     map[string]bool // the segments that Add has taken
+	vanished bool            // a generation was removed during this pass, so its replacement may be unread
 }
 
 // Read reads the mail in f that the store has inherited and lacks. lost describes each generation that
@@ -55,7 +56,8 @@ func (r *MailReader) Read(ctx context.Context, f *Folder) (lost []error, err err
 		case err != nil:
 			return lost, nil
 		}
-		if lost, err = r.readPass(ctx, f, list, failed); err != nil || !slices.ContainsFunc(lost, mayPass) {
+		r.vanished = false
+		if lost, err = r.readPass(ctx, f, list, failed); err != nil || !r.vanished && !slices.ContainsFunc(lost, mayPass) {
 			return lost, err
 		}
 	}
@@ -127,7 +129,7 @@ func (r *MailReader) plan(ctx context.Context, f *Folder, list []generation, fai
 		if err := f.listSegments(ctx, &g.generation); err != nil {
 			return nil, err
 		}
-		if g.last() <= g.after {
+		if r.vanished = r.vanished || g.last() == 0; g.last() <= g.after {
 			continue
 		}
 		g.replaces, g.problem = f.readReplaced(ctx, g.generation, g.after)

@@ -36,6 +36,7 @@ func (b *bucket) drillMail(ctx context.Context, r *drill.Receipt, of offsite.Bac
 		b.uploader.renew.Store(true)
 	}
 	if lacked.items > 0 {
+		b.keeper.requestReview() // only the relay can tell that its last segments are missing
 		check.Text += fmt.Sprintf("; a recovery would lose %s", display.Plural(lacked.items, "waiting message"))
 		r.CoverMail(began.Sub(lacked.oldest))
 	} else if failure == nil && problem == nil {

@@ -37,7 +37,16 @@ func TestDrillReportsTheMailThatWouldBeLost(t *testing.T) {
 	r.refuseMethods()
 	r.settle()
 	r.flipBit(r.segments()[0])
-	wantDrill("damaged", drill.FromOffsite, false, time.Minute+2*mailEvery)
+	wantDrill("damaged", drill.FromOffsite, false, r.clock.Now().Sub(taken)-time.Hour)
 	r.settle()
 	wantDrill("uploaded again", drill.FromOffsite, true, maxLag)
+
+	r.send("third")
+	r.settle()
+	r.clock.Advance(time.Minute - mailEvery)
+	segments := r.segments()
+	r.server.Delete(segments[len(segments)-1])
+	wantDrill("without the last segment", drill.FromOffsite, true, time.Minute)
+	r.settle()
+	r.wantRecoverable("first", "second", "third")
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -101,7 +102,8 @@ func (k *mailKeeper) run(ctx context.Context) {
 func (k *mailKeeper) review(ctx context.Context) (again time.Duration, err error) {
 	b := k.bucket
 	found, state, err := k.compare(ctx)
-	if k.result.listErr = err; err != nil {
+	if k.result.listErr = nil; err != nil {
+		k.result.listErr = fmt.Errorf("the relay cannot check the mail there, or merge any that its store lacks: %w", err)
 		return 0, err
 	}
 	others := len(slices.DeleteFunc(slices.Clone(found.Listed), func(name string) bool {

@@ -18,8 +18,8 @@ import (
 var (
 	errEarlierStore = errors.New("an earlier store accepted it; to deliver it, restore a backup of that store (agentmbx relay backups lists them)")
 	errFormerKey    = errors.New("it is stored under a former relay key; only a recovery from that key's backups delivers it")
-	errSharedStore  = errors.New("a relay on PostgreSQL merges it only in a recovery")
-	errNoIdentity   = errors.New("the relay has no age identity to decrypt it; set MBX_BACKUP_AGE_IDENTITY and restart the relay")
+	errSharedStore  = errors.New("a relay on PostgreSQL merges it only in a restore; restore the latest backup")
+	errNoIdentity   = errors.New("the relay has no age identity to decrypt it; set MBX_BACKUP_AGE_IDENTITY and restart the relay, or restore the latest backup with --identity")
 	errNoMailSpace  = errors.New("there is too little disk space for it; enlarge the volume, and the relay merges it")
 	errRecordFirst  = errors.New("the bucket's revocations must be merged first")
 )

@@ -205,6 +205,33 @@ func TestRestoreOverAnEmptyStartMergesTheKeptMail(t *testing.T) {
 	testkit.WaitUntil(t, "the mail is merged", func() bool { return r.status().Totals.Items == 1 })
 }
 
+func TestRestoreWithAnIdentityMergesTheKeptMail(t *testing.T) {
+	r := newBucketRelay(t, "MBX_BACKUP_AGE_IDENTITY=")
+	r.serveHosts()
+	r.backup()
+	r.Stop()
+	snapshot := filepath.Join(t.TempDir(), "snapshot")
+	testkit.NoError(t, os.CopyFS(snapshot, os.DirFS(r.dir)))
+	r.serve()
+	r.push()
+	r.Stop()
+	r.removeVolume()
+	testkit.NoError(t, os.Rename(snapshot, r.dir))
+	r.serve()
+	r.awaitNotice("bucket-mail-kept")
+	r.Stop()
+
+	identity := filepath.Join(t.TempDir(), "identity")
+	testkit.NoError(t, os.WriteFile(identity, []byte(r.identity.String()), 0o600))
+	r.run("restore", "latest", "--identity", identity, "--yes").want(t, 0, "")
+	r.serve()
+	r.awaitMailCopy()
+	r.wantRecovery(1, "")
+	if got := r.run("admin", "conditions").out; strings.Contains(got, "bucket-mail-kept") {
+		t.Errorf("the notice remains:\n%s", got)
+	}
+}
+
 func TestWaitingMailSetting(t *testing.T) {
 	for env, want := range map[string]bool{
 		"MBX_BACKUP_WAITING_MAIL=false":                            false,

@@ -62,7 +62,7 @@ func PlanRestore(ctx context.Context, o PlanOptions) (_ *PlannedRestore, err err
 	r.stagedPath, r.isLatest = o.File, MeansLatest(o.Name, o.File)
 	r.recordsTimeout = firstRecordsTimeout(s)
 	r.o.Force, r.o.Epoch, r.o.Progress = o.Force, o.Epoch, o.Progress
-	r.o.Accept = p.accept
+	r.o.Accept, r.o.MailAlways = p.accept, o.Identity != ""
 	if p.Preview, err = r.restoreSource(ctx, o.File); err == nil {
 		return p, nil
 	}
