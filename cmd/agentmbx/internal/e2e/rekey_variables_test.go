@@ -73,13 +73,13 @@ func TestVariablesRekeyALostOrDamagedStore(t *testing.T) {
 	t.Parallel()
 	forced := []string{restoreLatest, forceOnce}
 	for name, tt := range map[string]struct {
-		lose func(*bucketRelay)
-		env  []string
-		kept int64
+		lose       func(*bucketRelay)
+		env        []string
+		fromBucket int64
 	}{
-		"lost volume":    {(*bucketRelay).loseVolume, nil, 0},
-		"damaged header": {(*bucketRelay).zeroHeader, forced, 1},
-		"damaged table":  {func(r *bucketRelay) { r.zeroTable("dedup") }, forced, 1},
+		"lost volume":    {(*bucketRelay).loseVolume, nil, 1},
+		"damaged header": {(*bucketRelay).zeroHeader, forced, 0},
+		"damaged table":  {func(r *bucketRelay) { r.zeroTable("dedup") }, forced, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := serveWithoutShell(t)
@@ -90,14 +90,14 @@ func TestVariablesRekeyALostOrDamagedStore(t *testing.T) {
 			r.env = append(r.env, tt.env...)
 			r.wantHeld(nil, rekeyFrom)
 			r.serve(rekeyFrom)
-			r.wantRekeyed(1 + int(tt.kept))
-			wantRestored(t, r.dir, restoredMail{fromBackup: 1, kept: tt.kept})
-			if tt.kept > 0 {
-				r.awaitBackup() // until then, only the volume has the newer item
+			r.wantRekeyed(2)
+			wantRestored(t, r.dir, restoredMail{fromBackup: 1, kept: 1, fromBucket: tt.fromBucket})
+			if tt.fromBucket == 0 {
+				r.awaitBackup()
 			}
 			r.loseVolume() // otherwise with or without an upload under the new key
 			r.serve(rekeyFrom)
-			r.wantRekeyed(1 + int(tt.kept))
+			r.wantRekeyed(2)
 		})
 	}
 }

@@ -47,7 +47,8 @@ func wantPull(t *testing.T, c *client, p *process, want int) {
 }
 
 // restoredMail counts the items that a restore took from its backup, and from the replaced store.
-type restoredMail struct{ fromBackup, kept int64 }
+// fromBucket is the part of kept that only the bucket had.
+type restoredMail struct{ fromBackup, kept, fromBucket int64 }
 
 // restoresOf returns the receipts in a running relay's log, newest first.
 func restoresOf(t *testing.T, dir string) []backup.RestoreReceipt {
@@ -70,7 +71,7 @@ func wantRestored(t *testing.T, dir string, want restoredMail) {
 		t.Fatal("the log has no restore")
 	}
 	last := receipts[0]
-	got := restoredMail{fromBackup: last.After.Items - last.Carried.Mail, kept: last.Carried.Mail}
+	got := restoredMail{fromBackup: last.After.Items - last.Carried.Mail, kept: last.Carried.Mail, fromBucket: last.Carried.OffsiteMail}
 	if got != want {
 		t.Errorf("the restore of %s: got %+v; want %+v", last.Source, got, want)
 	}

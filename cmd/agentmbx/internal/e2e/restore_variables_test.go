@@ -79,15 +79,15 @@ func (r *bucketRelay) replaceVolume(snapshot string) {
 func TestVariablesReplaceADamagedStore(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
-		kept   int64 // 1 if the newer item is still readable
-		damage func(*bucketRelay)
+		fromBucket int64 // 1 if the newer item is no longer readable in the store
+		damage     func(*bucketRelay)
 	}{
-		"a table":         {1, func(r *bucketRelay) { r.zeroTable("dedup") }},
-		"the state table": {1, func(r *bucketRelay) { r.zeroTable("state") }},
-		"the items":       {0, func(r *bucketRelay) { r.zeroTable("items") }},
-		"the header":      {1, (*bucketRelay).zeroHeader},
-		"truncated":       {1, func(r *bucketRelay) { r.editStore(func(b []byte) []byte { return b[:len(b)/2] }) }},
-		"header and WAL": {1, func(r *bucketRelay) {
+		"a table":         {0, func(r *bucketRelay) { r.zeroTable("dedup") }},
+		"the state table": {0, func(r *bucketRelay) { r.zeroTable("state") }},
+		"the items":       {1, func(r *bucketRelay) { r.zeroTable("items") }},
+		"the header":      {0, (*bucketRelay).zeroHeader},
+		"truncated":       {0, func(r *bucketRelay) { r.editStore(func(b []byte) []byte { return b[:len(b)/2] }) }},
+		"header and WAL": {0, func(r *bucketRelay) {
 			r.zeroHeader()
 			writeFile(r.t, filepath.Join(r.dir, "relay.db-wal"), string(bytes.Repeat([]byte{7}, 9000)))
 		}},
@@ -103,8 +103,8 @@ func TestVariablesReplaceADamagedStore(t *testing.T) {
 			r.wantHeld([]string{"MBX_RELAY_RESTORE_FROM=typo", forceOnce}, "the newest backups are relay-")
 			r.wantHeld([]string{restoreLatest}, "anyway, set "+forceOnce)
 			r.serve(restoreLatest, forceOnce)
-			wantPull(t, r.beta, r.process, 1+int(tt.kept))
-			wantRestored(t, r.dir, restoredMail{fromBackup: 1, kept: tt.kept})
+			wantPull(t, r.beta, r.process, 2)
+			wantRestored(t, r.dir, restoredMail{fromBackup: 1, kept: 1, fromBucket: tt.fromBucket})
 			r.wantKeptOut(r.alpha)
 		})
 	}
