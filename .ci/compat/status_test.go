@@ -8,8 +8,9 @@ import (
 	"testing"
 )
 
-// passingFields are present only while a job, an alert delivery or an evidence export is in progress.
-var passingFields = regexp.MustCompile(`\.jobs\[\]\.(running|wanted)|\.delivery_waiting|\.evidence\.oldest_(waiting|claim)`)
+// passingFields are present only while a job, an alert delivery or an evidence export is in progress, or
+// until the public URL first responds. The test's proxy learns a relay's address only after its first probe has begun.
+var passingFields = regexp.MustCompile(`\.jobs\[\]\.(running|wanted)|\.delivery_waiting|\.evidence\.oldest_(waiting|claim)|\.public_url_unreached`)
 
 // nullProblems is how releases before 0.8.0 showed no problems. Since then it is an empty list.
 const nullProblems = ".problems (<nil>)"
