@@ -49,6 +49,17 @@ func (c *Client) Folder(prefix Location, key wire.PublicKey) *Folder {
 	return &Folder{client: c, at: prefix.join(key.Fingerprint()), fingerprint: key.Fingerprint(), key: key}
 }
 
+// FormerFolders returns the folders of the relay's former keys, given their fingerprints.
+func (f *Folder) FormerFolders(fingerprints []string) (folders []*Folder) {
+	prefix, _ := f.at.split()
+	for _, name := range fingerprints {
+		if name != f.fingerprint && fingerprintName().MatchString(name) {
+			folders = append(folders, &Folder{client: f.client, at: prefix.join(name), fingerprint: name})
+		}
+	}
+	return folders
+}
+
 // Folders lists the folders of all relays below prefix.
 func (c *Client) Folders(ctx context.Context, prefix Location) (folders []*Folder, err error) {
 	list, err := c.listObjects(ctx, prefix)

@@ -69,12 +69,7 @@ func (f *Folder) ReviewMail(ctx context.Context, state MailState) (r MailReview,
 	if err := r.addFolder(ctx, f, state); err != nil {
 		return r, err
 	}
-	prefix, _ := f.at.split()
-	for _, fingerprint := range state.FormerKeys {
-		if fingerprint == f.fingerprint || !fingerprintName().MatchString(fingerprint) {
-			continue
-		}
-		former := &Folder{client: f.client, at: prefix.join(fingerprint), fingerprint: fingerprint}
+	for _, former := range f.FormerFolders(state.FormerKeys) {
 		if err := r.addFolder(ctx, former, state); err != nil && !errors.Is(err, ErrRejected) { // the credentials may cover one folder
 			return r, err
 		}

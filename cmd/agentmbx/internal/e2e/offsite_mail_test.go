@@ -89,6 +89,38 @@ func TestWaitingMailSurvivesWithoutABackup(t *testing.T) {
 	r.wantRecovery(1, "")
 }
 
+// The volume is lost after rekeys, before the relay has uploaded a backup or mail under its current key.
+func TestWaitingMailOfFormerKeysIsRecovered(t *testing.T) {
+	t.Parallel()
+	for _, source := range []string{"bucket", "file", "no backup"} {
+		t.Run(source, func(t *testing.T) {
+			r := newBucketRelay(t)
+			r.serveHosts()
+			m, _ := r.backup()
+			saved := filepath.Join(copyFolder(t, filepath.Dir(m.File)), filepath.Base(m.File))
+			if source == "no backup" {
+				r.deleteObjects(r.key.Fingerprint() + "/relay-")
+			}
+			for range 2 { // each former key has an item that the backup lacks
+				r.awaitMailCopy()
+				r.push()
+				r.Stop()
+				r.serve(r.setNewKey())
+				r.awaitBackup()
+				r.awaitRecord()
+				r.deleteObjects(r.key.Fingerprint() + "/relay-")
+			}
+			r.loseVolume()
+			r.deleteObjects(r.key.Fingerprint() + "-mail/")
+			if source == "file" {
+				r.run("restore", saved, "--yes").want(t, 0, "")
+			}
+			r.serve()
+			r.wantRecovery(2, "")
+		})
+	}
+}
+
 func TestDamagedWaitingMailDegradesTheRecovery(t *testing.T) {
 	r := newBucketRelay(t)
 	r.leaveMailInBucket()

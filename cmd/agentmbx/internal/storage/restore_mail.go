@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup/offsite"
@@ -14,7 +15,7 @@ import (
 // maxMailLosses bounds the size of a receipt in the relay log.
 const maxMailLosses = 5
 
-// readMail implements backup.RestoreOptions.Mail. It follows readRevocations, and reads the same folders.
+// readMail implements backup.RestoreOptions.Mail. It follows readRevocations.
 // A bucket that fails makes the restore degraded, and never stops it.
 func (r *restorer) readMail(ctx context.Context, in store.Info, has map[string]int64, add func([]store.Item) error) (losses []string, err error) {
 	usedBucket := len(has) > 0
@@ -24,7 +25,7 @@ func (r *restorer) readMail(ctx context.Context, in store.Info, has map[string]i
 	if r.noBackup && r.newest != nil {
 		reader.StoreCreated = r.newest.Access.StoreCreated
 	}
-	for _, f := range r.mailFolders {
+	for _, f := range slices.Concat(r.formerMailFolders(in), r.mailFolders) {
 		lost, err := reader.Read(ctx, f)
 		if err := cmp.Or(addErr, ctx.Err()); err != nil {
 			return losses, err
@@ -39,4 +40,22 @@ func (r *restorer) readMail(ctx context.Context, in store.Info, has map[string]i
 		}
 	}
 	return losses, nil
+}
+
+// formerMailFolders returns the folders of former keys that r.mailFolders lacks, if the backup predates
+// a rekey or there is no backup. The relay may not have uploaded their mail again under its current key.
+func (r *restorer) formerMailFolders(in store.Info) []*offsite.Folder {
+	if len(r.mailFolders) == 0 {
+		return nil
+	}
+	current, keys := r.mailFolders[len(r.mailFolders)-1], []string{in.RelayKey.Fingerprint()}
+	if keys[0] == current.Fingerprint() && !r.noBackup {
+		return nil
+	}
+	if r.newest != nil {
+		keys = append(keys, slices.DeleteFunc(slices.Clone(r.newest.Access.FormerKeys), func(key string) bool { return key == keys[0] })...)
+	}
+	return slices.DeleteFunc(current.FormerFolders(keys), func(former *offsite.Folder) bool {
+		return slices.ContainsFunc(r.mailFolders, func(f *offsite.Folder) bool { return f.URL() == former.URL() })
+	})
 }
