@@ -99,8 +99,15 @@ func (u *mailUploader) hasWithdrawnMail(found mailFacts) bool {
 	return g.bytes > 0 && (purged || omitted > 0 && omitted != g.omittedHolds)
 }
 
-func (u *mailUploader) beginGeneration(ctx context.Context, found mailFacts) error {
+func (u *mailUploader) beginGeneration(ctx context.Context, found mailFacts) (err error) {
 	b := u.bucket
+	// A request that follows the read of the store's segments needs another generation.
+	requested := u.renew.Swap(false)
+	defer func() {
+		if err != nil && requested {
+			u.renew.Store(true)
+		}
+	}()
 	if !b.keeper.listing.TryLock() {
 		return errMailNotReady
 	}
@@ -140,7 +147,6 @@ func (u *mailUploader) beginGeneration(ctx context.Context, found mailFacts) err
 	}
 	name, _ := g.Last()
 	u.generation, u.progress.uploaded, u.progress.replaced = g, offsite.Segments{name: 0}, nil
-	u.renew.Store(false)
 	u.publish()
 	return nil
 }
