@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -55,6 +56,24 @@ func TestRecoveryMergesOnlyTheOffsiteMailThatItLacks(t *testing.T) {
 	testkit.Equal(t, "enrolments", r.After.Enrolments, without.After.Enrolments)
 	testkit.EqualSlices(t, "losses", r.Degraded, nil)
 	testkit.Equal(t, "segments", segmentsIn(t, dir), `{"g":1}`)
+}
+
+// Times have whole milliseconds, so a host's last message and its rotation may have the same one.
+func TestRecoveryHoldsOnlyTheMailThatFollowedARotation(t *testing.T) {
+	t.Parallel()
+	source, file := storeWithNewerChanges(t)
+	formerKey := backuptest.Key("old beta").Public()
+	s := openStore(t, source)
+	former, err := storeio.View(t.Context(), s, func(r store.Reader) (store.Enrolment, error) { return r.Enrolment(formerKey) })
+	testkit.NoError(t, err, s.Close())
+	without := testkit.Must(restoreInto(t, t.TempDir(), file, nil))
+	for after, wantHeld := range map[time.Duration]int64{0: 0, time.Millisecond: 1} {
+		it := offsiteItem("alpha", "last", 0)
+		it.Sender, it.AcceptedAt = formerKey, former.RevokedAt.Add(after)
+		r := testkit.Must(restoreInto(t, t.TempDir(), file, withOffsiteMail(it)))
+		testkit.Equal(t, "merged", r.Carried.OffsiteMail, 1)
+		testkit.Equal(t, fmt.Sprint("held, if accepted after ", after), r.After.Held-without.After.Held, wantHeld)
+	}
 }
 
 // Another program takes the space after the recovery has measured it.

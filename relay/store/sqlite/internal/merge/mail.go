@@ -169,7 +169,9 @@ func (mm mailMerger) insertQueued(it store.Item, sender mailHost) (_ store.Item,
 	}
 	// A store that started empty or from a snapshot may have admitted a revoked host.
 	missedRevocation := !sender.enrolment.Live() && !mm.replacedRevoked[it.Sender]
-	if it.Held = missedRevocation && !it.AcceptedAt.Before(sender.enrolment.RevokedAt); !it.Held {
+	// A host may rotate its key in the same millisecond as its last push.
+	justBeforeRotation := sender.currentKey != it.Sender && it.AcceptedAt.Equal(sender.enrolment.RevokedAt)
+	if it.Held = missedRevocation && !justBeforeRotation && !it.AcceptedAt.Before(sender.enrolment.RevokedAt); !it.Held {
 		return it, nil
 	}
 	hold := revrecord.Hold{At: mm.opts.At, Actor: store.ActorRestore, Reason: revokedSenderReason}
