@@ -90,7 +90,7 @@ func (s *scenario) leave() bool {
 func (s *scenario) leaveAs(k *hostKey) *fact {
 	s.logf("%s leaves", k)
 	s.collect(k)
-	before := len(s.deliverable())
+	before := s.deliverable()
 	recorded := &recordedLeave{key: k}
 	client, err := relayclient.New(s.relay.url, relayclient.Options{Timeout: time.Minute, Transport: recorded})
 	testkit.Succeeds(s.t, "make a client", err)
@@ -100,8 +100,14 @@ func (s *scenario) leaveAs(k *hostKey) *fact {
 	if s.isServed(k) {
 		s.t.Fatalf("%s is served, although it has left", k)
 	}
-	if after := len(s.deliverable()); after != before {
-		s.t.Fatalf("the recipient has %d items after %s left; want %d", after, k, before)
+	after := s.deliverable()
+	if len(after) > len(before) { // a store that has gone back in time gets its newer mail while it serves
+		s.relay.WaitForText("merged the waiting mail in the bucket", 1)
+	}
+	for _, it := range before {
+		if !slices.ContainsFunc(after, func(kept relayclient.PulledItem) bool { return kept.ID == it.ID }) {
+			s.t.Fatalf("the recipient lacks %s after %s left", it.ID, k)
+		}
 	}
 	return s.model.add(fact{kind: factLeft, key: k})
 }

@@ -139,7 +139,8 @@ func (l *lossScenario) awaitSmallBucket() bool {
 			l.t.Fatalf("got the messages %v in %q; want only the waiting mail", l.listCopiedMail(), l.listSegments())
 		}
 		l.stopRelay()
-		earlier := l.listSegments()
+		// A generation without mail stays for two days if a store that has gone back in time does not know it.
+		earlier := matching(l.listSegments(), func(key string) bool { return path.Base(key) != "000000001-end-0" })
 		l.startRelay()
 		l.relay.WaitUntil("the earlier copies of mail are removed", func() bool {
 			time.Sleep(100 * time.Millisecond) // this can take minutes

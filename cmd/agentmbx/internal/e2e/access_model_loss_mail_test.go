@@ -132,11 +132,10 @@ func (l *lossScenario) checkMail() error {
 	}
 	l.wentBack, l.ifArrived = false, nil
 	if len(l.keptMail()) > 0 {
-		notice := "bucket-mail-kept"
-		if l.fault == mailRefused {
-			notice = "bucket-mail-failing"
-		}
-		l.awaitCondition(notice)
+		// An idle relay makes no request for mail, so it may not have met the fault yet.
+		l.relay.WaitUntil("the relay reports the mail that it lacks", func() bool {
+			return l.relay.hasCondition("bucket-mail-kept") || l.fault == mailRefused && l.relay.hasCondition("bucket-mail-failing")
+		})
 	}
 	return nil
 }
@@ -281,6 +280,7 @@ func (l *lossScenario) moveMail(from, to mailPlace, group, action string) *track
 }
 
 func (l *lossScenario) holdMail() bool {
+	l.relay.awaitIdle() // the backup after a restore would otherwise have the message as held
 	return l.moveMail(inQueue, inQuarantine, "items", "hold") != nil
 }
 

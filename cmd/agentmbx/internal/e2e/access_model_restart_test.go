@@ -60,6 +60,7 @@ func (s *scenario) damageDuringPlan(b storeCopy) {
 	s.logf("plan to restore a copy of backup %d, and damage it", b.number)
 	file, content := filepath.Join(s.t.TempDir(), "copy"), []byte(readFile(s.t, b.source))
 	writeFile(s.t, file, string(content))
+	restores := len(restoresOf(s.t, d.dir))
 	_, err := restoreAfter(s.t, d.dir, admin.RestoreAction{File: file}, func() {
 		content[len(content)/2] ^= 1
 		writeFile(s.t, file, string(content))
@@ -67,7 +68,10 @@ func (s *scenario) damageDuringPlan(b storeCopy) {
 	if !errors.Is(err, admin.ErrUnhealthy) {
 		s.t.Fatalf("got %v; want the backup refused as damaged", err)
 	}
-	testkit.Equal(s.t, "the epoch", testkit.Must(api.At(d.dir).Status(s.t.Context())).Epoch, d.epoch)
+	testkit.Equal(s.t, "restores", len(restoresOf(s.t, d.dir)), restores)
+	if epoch := testkit.Must(api.At(d.dir).Status(s.t.Context())).Epoch; epoch != d.epoch {
+		d.WaitForText("waiting mail from the bucket had to be merged", 1) // only that may have rotated it
+	}
 }
 
 // restartInto restores b beside the running relay, and calls meanwhile before it confirms the plan.
