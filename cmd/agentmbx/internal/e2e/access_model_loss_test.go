@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -66,6 +67,8 @@ type lossScenario struct {
 	noIdentity bool
 	fault      *bucketFault
 	faulted    *process // the last one that met a fault
+
+	refusedInRecovery bool // the bucket has refused a recovery its mail
 
 	wentBack  bool     // in this step
 	merging   bool     // the running relay may still have mail to merge
@@ -220,8 +223,10 @@ func (l *lossScenario) recoverOnNewVolume() {
 	if !l.relay.hasCondition(recoveryDegraded) {
 		return
 	}
-	if l.fault != mailRefused {
-		l.t.Fatalf("the recovery is degraded:\n%s", l.relay.online("status").out)
+	// The backup after an earlier recovery may have been taken before that was acknowledged.
+	l.refusedInRecovery = l.refusedInRecovery || l.fault == mailRefused
+	if status := l.relay.online("status").out; !l.refusedInRecovery || !strings.Contains(status, "AccessDenied") {
+		l.t.Fatalf("the recovery is degraded:\n%s", status)
 	}
 	l.act(true, "conditions", "acknowledge", recoveryDegraded)
 }
