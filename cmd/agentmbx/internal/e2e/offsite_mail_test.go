@@ -121,6 +121,31 @@ func TestWaitingMailOfFormerKeysIsRecovered(t *testing.T) {
 	}
 }
 
+// The store loses its holds after a rekey, and the bucket has no record under the new key.
+func TestMailOfAFormerKeyIsNotMergedWithoutARecord(t *testing.T) {
+	r := newBucketRelay(t)
+	r.serveHosts()
+	m, _ := r.backup()
+	r.awaitMailCopy()
+	r.push()
+	testkit.WaitUntil(t, "the mail is in the bucket", func() bool { return len(r.mailSegments()) > 0 })
+	r.run("admin", "hosts", "revoke", "alpha", "--stolen", "--reason", "lost", "--yes").want(t, 0, "")
+	r.Stop()
+	copied, oldKey := r.mailSegments(), r.key.Fingerprint()
+	r.setNewKey()
+	r.run("rekey", "--confirm", oldKey).want(t, 0, "")
+	r.deleteObjects(r.key.Fingerprint() + "/")
+	r.zeroTable("quarantine")
+	r.zeroTable("policies")
+	r.run("restore", m.File, "--force", "--yes").want(t, 0, "")
+	r.serve()
+	r.beta.enrol(t, r.url)
+	wantPull(t, r.beta, r.process, 0)
+	if kept := r.mailSegments(); !slices.Contains(kept, copied[0]) {
+		t.Errorf("got the segments %q; want %s among them", kept, copied[0])
+	}
+}
+
 func TestDamagedWaitingMailDegradesTheRecovery(t *testing.T) {
 	r := newBucketRelay(t)
 	r.leaveMailInBucket()

@@ -44,18 +44,16 @@ func (r *restorer) readMail(ctx context.Context, in store.Info, has map[string]i
 
 // formerMailFolders returns the folders of former keys that r.mailFolders lacks, if the backup predates
 // a rekey or there is no backup. The relay may not have uploaded their mail again under its current key.
+// Their records are not read, so it returns none without a later record, which has their holds and purges.
 func (r *restorer) formerMailFolders(in store.Info) []*offsite.Folder {
-	if len(r.mailFolders) == 0 {
+	if len(r.mailFolders) == 0 || r.newest == nil {
 		return nil
 	}
-	current, keys := r.mailFolders[len(r.mailFolders)-1], []string{in.RelayKey.Fingerprint()}
-	if keys[0] == current.Fingerprint() && !r.noBackup {
+	current := r.mailFolders[len(r.mailFolders)-1]
+	if in.RelayKey.Fingerprint() == current.Fingerprint() && !r.noBackup {
 		return nil
 	}
-	if r.newest != nil {
-		keys = append(keys, slices.DeleteFunc(slices.Clone(r.newest.Access.FormerKeys), func(key string) bool { return key == keys[0] })...)
-	}
-	return slices.DeleteFunc(current.FormerFolders(keys), func(former *offsite.Folder) bool {
+	return slices.DeleteFunc(current.FormerFolders(r.newest.Access.FormerKeys), func(former *offsite.Folder) bool {
 		return slices.ContainsFunc(r.mailFolders, func(f *offsite.Folder) bool { return f.URL() == former.URL() })
 	})
 }
