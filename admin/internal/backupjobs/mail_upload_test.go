@@ -142,6 +142,40 @@ func TestNewMailDoesNotWaitForALargeBase(t *testing.T) {
 	r.wantRecoverable(want...) // still in order, although the new mail was uploaded in between
 }
 
+func TestRequestForANewGenerationIsNotLost(t *testing.T) {
+	r := newMailRig(t)
+	r.send("waiting")
+	r.settle()
+	u := r.uploader
+	wantNewGeneration := func(when string, want bool) {
+		t.Helper()
+		before := u.generation
+		r.upload()
+		testkit.Equal(t, "a generation begins "+when, u.generation != before, want)
+	}
+
+	u.renew.Store(true)
+	r.keeper.listing.Lock()
+	wantNewGeneration("during a review", false)
+	r.keeper.listing.Unlock()
+	wantNewGeneration("after the review", true)
+	r.settle()
+
+	// A merge ends while the next generation begins, which reads the clock with listing locked.
+	u.renew.Store(true)
+	r.Now = func() time.Time {
+		if r.keeper.listing.TryLock() {
+			r.keeper.listing.Unlock()
+		} else {
+			u.renew.Store(true)
+		}
+		return r.clock.Now()
+	}
+	testkit.NoError(t, u.uploadNewMail(t.Context(), mailMinAge))
+	r.Now = r.clock.Now
+	testkit.Equal(t, "another generation is requested", u.renew.Load(), true)
+}
+
 func TestDeliveredMailLeavesTheBucket(t *testing.T) {
 	r := newMailRig(t)
 	r.send("delivered")
