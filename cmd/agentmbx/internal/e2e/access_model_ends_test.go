@@ -101,13 +101,14 @@ func (s *scenario) leaveAs(k *hostKey) *fact {
 		s.t.Fatalf("%s is served, although it has left", k)
 	}
 	after := s.deliverable()
-	if len(after) > len(before) { // a store that has gone back in time gets its newer mail while it serves
-		s.relay.WaitForText("merged the waiting mail in the bucket", 1)
+	if len(after) < len(before) || !slices.EqualFunc(before, after[:len(before)], func(a, b relayclient.PulledItem) bool { return a.ID == b.ID }) {
+		s.t.Fatalf("the recipient's %d items have changed after %s left", len(before), k)
 	}
-	for _, it := range before {
-		if !slices.ContainsFunc(after, func(kept relayclient.PulledItem) bool { return kept.ID == it.ID }) {
-			s.t.Fatalf("the recipient lacks %s after %s left", it.ID, k)
+	for _, it := range after[len(before):] { // a store that has gone back in time gets its newer mail while it serves
+		if !slices.ContainsFunc(s.mail, func(m *modelMail) bool { return m.id == it.ID }) {
+			s.t.Fatalf("the recipient has the unknown item %s after %s left", it.ID, k)
 		}
+		s.relay.WaitForText("merged the waiting mail in the bucket", 1)
 	}
 	return s.model.add(fact{kind: factLeft, key: k})
 }

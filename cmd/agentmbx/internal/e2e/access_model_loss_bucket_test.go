@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"path"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -139,8 +140,7 @@ func (l *lossScenario) awaitSmallBucket() bool {
 			l.t.Fatalf("got the messages %v in %q; want only the waiting mail", l.listCopiedMail(), l.listSegments())
 		}
 		l.stopRelay()
-		// A generation without mail stays for two days if a store that has gone back in time does not know it.
-		earlier := matching(l.listSegments(), func(key string) bool { return path.Base(key) != "000000001-end-0" })
+		earlier := slices.DeleteFunc(l.listSegments(), l.mayBeUnknown)
 		l.startRelay()
 		l.relay.WaitUntil("the earlier copies of mail are removed", func() bool {
 			time.Sleep(100 * time.Millisecond) // this can take minutes
@@ -149,6 +149,14 @@ func (l *lossScenario) awaitSmallBucket() bool {
 		testkit.NoError(l.t, l.checkMail())
 	}
 	return true
+}
+
+// mayBeUnknown reports whether a segment is a generation without mail from before the last loss.
+// It stays for two days if the store that has gone back in time does not know it.
+func (l *lossScenario) mayBeUnknown(key string) bool {
+	number, _, _ := strings.Cut(path.Base(path.Dir(key)), "-")
+	began := testkit.Must(strconv.ParseInt(number, 10, 64))
+	return path.Base(key) == "000000001-end-0" && began <= l.lastLoss.UnixMilli()
 }
 
 func (l *lossScenario) hasOnlyWaitingMail() bool {

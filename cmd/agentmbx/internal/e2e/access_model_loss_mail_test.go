@@ -161,7 +161,7 @@ func (l *lossScenario) expectNewestMail(situation string) {
 }
 
 func (l *lossScenario) noteWentBack() {
-	l.wentBack = true
+	l.wentBack, l.lastLoss = true, time.Now()
 	l.noteStoreCopied()
 	for _, m := range l.tracked {
 		m.mayArrive, m.heldIfMerged = true, false // the older store may have it queued

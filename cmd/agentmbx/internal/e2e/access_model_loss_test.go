@@ -5,8 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
@@ -68,8 +68,7 @@ type lossScenario struct {
 	fault      *bucketFault
 	faulted    *process // the last one that met a fault
 
-	refusedInRecovery bool // the bucket has refused a recovery its mail
-
+	lastLoss  time.Time
 	wentBack  bool     // in this step
 	merging   bool     // the running relay may still have mail to merge
 	ifArrived []string // situations that are reached if mail arrives from the bucket
@@ -223,10 +222,9 @@ func (l *lossScenario) recoverOnNewVolume() {
 	if !l.relay.hasCondition(recoveryDegraded) {
 		return
 	}
-	// The backup after an earlier recovery may have been taken before that was acknowledged.
-	l.refusedInRecovery = l.refusedInRecovery || l.fault == mailRefused
-	if status := l.relay.online("status").out; !l.refusedInRecovery || !strings.Contains(status, "AccessDenied") {
-		l.t.Fatalf("the recovery is degraded:\n%s", status)
+	// The mark may be that of an earlier recovery, whose backup was taken before it was acknowledged.
+	if losses := restoresOf(l.t, l.relay.dir)[0].Degraded; len(losses) > 0 && l.fault != mailRefused {
+		l.t.Fatalf("the recovery is degraded: %q", losses)
 	}
 	l.act(true, "conditions", "acknowledge", recoveryDegraded)
 }

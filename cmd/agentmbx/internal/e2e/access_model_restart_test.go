@@ -4,6 +4,8 @@ import (
 	"errors"
 	"maps"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -70,7 +72,11 @@ func (s *scenario) damageDuringPlan(b storeCopy) {
 	}
 	testkit.Equal(s.t, "restores", len(restoresOf(s.t, d.dir)), restores)
 	if epoch := testkit.Must(api.At(d.dir).Status(s.t.Context())).Epoch; epoch != d.epoch {
-		d.WaitForText("waiting mail from the bucket had to be merged", 1) // only that may have rotated it
+		d.WaitUntil("a merge of waiting mail accounts for the epoch "+epoch, func() bool {
+			return slices.ContainsFunc(strings.Split(d.Output.String(), "\n"), func(line string) bool {
+				return strings.Contains(line, epoch) && strings.Contains(line, "waiting mail from the bucket had to be merged")
+			})
+		})
 	}
 }
 
