@@ -101,10 +101,13 @@ func TestWaitingMailOfFormerKeysIsRecovered(t *testing.T) {
 			if source == "no backup" {
 				r.deleteObjects(r.key.Fingerprint() + "/relay-")
 			}
+			var sent []string
 			for range 2 { // each former key has an item that the backup lacks
 				r.awaitMailCopy()
-				r.push()
+				item := r.alpha.item(r.beta)
+				testkit.Must(r.alpha.push(r.url, r.key, item))
 				r.Stop()
+				sent = append(sent, item.ID)
 				r.serve(r.setNewKey())
 				r.awaitBackup()
 				r.awaitRecord()
@@ -117,6 +120,14 @@ func TestWaitingMailOfFormerKeysIsRecovered(t *testing.T) {
 			}
 			r.serve()
 			r.wantRecovery(2, "")
+			r.beta.enrol(t, r.url)
+			page, _, err := r.beta.pull(r.url, 0, "")
+			testkit.NoError(t, err)
+			var pulled []string
+			for _, it := range page.Items {
+				pulled = append(pulled, it.ID)
+			}
+			testkit.EqualSlices(t, "the mail, in order", pulled, sent)
 		})
 	}
 }
@@ -139,10 +150,32 @@ func TestMailOfAFormerKeyIsNotMergedWithoutARecord(t *testing.T) {
 	r.zeroTable("policies")
 	r.run("restore", m.File, "--force", "--yes").want(t, 0, "")
 	r.serve()
+	losses := strings.Join(restoresOf(t, r.dir)[0].Degraded, "\n")
+	if want := "waiting mail in the bucket was not merged: it is under the former key " + oldKey; !strings.Contains(losses, want) {
+		t.Errorf("got the losses %q; want %q", losses, want)
+	}
 	r.beta.enrol(t, r.url)
 	wantPull(t, r.beta, r.process, 0)
 	if kept := r.mailSegments(); !slices.Contains(kept, copied[0]) {
 		t.Errorf("got the segments %q; want %s among them", kept, copied[0])
+	}
+}
+
+func TestFormerKeyWithoutMailIsNoLoss(t *testing.T) {
+	r := newBucketRelay(t)
+	r.serveHosts()
+	r.awaitMailCopy()
+	m, _ := r.backup()
+	r.Stop()
+	oldKey := r.key.Fingerprint()
+	r.setNewKey()
+	r.run("rekey", "--confirm", oldKey).want(t, 0, "")
+	r.deleteObjects(r.key.Fingerprint() + "/")
+	r.zeroTable("quarantine")
+	r.run("restore", m.File, "--force", "--yes").want(t, 0, "")
+	r.serve()
+	if losses := strings.Join(restoresOf(t, r.dir)[0].Degraded, "\n"); strings.Contains(losses, "waiting mail") {
+		t.Errorf("got the losses %q; want none of waiting mail", losses)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -20,12 +21,20 @@ const maxMailLosses = 5
 func (r *restorer) readMail(ctx context.Context, in store.Info, has map[string]int64, add func([]store.Item) error) (losses []string, err error) {
 	usedBucket := len(has) > 0
 	var addErr error
-	reader := offsite.MailReader{Has: has, StoreCreated: in.CreatedAt, Identities: r.o.Identities, Now: time.Now(),
-		Add: func(items []store.Item) error { addErr = add(items); return addErr }}
+	reader := offsite.MailReader{Has: has, StoreCreated: in.CreatedAt, Identities: r.o.Identities, Now: time.Now()}
 	if r.noBackup && r.newest != nil {
 		reader.StoreCreated = r.newest.Access.StoreCreated
 	}
 	for _, f := range slices.Concat(r.formerMailFolders(in), r.mailFolders) {
+		// A former key's records are not read. Only a later record has its holds and purges.
+		lacksRecord := r.newest == nil && !slices.Contains(r.mailFolders, f)
+		reader.Add = func(items []store.Item) error {
+			if lacksRecord && len(items) > 0 {
+				return fmt.Errorf("it is under the former key %s, and the current key has no revocation record", f.Fingerprint())
+			}
+			addErr = add(items)
+			return addErr
+		}
 		lost, err := reader.Read(ctx, f)
 		if err := cmp.Or(addErr, ctx.Err()); err != nil {
 			return losses, err
@@ -44,16 +53,18 @@ func (r *restorer) readMail(ctx context.Context, in store.Info, has map[string]i
 
 // formerMailFolders returns the folders of former keys that r.mailFolders lacks, if the backup predates
 // a rekey or there is no backup. The relay may not have uploaded their mail again under its current key.
-// Their records are not read, so it returns none without a later record, which has their holds and purges.
 func (r *restorer) formerMailFolders(in store.Info) []*offsite.Folder {
-	if len(r.mailFolders) == 0 || r.newest == nil {
+	if len(r.mailFolders) == 0 {
 		return nil
 	}
-	current := r.mailFolders[len(r.mailFolders)-1]
-	if in.RelayKey.Fingerprint() == current.Fingerprint() && !r.noBackup {
+	current, keys := r.mailFolders[len(r.mailFolders)-1], []string{in.RelayKey.Fingerprint()}
+	if keys[0] == current.Fingerprint() && !r.noBackup {
 		return nil
 	}
-	return slices.DeleteFunc(current.FormerFolders(r.newest.Access.FormerKeys), func(former *offsite.Folder) bool {
+	if r.newest != nil {
+		keys = r.newest.Access.FormerKeys
+	}
+	return slices.DeleteFunc(current.FormerFolders(keys), func(former *offsite.Folder) bool {
 		return slices.ContainsFunc(r.mailFolders, func(f *offsite.Folder) bool { return f.URL() == former.URL() })
 	})
 }
