@@ -102,7 +102,7 @@ func (k *mailKeeper) run(ctx context.Context) {
 func (k *mailKeeper) review(ctx context.Context) (again time.Duration, err error) {
 	b := k.bucket
 	found, state, err := k.compare(ctx)
-	if k.result.listErr = nil; err != nil {
+	if err != nil {
 		k.result.listErr = fmt.Errorf("the relay cannot check the mail there, or merge any that its store lacks: %w", err)
 		return 0, err
 	}
@@ -110,12 +110,7 @@ func (k *mailKeeper) review(ctx context.Context) (again time.Duration, err error
 		_, current := state.Uploaded[name]
 		return current || slices.Contains(found.Obsolete, name)
 	}))
-	oldVersions, removeErr := b.Bucket.RemoveMail(ctx, found)
-	if oldVersions != nil && !k.oldVersions {
-		k.oldVersions = true
-		b.Log.Warn("old versions of delivered or purged mail remain in the bucket until a lifecycle rule expires them", "err", oldVersions)
-	}
-	k.result.hasRemoved, k.result.removeErr, k.result.alone = true, removeErr, ""
+	removeErr := k.removeObsolete(ctx, found)
 	if others == 0 && removeErr == nil && state.Replaced != nil && !b.Bucket.Client().AppendOnly() {
 		for name := range state.Uploaded {
 			k.result.alone = name
@@ -139,6 +134,18 @@ func (k *mailKeeper) review(ctx context.Context) (again time.Duration, err error
 	return again, cmp.Or(removeErr, mergeErr)
 }
 
+// removeObsolete removes the generations that compare has found obsolete. The caller publishes the result.
+func (k *mailKeeper) removeObsolete(ctx context.Context, found offsite.MailReview) error {
+	b := k.bucket
+	oldVersions, err := b.Bucket.RemoveMail(ctx, found)
+	if oldVersions != nil && !k.oldVersions {
+		k.oldVersions = true
+		b.Log.Warn("old versions of delivered or purged mail remain in the bucket until a lifecycle rule expires them", "err", oldVersions)
+	}
+	k.result.hasRemoved, k.result.removeErr, k.result.alone = true, err, ""
+	return err
+}
+
 // compare lists the bucket, and records in the store which generations have gone or are about to.
 func (k *mailKeeper) compare(ctx context.Context) (found offsite.MailReview, state offsite.MailState, err error) {
 	b := k.bucket
@@ -148,6 +155,7 @@ func (k *mailKeeper) compare(ctx context.Context) (found offsite.MailReview, sta
 		return found, state, err
 	}
 	if !b.copiesMail() && len(state.Has) == 0 { // the store has never used that part of the bucket
+		k.result.listErr = nil
 		return found, state, nil
 	}
 	if found, err = b.Bucket.ReviewMail(ctx, state); err != nil {
@@ -167,7 +175,7 @@ func (k *mailKeeper) compare(ctx context.Context) (found offsite.MailReview, sta
 	if edit(state.Has); !maps.Equal(before, state.Has) {
 		err = b.editSegments(ctx, edit)
 	}
-	k.result.hasListed = true
+	k.result.hasListed, k.result.listErr = true, nil
 	k.publish()
 	return found, state, err
 }

@@ -3,6 +3,7 @@ package backupjobs
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"sync/atomic"
 	"time"
@@ -272,19 +273,29 @@ func (m *Manager) FlushMail(ctx context.Context) error {
 	return nil
 }
 
+// flushMail does as much of a review as a new generation needs. The relay may have only just
+// started, and the stop may have cancelled its review.
 func (b *bucket) flushMail(ctx context.Context) error {
-	if err := b.uploader.flush(ctx); !errors.Is(err, errMailNotReady) {
+	needsReview := func(err error) bool { return errors.Is(err, errMailNotReady) || errors.Is(err, errMailPilesUp) }
+	if err := b.uploader.flush(ctx); !needsReview(err) {
 		return err
 	}
-	// The relay has only just started. It removes no generation here, so a restart loop stops at maxGenerations.
 	if !b.hasSynced() {
 		if err := b.syncRecord(ctx, true); err != nil {
 			return err
 		}
 	}
-	if _, _, err := b.keeper.compare(ctx); err != nil {
+	found, _, err := b.keeper.compare(ctx)
+	if err != nil {
 		return err
 	}
+	if err := b.uploader.flush(ctx); !needsReview(err) {
+		return err
+	}
+	if err := b.keeper.removeObsolete(ctx, found); err != nil {
+		return fmt.Errorf("%w: %w", errMailPilesUp, err)
+	}
+	b.keeper.publish()
 	return b.uploader.flush(ctx)
 }
 

@@ -2,6 +2,7 @@ package backupjobs
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -68,22 +69,48 @@ func TestCleanStopUploadsYoungMail(t *testing.T) {
 }
 
 func TestStopStraightAfterAStartUploadsMail(t *testing.T) {
+	for _, review := range []string{"has not begun", "is cancelled"} {
+		t.Run("the review "+review, func(t *testing.T) {
+			r := newMailRig(t)
+			var ids []string
+			for i := range 3 * maxGenerations {
+				r.kill()
+				r.open()
+				r.upload()
+				if review == "is cancelled" {
+					r.checkIn()
+					ctx, cancel := context.WithCancel(t.Context())
+					cancel()
+					_, err := r.keeper.review(ctx)
+					testkit.ErrorIs(t, "the review", err, context.Canceled)
+				}
+				ids = append(ids, fmt.Sprint(i))
+				r.send(ids[i])
+				testkit.NoError(t, r.manager.FlushMail(t.Context()))
+				r.wantRecoverable(ids...)
+				if got := r.generations(); got > maxGenerations {
+					t.Fatalf("got %d generations; want at most %d", got, maxGenerations)
+				}
+			}
+		})
+	}
+}
+
+func TestStopsStraightAfterAStartAddNoCopyIfDeletesAreRefused(t *testing.T) {
 	r := newMailRig(t)
-	var ids []string
-	for i := range maxGenerations + 1 {
+	r.refuseMethods(http.MethodDelete)
+	r.send("waiting")
+	r.settle()
+	var err error
+	for range 2 * maxGenerations {
 		r.kill()
 		r.open()
 		r.upload()
-		id := fmt.Sprint(i)
-		r.send(id)
-		if err := r.manager.FlushMail(t.Context()); i == maxGenerations {
-			testkit.ErrorIs(t, "a stop in a restart loop", err, errMailNotReady)
-		} else {
-			testkit.NoError(t, err)
-			ids = append(ids, id)
-		}
-		r.wantRecoverable(ids...)
+		err = r.manager.FlushMail(t.Context())
 	}
+	testkit.ErrorIs(t, "the last stop", err, errMailPilesUp)
+	testkit.Equal(t, "generations", r.generations(), maxGenerations)
+	r.wantRecoverable("waiting")
 }
 
 func TestQuickRestartsStopIfDeletesAreRefused(t *testing.T) {
