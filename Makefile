@@ -139,7 +139,7 @@ torture: powercut ## run the long crash tests, power cuts and simulations (hours
 	MBX_ROUTINE_SEEDS=200 $(TEST) --in-memory -run '^TestRoutineWork' -timeout 90m ./cmd/agentmbx/internal/e2e
 	MBX_MODEL_SEEDS=$(MBX_MODEL_SEEDS) $(TEST) --in-memory -run '^TestAccessModel$$' -timeout 90m ./cmd/agentmbx/internal/e2e
 	MBX_MODEL_SEEDS=$(MBX_MODEL_SEEDS) $(TEST) --in-memory -run '^TestAccessModelAfterALoss$$' -timeout 3h ./cmd/agentmbx/internal/e2e
-	MBX_MODEL_SEEDS=100 $(TEST) --in-memory -run '^TestAccessModelInAnIncident$$' -timeout 90m ./cmd/agentmbx/internal/e2e
+	MBX_MODEL_SEEDS=100 $(TEST) --in-memory -run '^TestAccessModelInAnIncident' -timeout 90m ./cmd/agentmbx/internal/e2e
 
 powercut: export MBX_TORTURE_ROUNDS ?= 20
 powercut: ## cut the power and fail disk calls under relays and hosts, for MBX_TORTURE_ROUNDS (default 20); needs Linux and FUSE

@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // PruneReplacedAction selects the replaced stores to remove.
@@ -78,6 +79,9 @@ func (l *Local) removeReplaced(ctx context.Context, a PruneReplacedAction, pendi
 			d.Why = "a restore of it awaits confirmation"
 		default:
 			d.Remove, d.Why = true, fmt.Sprintf("%s, %s, %s", s.Kind, display.Time(s.At), display.Size(s.Bytes))
+			if s.LeftOutMail > 0 {
+				d.Why += "; " + s.MailNote()
+			}
 		}
 		if d.Remove && !a.DryRun {
 			if err := s.Remove(); err != nil {
@@ -109,4 +113,17 @@ func (s *Restores) withPendingSource(fn func(source string) error) error {
 		}
 	}
 	return fn("")
+}
+
+// markLeftOutMail protects the replaced stores that have mail which an older release left out.
+func (l *Local) markLeftOutMail(ctx context.Context) {
+	receipts, err := storeio.View(ctx, l.store, func(r store.Reader) ([]backup.RestoreReceipt, error) {
+		return readLogEntries[backup.RestoreReceipt](r, "restore")
+	})
+	if err == nil && len(receipts) > 0 {
+		err = backup.MarkLeftOutMail(l.o.Backups.StoreDir, receipts)
+	}
+	if err != nil {
+		l.log.Warn("cannot mark the replaced stores that have left-out mail; the next start tries again", "err", err)
+	}
 }

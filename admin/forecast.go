@@ -35,6 +35,9 @@ type VolumeForecast struct {
 	// backups too, because the folder then needs only the newest.
 	Needed  int64 `json:"needed_bytes"`
 	Minimum int64 `json:"minimum_bytes"`
+	// ForUndo is the size with which any backup can be restored, and that undone, without cleaning up.
+	// It is set for the store's volume if backups are scheduled.
+	ForUndo int64 `json:"undo_bytes,omitempty"`
 	// Available is the free space, and that which the store and its backups use now.
 	Available int64 `json:"available_bytes"`
 	Size      int64 `json:"disk_bytes"` // 0 if unknown

@@ -54,7 +54,11 @@ func (s *survey) planVolumes(size storeSize, keep int) (list []VolumeForecast) {
 		backups.Minimum = backups.Needed
 	}
 	if disk.Disk > 0 {
-		v := VolumeForecast{VolumeStore, size.store, size.store, disk.Free + disk.Data, disk.Disk}
+		v := VolumeForecast{Name: VolumeStore, Needed: size.store, Minimum: size.store, Available: disk.Free + disk.Data, Size: disk.Disk}
+		if keep > 0 {
+			device := backup.Device{Size: disk.Disk, HasStore: folder.HasStore}
+			v.ForUndo = size.store + device.SpaceForUndo(keep, size.backup, size.dedupRows, s.l.o.Offsite != nil)
+		}
 		switch {
 		case keep == 0:
 			v.add(store.LeastFree(disk.Disk), store.LeastFree(disk.Disk))
@@ -78,7 +82,7 @@ func (v *VolumeForecast) add(needed, minimum int64) {
 }
 
 // willNotFit returns the condition of a volume, which is absent if the forecast fits. The size that
-// it advises includes the volume's other files, and a tenth to spare.
+// it advises includes the volume's other files, and a tenth to spare or the space for an undo.
 func willNotFit(f *Forecast, v VolumeForecast) health.Condition {
 	kind := health.StoreWillNotFit
 	if v.Name == VolumeBackups {
@@ -87,7 +91,7 @@ func willNotFit(f *Forecast, v VolumeForecast) health.Condition {
 	if v.Fits() {
 		return kind.If(false)
 	}
-	advised := max(v.Size-v.Available, 0) + v.Minimum + v.Minimum/10
+	advised := max(v.Size-v.Available, 0) + max(v.Minimum+v.Minimum/10, v.ForUndo)
 	return kind.Because("", fmt.Sprintf("at %s items a day, it needs a size of %s, but has %s",
 		display.Count(f.ItemsPerDay), display.Size(advised), display.Size(max(v.Size, v.Available))))
 }

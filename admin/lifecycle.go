@@ -35,6 +35,7 @@ func (l *Local) Started(ctx context.Context) error {
 		return errors.Join(joined, l.store.Update(ctx, func(tx store.Tx) error { return l.logSelf(tx, "start") }))
 	}
 	l.resumeRestores(ctx)
+	l.markLeftOutMail(ctx)
 	now := l.now()
 	return l.store.Update(ctx, func(tx store.Tx) error {
 		text, err := describeCrash(tx)

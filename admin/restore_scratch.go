@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -12,12 +13,23 @@ type claimedPlan struct {
 	RestorePlan
 	claim   context.Context // the plan's context, which also ends when mail needs the space
 	release func(error) error
+	explain func(error) error // adds advice to an error about disk space
 }
 
 // planWithClaim makes a plan whose files cost no backup. The plan is dropped if mail needs their
 // space, also while it awaits confirmation.
 func (l *Local) planWithClaim(ctx context.Context, id string, a RestoreAction, progress func(string, int64, int64)) (claimed RestorePlan, err error) {
-	ctx, release := l.o.Backups.ClaimScratch(ctx, true)
+	advisor := l.Reclaimer(a.Actor)
+	advisor.Source = a.File
+	releaseSpace := l.backups.HoldSpace(ctx)
+	ctx, releaseClaim := l.o.Backups.ClaimScratch(ctx, true)
+	releaseSource := l.backups.Use(a.File)
+	release := func(err error) error {
+		releaseSource()
+		err = releaseClaim(err)
+		releaseSpace(!a.DryRun && errors.Is(cmp.Or(err, context.Cause(ctx)), backup.ErrNoSpace))
+		return advisor.Explain(err)
+	}
 	defer func() {
 		if claimed == nil {
 			err = release(err)
@@ -29,10 +41,10 @@ func (l *Local) planWithClaim(ctx context.Context, id string, a RestoreAction, p
 	}
 	context.AfterFunc(ctx, func() {
 		if errors.Is(context.Cause(ctx), backup.ErrNoSpace) {
-			l.o.Restores.cancel(id, "the plan was dropped to leave disk space for mail"+backup.ReplacedNote(l.o.Backups.StoreDir))
+			l.o.Restores.cancel(id, "the plan was dropped to leave disk space for mail"+advisor.Advice())
 		}
 	})
-	return claimedPlan{plan, ctx, release}, nil
+	return claimedPlan{plan, ctx, release, advisor.Explain}, nil
 }
 
 func (p claimedPlan) Prepare(_ context.Context, actor string) error {
@@ -42,7 +54,7 @@ func (p claimedPlan) Prepare(_ context.Context, actor string) error {
 	}
 	err := preparer.Prepare(p.claim, actor)
 	if err != nil && p.claim.Err() != nil {
-		return context.Cause(p.claim)
+		return p.explain(context.Cause(p.claim))
 	}
 	return err
 }

@@ -61,6 +61,8 @@ type APIWriter interface {
 	StolenRevoker
 	TokenWriter
 
+	// RemoveBackups removes backups from the backup folder. It refuses the newest good one, and any in use.
+	RemoveBackups(ctx context.Context, a RemoveBackupsAction) ([]backup.Decision, error)
 	// PruneReplaced removes replaced stores, except one that a pending restore needs.
 	PruneReplaced(ctx context.Context, a PruneReplacedAction) ([]backup.Decision, error)
 }

@@ -241,6 +241,10 @@ func (f writeFallback) RevokeToken(ctx context.Context, a RevokeTokenAction) (To
 	return forwardWrite(ctx, f, TokenWriter.RevokeToken, a)
 }
 
+func (f writeFallback) RemoveBackups(ctx context.Context, a RemoveBackupsAction) ([]backup.Decision, error) {
+	return forwardWrite(ctx, f, APIWriter.RemoveBackups, a)
+}
+
 func (f writeFallback) PruneReplaced(ctx context.Context, a PruneReplacedAction) ([]backup.Decision, error) {
 	return forwardWrite(ctx, f, APIWriter.PruneReplaced, a)
 }

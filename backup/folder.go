@@ -40,6 +40,9 @@ type Folder struct {
 	Unscheduled bool
 	// AfterRestore sets Manifest.AfterRestore in new backups, and removes no backup to make space for them.
 	AfterRestore bool
+	// OlderInBucket tells a backup with AfterRestore that the bucket has all the older ones. It then
+	// need not leave so much space that they stay when mail arrives.
+	OlderInBucket bool
 	// StoreRestored sets Manifest.StoreRestored in new backups.
 	StoreRestored time.Time
 	// DrillsCopy makes pruning leave space for [Folder.CopyForDrill] if the newest backup is encrypted.

@@ -24,7 +24,7 @@ func (f *Folder) drillDeficit(size, sort int64) (spaceDeficit, error) {
 	case err != nil:
 		return spaceDeficit{}, err
 	case sameDevice(f.Dir, f.StoreDir):
-		return spaceDeficit{need - free, restoreSpace(size) + sort + MailSpace(disk) - free}, nil
+		return workSpace(size, sort, disk).deficit(free), nil
 	case f.storeDeviceFits(size): // drills run there
 		need = reservedSpace(disk)
 	}
@@ -104,10 +104,15 @@ func (f *Folder) evictBackups(ctx context.Context, d spaceDeficit, why string) (
 	return done, nil
 }
 
-// pickForEviction selects the backups to remove for d: failed ones, those that followed a restore,
-// unscheduled ones, scheduled ones, then those that KeepDaily keeps, each oldest first. It never selects
-// the newest good one, and selects nothing if there is no good one.
-func (f *Folder) pickForEviction(list []Entry, d spaceDeficit) (picked []Entry) {
+// pickForEviction selects the backups to remove for d.
+func (f *Folder) pickForEviction(list []Entry, d spaceDeficit) []Entry {
+	return pickInOrder(f.evictionOrder(list), d)
+}
+
+// evictionOrder returns the backups that may be removed for space: failed ones, those that followed
+// a restore, unscheduled ones, scheduled ones, then those that KeepDaily keeps, each oldest first. It
+// omits the newest good one, and is empty if there is no good one.
+func (f *Folder) evictionOrder(list []Entry) []Entry {
 	good := countedBackups(list)
 	if len(good) == 0 {
 		return nil
@@ -128,16 +133,25 @@ func (f *Folder) pickForEviction(list []Entry, d spaceDeficit) (picked []Entry) 
 		}
 		rule.Count(e.Receipt)
 	}
-	order := slices.Concat(daily, scheduled, unscheduled, afterRestore) // taken from the end
+	order := slices.Concat(daily, scheduled, unscheduled, afterRestore)
 	for _, e := range list {
 		if e.isFailed() {
 			order = append(order, e)
 		}
 	}
+	slices.Reverse(order)
+	return order
+}
+
+// pickInOrder returns the first backups of order that make up for d, or none if all are too small.
+func pickInOrder(order []Entry, d spaceDeficit) (picked []Entry) {
 	var freed int64
-	for i := len(order) - 1; i >= 0 && freed < d.goal; i-- {
-		picked = append(picked, order[i])
-		freed += order[i].size
+	for _, e := range order {
+		if freed >= d.goal {
+			break
+		}
+		picked = append(picked, e)
+		freed += e.size
 	}
 	if freed < d.need {
 		return nil

@@ -38,8 +38,8 @@ func firstAttempt(list []Manifest, pause time.Duration) int {
 }
 
 // surplusRollbacks returns the replaced stores to remove once the current store has joined them.
-// It protects the store from before the first attempt, the one being restored, and any that can
-// undo an upgrade. It does not read the clock, so a plan still holds when it is confirmed.
+// It protects the store from before the first attempt, the one being restored, any that can undo an
+// upgrade, and any with left-out mail. It does not read the clock, so a plan still holds when it is confirmed.
 func (job *restoreJob) surplusRollbacks() (paths []string, err error) {
 	list, err := ListRollbacks(job.StoreDir)
 	if err != nil || len(list) < keepRollbacks {
@@ -54,7 +54,7 @@ func (job *restoreJob) surplusRollbacks() (paths []string, err error) {
 			kept[i] = true
 		}
 		isSource := ReplacedStore{Path: m.File}.IsAt(job.File)
-		if !kept[i] && !isSource && !needsMigration(m.Schema) {
+		if !kept[i] && !isSource && !needsMigration(m.Schema) && readMailMark(m.File) == 0 {
 			paths = append(paths, m.File)
 		}
 	}
@@ -91,7 +91,7 @@ func (s ReplacedStore) Remove() error {
 	if id, ok := strings.CutPrefix(name, filepath.Base(sqlite.UpgradeCopyPrefix)); ok {
 		companions = append(companions, filepath.Join(dir, "identity-"+strings.TrimSuffix(id, ".db.age")+".txt"))
 	}
-	for _, path := range slices.Concat([]string{s.Path, s.Path + failedSuffix, s.Path + manifestSuffix}, companions) {
+	for _, path := range slices.Concat([]string{s.Path, s.Path + failedSuffix, s.Path + manifestSuffix, s.Path + mailMarkSuffix}, companions) {
 		if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}

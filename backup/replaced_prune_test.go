@@ -74,10 +74,10 @@ func TestListAndRemoveReplaced(t *testing.T) {
 	}
 	list := testkit.Must(ListReplaced(dir))
 	testkit.EqualSlices(t, "list", list, []ReplacedStore{
-		{r.Rollback, ReplacedByRestore, r.At, r.RollbackBytes + testkit.Must(os.Stat(r.Rollback+manifestSuffix)).Size()},
-		{in(damaged), ReplacedDamaged, newYear(2022), 10},
-		{in(lost), ReplacedDamaged, newYear(2021), 5},
-		{in(upgrade), ReplacedByUpgrade, newYear(2020), 5},
+		{Path: r.Rollback, Kind: ReplacedByRestore, At: r.At, Bytes: r.RollbackBytes + testkit.Must(os.Stat(r.Rollback+manifestSuffix)).Size()},
+		{Path: in(damaged), Kind: ReplacedDamaged, At: newYear(2022), Bytes: 10},
+		{Path: in(lost), Kind: ReplacedDamaged, At: newYear(2021), Bytes: 5},
+		{Path: in(upgrade), Kind: ReplacedByUpgrade, At: newYear(2020), Bytes: 5},
 	})
 	for _, s := range list {
 		testkit.NoError(t, s.Remove())

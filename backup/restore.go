@@ -25,6 +25,8 @@ import (
 type RestoreOptions struct {
 	File     string // absolute path of the backup
 	StoreDir string
+	// Stream, if set, is read instead of File, which then only names it. It is meant for a dry run.
+	Stream *Stream
 	// Remote, if set, is replaced instead of the store in StoreDir.
 	Remote *Remote
 	// Source names the backup in the receipt, errors and logs, and for Consume,
@@ -95,6 +97,8 @@ type RestoreOptions struct {
 	Evidence func(relayKey wire.PublicKey, r RestoreReceipt) (store.Evidence, error)
 	// EvidenceIfOn writes that event only if the restored store records evidence.
 	EvidenceIfOn bool
+	// Reclaimer drops local copies of backups if the restore lacks space. If nil, none is dropped.
+	Reclaimer *Reclaimer
 	// Free returns the free bytes on the device of dir. If nil, the system is asked.
 	Free func(dir string) (int64, error)
 
@@ -205,6 +209,13 @@ func (job *restoreJob) setDefaults() {
 	if job.Progress == nil {
 		job.Progress = func(string, int64, int64) {}
 	}
+	if job.Reclaimer == nil {
+		job.Reclaimer = &Reclaimer{Folder: &Folder{StoreDir: job.StoreDir, Free: job.Free, Log: job.Log}}
+	}
+	job.Reclaimer.Source, job.Reclaimer.unwritten = job.File, 0
+	if job.Stream != nil {
+		job.Reclaimer.unwritten = job.Stream.Manifest.Bytes
+	}
 	if job.Free == nil {
 		job.Free = safefile.Free
 	}
@@ -243,11 +254,11 @@ func (job *restoreJob) explainFailure(err error) error {
 	case isInterrupted(err):
 		return interruptedError{err}
 	case isDiskFull(err):
-		return fmt.Errorf("%w in %s: the disk filled up during the restore; the store was not changed: free up space there and try again", ErrNoSpace, job.StoreDir)
-	case !job.beganWriting:
-		return err
+		err = fmt.Errorf("%w in %s: the disk filled up during the restore; the store was not changed", ErrNoSpace, job.StoreDir)
+	case job.beganWriting:
+		err = fmt.Errorf("%w; the store was not changed", err)
 	}
-	return fmt.Errorf("%w; the store was not changed", err)
+	return job.Reclaimer.Explain(err)
 }
 
 func isInterrupted(err error) bool {

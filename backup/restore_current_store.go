@@ -157,7 +157,7 @@ func (job *restoreJob) checkpointCurrent(ctx context.Context) (string, error) {
 		}
 		job.addWarning("the replaced store could not be written, so it was read from a copy: %v", err)
 		job.current.copied = true
-		if err := job.checkSpace(); err != nil {
+		if err := job.checkSpace(ctx); err != nil {
 			return "", err
 		}
 	}

@@ -65,7 +65,7 @@ func (job *restoreJob) acceptReport() error {
 
 // prepareFiles readies the merge's two inputs: the current store and the copy of the backup.
 func (job *restoreJob) prepareFiles(ctx context.Context) error {
-	if err := job.checkSpace(); err != nil {
+	if err := job.checkSpace(ctx); err != nil {
 		return err
 	}
 	if err := job.inspectCurrent(ctx); err != nil {
@@ -76,5 +76,9 @@ func (job *restoreJob) prepareFiles(ctx context.Context) error {
 			ErrRefused, ErrNoKey, job.report.Info.RelayKey.Fingerprint(), job.StoreDir)
 	}
 	job.beganWriting = true
-	return job.prepareCopy(ctx)
+	if err := job.prepareCopy(ctx); err != nil {
+		return err
+	}
+	job.freeForMail(ctx)
+	return nil
 }

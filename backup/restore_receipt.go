@@ -43,6 +43,10 @@ type RestoreReceipt struct {
 	Degraded []string `json:"degraded,omitempty"`
 	// Removed lists the older rollback copies that were removed afterwards or, in a plan, would be.
 	Removed []string `json:"removed,omitempty"`
+	// Dropped lists the local copies of backups that were removed for space, and remain in the
+	// bucket. A dry run sets WouldDrop instead.
+	Dropped   []string `json:"dropped,omitempty"`
+	WouldDrop []string `json:"would_drop,omitempty"`
 	// LostHosts counts the live hosts of the replaced store that must enrol again, and
 	// LostHostNames has the first 20 of their names. Relays up to 0.10.0 set neither.
 	LostHosts     *int64   `json:"lost_hosts,omitempty"`
@@ -66,6 +70,11 @@ func (job *restoreJob) finishReceipt(c sqlite.MergeResult) ([]byte, error) {
 	}
 	job.receipt.Warnings = slices.Clone(job.earlyWarnings) // it is called again when a merge is retried
 	job.receipt.Carried, job.receipt.After, job.receipt.NewerMail = c, c.After, c.NewerMail
+	if job.Reclaimer.DryRun {
+		job.receipt.WouldDrop = job.Reclaimer.Dropped()
+	} else {
+		job.receipt.Dropped = job.Reclaimer.Dropped()
+	}
 	job.receipt.LostHosts = new(int64(len(c.LostHosts)))
 	job.receipt.LostHostNames = c.LostHosts[:min(len(c.LostHosts), maxLostHostNames)]
 	why := job.whyNoCurrentStore()
@@ -145,7 +154,7 @@ func (job *restoreJob) mailWarnings(c sqlite.MergeResult) (warnings []string) {
 	if n := c.NewerMail - c.DamagedMail; n > 0 {
 		text := fmt.Sprintf("there is too little disk space to keep %s of the replaced store: %s", display.Plural(n, "queued item"), next)
 		if job.dryRun {
-			text += "; to keep it, free up space first" + ReplacedNote(job.StoreDir)
+			text += "; to keep it, free up space first" + job.Reclaimer.Advice()
 		} else if job.receipt.Undo != "" {
 			text += "; to get it back, keep the replaced store, free up other space, and undo the restore"
 		}

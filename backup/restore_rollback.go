@@ -114,6 +114,11 @@ func (job *restoreJob) saveRollback(ctx context.Context) error {
 			return err
 		}
 	}
+	if n := job.receipt.leftOutMail(); n > 0 {
+		if err := writeMailMark(path, n); err != nil {
+			return err
+		}
+	}
 	return errors.Join(safefile.Sync(dir), safefile.Sync(job.workDir))
 }
 

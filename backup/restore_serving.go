@@ -36,6 +36,7 @@ func (job *restoreJob) resume(ctx context.Context) error {
 	}
 	job.receipt.From, job.receipt.Before = "", nil
 	job.Serving, job.HadLock, job.beganWriting = nil, true, false
+	job.Reclaimer.InBucket = nil // reading backups there would prolong the outage
 	job.setStartTime()
 	if err := job.checkStoreDir(); err != nil {
 		return err
@@ -129,7 +130,7 @@ func (job *restoreJob) salvageServing(ctx context.Context) error {
 	path := filepath.Join(job.workDir, "current.db")
 	size, err := job.Serving.Size(ctx)
 	if err == nil {
-		err = job.requireFree(size.Data + size.Log + journalEstimate)
+		err = job.requireFree(ctx, size.Data+size.Log+journalEstimate)
 	}
 	if err == nil {
 		err = job.Serving.CopyForSalvage(ctx, path, func(done, total int64) { job.Progress("copy the current store", done, total) })

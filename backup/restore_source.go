@@ -15,6 +15,9 @@ import (
 // checkSource refuses a source that is not a regular file or is the store itself. It reads
 // no content.
 func (job *restoreJob) checkSource() error {
+	if job.Stream != nil {
+		return nil
+	}
 	st, err := os.Lstat(job.File)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -43,9 +46,9 @@ func (job *restoreJob) verifySource(ctx context.Context) (err error) {
 		return nil
 	}
 	v := &verification{VerifyOptions: VerifyOptions{Name: job.Source, Identities: job.Identities, Scratch: job.workDir, Progress: job.Progress, Now: job.Now},
-		path: job.File, checked: job.checked}
+		path: job.File, stream: job.Stream, checked: job.checked}
 	v.decryptTo = func(plain io.Writer) (string, error) {
-		if err := job.requireFree(v.result.Bytes); err != nil {
+		if err := job.requireFree(ctx, v.result.Bytes); err != nil {
 			return "", err
 		}
 		return job.newPath, job.copySource(ctx, v.result, plain)
@@ -55,7 +58,7 @@ func (job *restoreJob) verifySource(ctx context.Context) (err error) {
 		if wal, err := os.Lstat(job.dbPath + "-wal"); err == nil { // not checkpointed yet
 			need += wal.Size()
 		}
-		if job.requireFree(need) != nil { // report a bad backup before a full disk
+		if job.requireFree(ctx, need) != nil { // report a bad backup before a full disk
 			return "", read(io.Discard)
 		}
 		err := job.createCopy(read)
@@ -86,7 +89,7 @@ func (job *restoreJob) copySource(ctx context.Context, r Report, plain io.Writer
 }
 
 func (job *restoreJob) readSource(ctx context.Context, r Report, out io.Writer) error {
-	in, st, err := openRegular(job.File)
+	in, size, err := job.openSource(ctx)
 	if err != nil {
 		return err
 	}
@@ -99,7 +102,7 @@ func (job *restoreJob) readSource(ctx context.Context, r Report, out io.Writer) 
 			return fmt.Errorf("%s: %w", job.Source, tee.classifyError(err))
 		}
 	}
-	if _, err := copyStream(ctx, out, from, func(n int64) { job.Progress("copy", n, st.Size()) }); r.Encrypted && from.err != nil {
+	if _, err := copyStream(ctx, out, from, func(n int64) { job.Progress("copy", n, size) }); r.Encrypted && from.err != nil {
 		return fmt.Errorf("%s: %w", job.Source, tee.classifyError(from.err))
 	} else if err != nil {
 		return fmt.Errorf("copy %s: %w", job.Source, err)

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,7 +12,7 @@ import (
 
 // checkSpace checks that what remains to be written fits. The size of the merge's journal
 // is an estimate; if the disk fills after all, the store is unchanged.
-func (job *restoreJob) checkSpace() error {
+func (job *restoreJob) checkSpace(ctx context.Context) error {
 	need := min(job.report.Bytes, journalEstimate)
 	if !job.copy.migrated {
 		need += sqlite.RestoreSpace(job.report.Info.Schema, job.report.Rows)
@@ -22,7 +23,7 @@ func (job *restoreJob) checkSpace() error {
 	if old := job.currentSize(); old > 0 && job.mustCopyCurrent() {
 		need += old
 	}
-	return job.requireFree(need)
+	return job.requireFree(ctx, need)
 }
 
 // currentSize returns the size of the current store with its WAL.
@@ -42,8 +43,9 @@ func (job *restoreJob) warnIfFull() error {
 	}
 	free, reserved, err := job.measureSpace()
 	if err == nil && free < reserved {
+		missing := 2*reserved - free
 		job.addWarning("the restore leaves the disk nearly full: free up %s, or new mail will be refused or displace older backups%s",
-			mebibytes(2*reserved-free), ReplacedNote(job.StoreDir))
+			mebibytes(missing), job.Reclaimer.adviceFor(shortage{spaceDeficit{missing, missing}, job.StoreDir}))
 	}
 	return err
 }
@@ -67,9 +69,11 @@ func (job *restoreJob) spaceForMail() (int64, error) {
 	if job.current.exists && !job.current.copied && !job.canLink() { // the rollback copy is written later
 		free -= job.currentSize()
 	}
-	keepFree := reserved * 5 / 4
-	return max(free-keepFree-journalEstimate, minSpaceForMail), nil
+	return max(free-mergeReserve(reserved), minSpaceForMail), nil
 }
+
+// mergeReserve returns the space that merged mail must leave free, given the level below which mail is refused.
+func mergeReserve(reserved int64) int64 { return reserved*5/4 + journalEstimate }
 
 // minSpaceForMail lets a few hundred messages be preserved on any disk that can hold them.
 const minSpaceForMail = 1 << 20
@@ -86,18 +90,42 @@ func (job *restoreJob) mustCopyCurrent() bool {
 // journalEstimate covers the pages that a typical merge changes.
 const journalEstimate = 1 << 20
 
-func (job *restoreJob) requireFree(need int64) error {
+// requireFree returns [ErrNoSpace] unless size more bytes can be written, if necessary after
+// local copies of backups have been dropped.
+func (job *restoreJob) requireFree(ctx context.Context, size int64) error {
+	var sort int64
+	if !job.copy.written {
+		sort = min(sortBytesOf(job.File), size)
+	}
+	job.Reclaimer.free(ctx, job.StoreDir, func(disk int64) spaceNeed {
+		need := spaceNeed{least: size, goal: copySpace(size+sort, disk).goal}
+		if job.Serving != nil {
+			need.least = copySpace(size, disk).least
+		}
+		return need
+	})
 	free, reserved, err := job.measureSpace()
 	if err != nil {
 		return err
 	}
 	if job.Serving != nil {
-		need += reserved
+		size += reserved
 	}
-	if free < need {
-		return fmt.Errorf("%w; free up space there and try again", noSpaceError(job.StoreDir, need, free, "for a restore"))
+	if free < size {
+		return noSpaceError(job.StoreDir, size, free, "for a restore")
 	}
 	return nil
+}
+
+// freeForMail drops local copies of backups until all the mail of the current store could be merged.
+// Only the merge finds out how much of it the backup already has.
+func (job *restoreJob) freeForMail(ctx context.Context) {
+	mail := job.currentSize()
+	if t := job.receipt.Before; t != nil && job.current.isIntact() {
+		const rowBytes = 1 << 10 // for an item's indexes and its dedup row
+		mail = min(mail, t.Bytes+t.Bytes/4+t.Items*rowBytes)
+	}
+	job.Reclaimer.free(ctx, job.StoreDir, func(disk int64) spaceNeed { return spaceNeed{goal: mail + mergeReserve(reservedSpace(disk))} })
 }
 
 // canLink reports whether the file system supports hard links.

@@ -45,7 +45,7 @@ func (job *restoreJob) swap(ctx context.Context) error {
 		sqlite.ClearDamage(job.StoreDir, job.Log)
 	}
 	job.Log.Info("store restored", "from", job.Source, "epoch", job.receipt.To, "rollback", job.receipt.Rollback)
-	if err := errors.Join(job.runStep("keep", func() error { return finishRestore(job.workDir, job.StoreDir) }), job.runStep("prune", job.pruneRollbacks)); err != nil {
+	if err := errors.Join(job.runStep("keep", func() error { return finishRestore(job.workDir, job.StoreDir) }), job.runStep("prune", job.pruneRollbacks), job.clearSourceMark()); err != nil {
 		lateErr = errors.Join(lateErr, fmt.Errorf("%w, but the cleanup failed: %w; the relay finishes it at its next start", ErrRestored, err))
 	}
 	if lateErr != nil && job.receipt.Undo != "" {

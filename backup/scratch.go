@@ -17,12 +17,11 @@ import (
 // it can decrypt. Call done to remove the copy. After a crash, [Folder.SweepPartials]
 // removes it.
 func (f *Folder) CopyForDrill(ctx context.Context, src Source, progress func(stage string, done, total int64)) (path string, done func() error, err error) {
-	usage, err := src.Size(ctx)
+	size, err := copySize(ctx, src)
 	if err != nil {
 		return "", nil, err
 	}
 	// The copy must fit beside the drill's own.
-	size := usage.Data + usage.Log - usage.Reusable
 	scratch := f.Scratch(2 * size)
 	free, disk, err := f.freeSpace(scratch)
 	if need := size + DrillSpace(size, disk); err == nil && free < need {

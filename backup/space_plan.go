@@ -1,6 +1,78 @@
 package backup
 
-import "fmt"
+import (
+	"context"
+	"fmt"
+	"math"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// This file calculates the disk space that work on backups needs. Pruning, the forecast, the
+// [Reclaimer] and the manual's size of a volume all follow from copySpace and workSpace.
+
+// spaceNeed is an amount of free disk space. Work is refused with less than least. With goal, its
+// temporary files fit too, and no backup has to make way for mail.
+type spaceNeed struct{ least, goal int64 }
+
+func (n spaceNeed) deficit(free int64) spaceDeficit {
+	return spaceDeficit{n.least - free, n.goal - free}
+}
+
+// copySpace returns the space for writing size bytes beside a running relay. disk is the size of
+// the device, 0 if unknown.
+func copySpace(size, disk int64) spaceNeed {
+	return spaceNeed{size + reservedSpace(disk), size + MailSpace(disk)}
+}
+
+// workSpace returns the space for a drill or a restore that writes size bytes, and sorts in
+// temporary files of sort bytes.
+func workSpace(size, sort, disk int64) spaceNeed {
+	need := copySpace(restoreSpace(size), disk)
+	need.goal += sort
+	return need
+}
+
+// DrillSpace is the free space required to drill a backup of size bytes without mail
+// being refused meanwhile. disk is the size of the device, 0 if unknown.
+func DrillSpace(size, disk int64) int64 { return workSpace(size, 0, disk).least }
+
+// MailSpace is the free space below which old backups on the store's device are
+// removed: twice the level at which mail is refused.
+func MailSpace(disk int64) int64 { return 2 * reservedSpace(disk) }
+
+// reservedSpace returns the bytes that a backup must leave free on a device of the given
+// size, so that the store keeps accepting mail. A size of 0 means unknown, and gives the
+// largest reserve.
+func reservedSpace(size int64) int64 {
+	if size <= 0 {
+		size = math.MaxInt64
+	}
+	return store.LeastFree(size)
+}
+
+// journalAllowance is for the journal of a restore and the write-ahead log of a drill.
+const journalAllowance = 4 << 20
+
+// restoreSpace is the free space required to restore a backup of size bytes.
+func restoreSpace(size int64) int64 { return size + journalAllowance }
+
+// sortSpace estimates the temporary files that checking a store with these rows needs.
+// Smaller sorts than SQLite's cache stay in memory.
+func sortSpace(rows map[string]int64) int64 {
+	const dedupBytes, itemBytes, cache = 170, 100, 4 << 20
+	n := rows["dedup"]*dedupBytes + (rows["items"]+rows["quarantine"])*itemBytes
+	if n < cache {
+		return 0
+	}
+	return n
+}
+
+// copySize returns the largest size that a copy of src can have. Every page in the WAL may be new.
+func copySize(ctx context.Context, src Source) (int64, error) {
+	usage, err := src.Size(ctx)
+	return usage.Data + usage.Log - usage.Reusable, err
+}
 
 // Device describes the device of a backup folder, in bytes.
 type Device struct {
@@ -30,6 +102,21 @@ func (d Device) SpaceFor(keep int, size, dedupRows int64) (all, minimum int64) {
 	if !d.HasStore { // drills run beside the store, and the oldest backup makes way for the next
 		return int64(max(keep, 2))*size + reservedSpace(d.Size), 2*size + reservedSpace(d.Size)
 	}
-	work := restoreSpace(size) + sortSpace(map[string]int64{"dedup": dedupRows}) + MailSpace(d.Size)
-	return int64(keep)*size + work, size + DrillSpace(size, d.Size)
+	work := workSpace(size, sortSpace(map[string]int64{"dedup": dedupRows}), d.Size)
+	return int64(keep)*size + work.goal, size + work.least
+}
+
+// SpaceForUndo returns the space on the store's device d for restoring any backup of size bytes,
+// undoing that, and drilling any backup afterwards. It includes the backups if d.HasStore is set,
+// but not the store.
+func (d Device) SpaceForUndo(keep int, size, dedupRows int64, hasBucket bool) int64 {
+	const restores = 2 // each leaves a replaced store, and is followed by a backup
+	backups, working := int64(keep)+restores, int64(1)
+	if hasBucket { // only the newest backup must stay, but any other is downloaded first
+		backups, working = 1, 2
+	}
+	if !d.HasStore {
+		backups = 0
+	}
+	return (restores+backups)*size + workSpace(working*size, sortSpace(map[string]int64{"dedup": dedupRows}), d.Size).goal
 }

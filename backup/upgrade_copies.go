@@ -28,6 +28,9 @@ type ReplacedStore struct {
 	Kind  string    `json:"kind"`
 	At    time.Time `json:"at"`    // when it was replaced
 	Bytes int64     `json:"bytes"` // including its manifest and SQLite's side files
+	// LeftOutMail counts its queued items for which the restore had no space. It may have their only
+	// copy until it is restored.
+	LeftOutMail int64 `json:"left_out_mail,omitempty"`
 }
 
 // companionSuffix matches what follows a replaced store's name in the names of its other files.
@@ -76,6 +79,7 @@ func describeReplaced(path string, first fs.FileInfo) (s ReplacedStore, ok bool)
 	if !rollbackName().MatchString(name) {
 		return ReplacedStore{}, false
 	}
+	s.LeftOutMail = readMailMark(path)
 	if m, err := ReadManifest(path); err == nil && filepath.Base(m.File) == first.Name() {
 		s.Kind, s.At = ReplacedByRestore, m.At
 	} else if at, err := time.Parse(rollbackTimeLayout, strings.Split(name, "-")[1]); err == nil {

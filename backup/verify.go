@@ -80,7 +80,8 @@ func (v *verification) runAndReport(ctx context.Context) (Report, error) {
 
 type verification struct {
 	VerifyOptions
-	path      string // the path that the caller gave
+	path      string  // the path that the caller gave
+	stream    *Stream // if set, there is no file at path
 	result    Report
 	encrypted bool
 	checksum  sqlite.Checksum // computed over the unencrypted bytes
@@ -119,6 +120,9 @@ func (v *verification) failInconclusive(name, format string, args ...any) error 
 }
 
 func (v *verification) runChecks(ctx context.Context) error {
+	if v.stream != nil {
+		return v.checkStream(ctx, v.stream.Manifest)
+	}
 	if err := v.checkFile(); err != nil {
 		return err
 	}

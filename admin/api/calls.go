@@ -308,6 +308,14 @@ func (c *Client) PruneBackups(ctx context.Context, dryRun bool, a admin.Action) 
 	return invoke(ctx, c, pruneBackups, pruneRequest{a, dryRun})
 }
 
+func (c *Client) RemoveBackups(ctx context.Context, a admin.RemoveBackupsAction) ([]backup.Decision, error) {
+	done, err := invoke(ctx, c, removeBackups, a)
+	if errors.Is(err, errUnknownRoute) {
+		err = fmt.Errorf("%w: this relay's version cannot remove backups by name: upgrade and restart it, or delete the files in its backup folder", admin.ErrRefused)
+	}
+	return done, err
+}
+
 var errNoReplacedCalls = fmt.Errorf("%w: this relay's version cannot list or remove replaced stores: "+
 	"upgrade and restart it, or delete the files in the rollback folder inside its store's folder", admin.ErrRefused)
 

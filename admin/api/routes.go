@@ -186,6 +186,7 @@ var (
 		return s.PruneBackups(ctx, q.DryRun, q.Action)
 	}).withoutTimeout()
 
+	removeBackups  = writeRoute("RemoveBackups", "/v1/backups/remove", admin.APIWriter.RemoveBackups).withoutTimeout()
 	replacedStores = readRoute("ReplacedStores", "/v1/backups/replaced", withoutArgs(admin.APIReader.ReplacedStores))
 	pruneReplaced  = writeRoute("PruneReplaced", "/v1/backups/replaced/prune", admin.APIWriter.PruneReplaced).withoutTimeout()
 )

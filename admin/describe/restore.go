@@ -3,6 +3,7 @@ package describe
 import (
 	"cmp"
 	"fmt"
+	"path/filepath"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
@@ -24,6 +25,7 @@ func planFacts(r backup.RestoreReceipt, heading string) Facts {
 	for _, path := range r.Removed {
 		list.addAs(admin.SeverityWarning, "would remove", "the replaced store "+path)
 	}
+	addDropped(&list, r)
 	return list
 }
 
@@ -36,8 +38,20 @@ func Restored(r backup.RestoreReceipt) Facts {
 	for _, path := range r.Removed {
 		list.add("removed", path)
 	}
+	addDropped(&list, r)
 	list.add("to go back", r.Undo)
 	return list
+}
+
+// addDropped lists the local copies of backups that make way for a restore.
+func addDropped(list *Facts, r backup.RestoreReceipt) {
+	const format = "the local copy %s; the bucket has that backup"
+	for _, path := range r.Dropped {
+		list.add("dropped", fmt.Sprintf(format, filepath.Base(path)))
+	}
+	for _, path := range r.WouldDrop {
+		list.add("would drop", fmt.Sprintf(format, filepath.Base(path)))
+	}
 }
 
 func restoreFacts(r backup.RestoreReceipt, heading, epoch string) (list Facts) {

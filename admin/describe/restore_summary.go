@@ -27,6 +27,8 @@ func RestorePlanSummary(r backup.RestoreReceipt, relay string, dryRun bool) Summ
 		s.Rows.add("undo", "the present store is kept")
 	}
 	s.Rows.addAs(admin.SeverityWarning, "removes", removedStores(r.Removed))
+	s.Rows.add("dropped", droppedCopies(r.Dropped))
+	s.Rows.add("would drop", droppedCopies(r.WouldDrop))
 	return s
 }
 
@@ -37,6 +39,7 @@ func RestoredSummary(r backup.RestoreReceipt, relay string) Summary {
 	s := summariseRestore(r, Restored(withoutCommand))
 	s.Title = "Restored " + relay + " to " + restorePoint(r)
 	s.Rows.add("removed", removedStores(r.Removed))
+	s.Rows.add("dropped", droppedCopies(r.Dropped))
 	return s
 }
 
@@ -243,4 +246,15 @@ func removedStores(paths []string) string {
 		return ""
 	}
 	return "the replaced store " + listSome([]string{filepath.Base(paths[0])}, int64(len(paths)))
+}
+
+func droppedCopies(paths []string) string {
+	if len(paths) == 0 {
+		return ""
+	}
+	var names []string
+	for _, path := range paths {
+		names = append(names, filepath.Base(path))
+	}
+	return "local copies that the bucket has too: " + strings.Join(names, ", ")
 }

@@ -159,6 +159,9 @@ func (list *Facts) addForecast(f *admin.Forecast) {
 		if v.Fits() && v.Needed > v.Available {
 			text += ", so only the bucket will have the older backups"
 		}
+		if v.Fits() && v.ForUndo > v.Available {
+			text += "; a restore and its undo need " + display.Size(v.ForUndo)
+		}
 		fits = fits && v.Fits()
 	}
 	list.addAs(warningIf(!fits), "forecast", text)

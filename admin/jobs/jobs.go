@@ -31,6 +31,9 @@ type Job struct {
 	// time. The scheduler calls it at every poll, in one snapshot for all jobs, so it must
 	// not block. A job with none of the three runs only on request.
 	Due func(r store.Reader, at time.Time) (bool, error)
+	// Waits, if set, reports whether the scheduler must not start the job yet, although it is due.
+	// It must not block.
+	Waits func() bool
 	// AtStart also runs the job once when the scheduler starts.
 	AtStart bool
 	// EachReplica makes every process of a shared store run the job on its schedule. Those

@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -55,4 +56,16 @@ func TestOperatorsRunReplacesAPostponedOne(t *testing.T) {
 	testkit.Equal(t, "outcome", r.started(Request{Job: "backup", By: "test"}).Outcome, "ok")
 	r.advance(20*time.Minute, time.Minute)
 	testkit.Equal(t, "backups", r.outcomes("backup"), "ok")
+}
+
+func TestSchedulerStartsNoJobThatWaits(t *testing.T) {
+	var waits atomic.Bool
+	waits.Store(true)
+	r := newRig(t, Job{Name: "backup", Waits: waits.Load, Do: func(context.Context, *Task) (string, error) { return "", nil }})
+	r.requestRun("backup", "a restore")
+	r.advance(10*time.Minute, time.Minute)
+	testkit.Equal(t, "while it waits", r.outcomes("backup"), "")
+	waits.Store(false)
+	r.advance(time.Minute, time.Minute)
+	testkit.Equal(t, "afterwards", r.outcomes("backup"), "ok")
 }

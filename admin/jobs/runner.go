@@ -191,6 +191,9 @@ func (r *Runner) startDueJobs(ctx context.Context) {
 		if j.running != nil || !mayStart || !r.isDue(j, wall, mono, poll) {
 			continue
 		}
+		if j.Waits != nil && j.Waits() {
+			continue
+		}
 		var lead *leadership
 		if r.isLeaderOnly(j) {
 			lead = r.lead

@@ -230,7 +230,7 @@ func (d *drill) createScratch() error {
 	if left, err := d.Free(d.Scratch); err != nil {
 		return fmt.Errorf("check the free space in %s: %w", d.Scratch, err)
 	} else if left < need {
-		return fmt.Errorf("%w: %s has %d MiB free, a drill of this backup needs %d MiB; free up space there and run the drill again",
+		return fmt.Errorf("%w: %s has %d MiB free, a drill of this backup needs %d MiB",
 			backup.ErrNoSpace, d.Scratch, left>>20, (need+1<<20-1)>>20)
 	}
 	d.scratchDir, err = owner.MkdirTemp(d.Scratch, backup.DrillPrefix(d.Key.Public())) // mode 0700

@@ -24,7 +24,7 @@ type Receipt struct {
 	Took    float64        `json:"took_seconds"`
 	Items   int64          `json:"items"` // queued and held items of real hosts
 	Checks  []backup.Check `json:"checks"`
-	Removed []string       `json:"removed_for_room,omitempty"` // backups that an earlier release removed to free space for the drill
+	Removed []string       `json:"removed_for_room,omitempty"` // local copies of backups that were dropped to free space for the drill
 	// MailCovered is set if RPO allows for the waiting mail in the bucket. Otherwise RPO is the backup's age.
 	MailCovered bool `json:"mail_covered,omitempty"`
 }

@@ -43,14 +43,22 @@ func (m *Manager) Backup(ctx context.Context, t *jobs.Task, a BackupArgs) (o Out
 		m.last.Store(&LastBackup{Warned: o.warned, TakenAt: manifest.At, plain: a.Plain})
 	}()
 	p := m.periodOf(ctx, t)
-	take := func(ctx context.Context) (Outcome, error) { return m.backupToFolder(ctx, t, a, p) }
+	olderInBucket := false
+	take := func(ctx context.Context) (Outcome, error) { return m.backupToFolder(ctx, t, a, p, olderInBucket) }
 	if m.bucketWorker == nil {
 		return m.folderWorker.runExclusive(ctx, take)
 	}
 	if err := m.bucketWorker.prepareUpload(ctx, t, a); err != nil {
 		return Outcome{}, err
 	}
+	space := m.Reclaimer(t.AskedBy)
+	defer func() { o.removed = slices.Concat(space.Dropped(), o.removed) }()
 	manifest, retry := m.bucketWorker.unsentBackup(ctx, t)
+	if p.afterRestore && !retry {
+		if olderInBucket, err = space.FreeForBackup(ctx, m.Source); err != nil {
+			return Outcome{}, err
+		}
+	}
 	local := Outcome{detail: filepath.Base(manifest.File)}
 	if !retry {
 		if local, err = m.folderWorker.runExclusive(ctx, take); err != nil {
@@ -58,11 +66,16 @@ func (m *Manager) Backup(ctx context.Context, t *jobs.Task, a BackupArgs) (o Out
 		}
 		manifest = local.result.(backup.Manifest)
 	}
+	m.uploading.Store(true)
+	defer m.uploading.Store(false)
 	o, err = m.folderWorker.runOnFile(ctx, func(ctx context.Context) (Outcome, error) {
 		return m.bucketWorker.uploadBackup(ctx, t, manifest, p, local)
 	})
 	m.bucketWorker.noteUpload(manifest, err)
 	if err == nil {
+		if p.afterRestore { // instead of pruning, which leaves the same space
+			space.FreeForCopies(ctx, m.Folder.StoreDir, 1, manifest)
+		}
 		return o, nil
 	}
 	if t.AskedBy != jobs.BySchedule && m.Serving.Load() { // the scheduler retries only its own runs
@@ -75,7 +88,7 @@ func (m *Manager) Backup(ctx context.Context, t *jobs.Task, a BackupArgs) (o Out
 // backupToFolder takes a backup in the backup folder, which the caller holds, and then
 // prunes the older ones, unless it follows a restore.
 // A confirmed run accepts a folder that has replaced the known one.
-func (m *Manager) backupToFolder(ctx context.Context, t *jobs.Task, a BackupArgs, p period) (o Outcome, err error) {
+func (m *Manager) backupToFolder(ctx context.Context, t *jobs.Task, a BackupArgs, p period, olderInBucket bool) (o Outcome, err error) {
 	if a.File != "" {
 		return o, fmt.Errorf("%w: to back up to a file, use the job %s", errkind.ErrBadRequest, JobBackupFile)
 	}
@@ -93,7 +106,7 @@ func (m *Manager) backupToFolder(ctx context.Context, t *jobs.Task, a BackupArgs
 	if err != nil {
 		return o, err
 	}
-	target.Unscheduled, target.AfterRestore = !due, p.afterRestore
+	target.Unscheduled, target.AfterRestore, target.OlderInBucket = !due, p.afterRestore, olderInBucket
 	manifest, o, err := m.createBackup(ctx, t, a, target)
 	if err != nil {
 		return o, err

@@ -78,6 +78,9 @@ type Manager struct {
 	folderWorker *folder                    // monitors Options.Folder, and serialises the work in it
 	bucketWorker *bucket                    // keeps Options.Bucket in sync; nil if backups are only local
 	last         atomic.Pointer[LastBackup] // the result of this process's last run of JobBackup
+	uploading    atomic.Bool                // a run of JobBackup has written its file
+	spaceHold    spaceHold
+	filesInUse   filesInUse
 }
 
 // New returns a Manager. It performs no I/O.

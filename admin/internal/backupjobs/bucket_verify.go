@@ -46,7 +46,7 @@ func (m *Manager) verifyOffsite(ctx context.Context, source string, opts backup.
 }
 
 // drillOffsite drills the backup at source, or the newest verified one for "".
-func (m *Manager) drillOffsite(ctx context.Context, source string, o drill.Options) (drill.Receipt, error) {
+func (m *Manager) drillOffsite(ctx context.Context, source string, o drill.Options, space *backup.Reclaimer) (drill.Receipt, error) {
 	b, err := m.findOffsite(ctx, source)
 	if err != nil {
 		return drill.Receipt{}, err
@@ -60,6 +60,14 @@ func (m *Manager) drillOffsite(ctx context.Context, source string, o drill.Optio
 		}
 	}
 	o.Scratch = m.Folder.Scratch(2 * b.Receipt.Bytes)
+	switch {
+	case b.Receipt.Encrypted && len(o.Identities) == 0: // it only hashes the object
+	case o.File != "": // which takes the place of the download if space is short
+		defer m.Use(o.File)()
+		space.FreeForFile(ctx, o.Scratch, o.File)
+	default:
+		space.FreeForCopies(ctx, o.Scratch, 2, b.Receipt)
+	}
 	o.Record = func(r backup.Report, err error) error {
 		if r.File == o.File { // the drill used the local copy of this backup
 			return m.Folder.Record(r, err)

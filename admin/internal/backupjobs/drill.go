@@ -29,6 +29,7 @@ func (m *Manager) Drill(ctx context.Context, t *jobs.Task, a DrillArgs) (Outcome
 	if a.File != "" {
 		return Outcome{}, fmt.Errorf("%w: to drill a file, use the job %s", errkind.ErrBadRequest, JobDrillFile)
 	}
+	defer m.HoldSpace(ctx)(false)
 	check := m.asCheck(func(ctx context.Context) (Outcome, error) { return m.runDrill(ctx, t, a) })
 	if m.bucketWorker != nil {
 		// Wait for a backup that is being written, which needs the same space. A drill from the
@@ -49,6 +50,7 @@ func (m *Manager) DrillFile(ctx context.Context, t *jobs.Task, a DrillArgs) (Out
 	if a.File == "" {
 		return Outcome{}, fmt.Errorf("%w: file must be an absolute path", errkind.ErrBadRequest)
 	}
+	defer m.HoldSpace(ctx)(false)
 	return m.folderWorker.runOnFile(ctx, m.asCheck(func(ctx context.Context) (Outcome, error) { return m.runDrill(ctx, t, a) }))
 }
 
@@ -72,22 +74,25 @@ func (m *Manager) runDrill(ctx context.Context, t *jobs.Task, a DrillArgs) (o Ou
 		return o, err
 	}
 	opts := drill.Options{Key: m.Key, Limits: m.Relay.Limits(), Identities: ids, Version: m.Version, Log: m.Log, Now: m.Now, Progress: t.Progress}
+	space := m.Reclaimer(t.AskedBy)
+	defer func() { o.removed, err = space.Dropped(), space.Explain(err) }()
 	var r drill.Receipt
 	newestInBucket := a.File == "" && m.bucketWorker != nil
 	remote := newestInBucket || offsite.IsURL(a.File)
 	if remote {
-		r, err = m.drillOffsite(ctx, a.File, opts)
+		r, err = m.drillOffsite(ctx, a.File, opts, space)
 	}
 	if newestInBucket && errors.Is(err, fs.ErrNotExist) && t.AskedBy != jobs.BySchedule {
 		return o, fmt.Errorf("%w: %w", errkind.ErrNotFound, err)
 	}
 	awaitsFirstUpload := errors.Is(err, fs.ErrNotExist) && t.AskedBy == jobs.BySchedule
 	if !remote || awaitsFirstUpload {
-		r, err = m.drillLocal(ctx, t, a.File, opts)
+		r, err = m.drillLocal(ctx, t, a.File, opts, space)
 	}
 	if err != nil {
 		return o, err
 	}
+	r.Removed = space.Dropped()
 	o.result = r
 	if err := m.appendLog(ctx, "drill", drillLogEntry{r, t.AskedBy}); err != nil {
 		return o, err
@@ -108,7 +113,7 @@ func (m *Manager) runDrill(ctx context.Context, t *jobs.Task, a DrillArgs) (o Ou
 }
 
 // drillLocal drills file, or the choice of chooseDrillFile if file is "".
-func (m *Manager) drillLocal(ctx context.Context, t *jobs.Task, file string, o drill.Options) (r drill.Receipt, err error) {
+func (m *Manager) drillLocal(ctx context.Context, t *jobs.Task, file string, o drill.Options, space *backup.Reclaimer) (r drill.Receipt, err error) {
 	o.File, o.Source = file, drill.FromFile
 	if file == "" {
 		if o.File, o.Source, err = m.chooseDrillFile(ctx, t, len(o.Identities) > 0); err != nil {
@@ -123,7 +128,9 @@ func (m *Manager) drillLocal(ctx context.Context, t *jobs.Task, file string, o d
 		}
 		o.TakenAt = t.Started
 	}
+	defer m.Use(o.File)()
 	o.Scratch, o.Record = m.scratchDir(o.File), m.Folder.Record
+	space.FreeForFile(ctx, o.Scratch, o.File)
 	r, err = drill.Run(ctx, o)
 	return r, errors.Join(err, removeCopy())
 }

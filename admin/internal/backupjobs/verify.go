@@ -64,6 +64,7 @@ func (m *Manager) verifyBackup(ctx context.Context, t *jobs.Task, a VerifyArgs) 
 }
 
 func (m *Manager) verifyFile(ctx context.Context, path string, opts backup.VerifyOptions) (backup.Report, error) {
+	defer m.Use(path)()
 	opts.Scratch = m.scratchDir(path)
 	report, err := backup.Verify(ctx, path, opts)
 	if err := m.Folder.RecordVerification(&report, err); err != nil {

@@ -26,6 +26,7 @@ type backupRow struct {
 	drill  *drill.Receipt // the latest drill of any copy, or nil
 
 	replacedKind  string // see backup.ReplacedStore; "" for a backup
+	mailNote      string // see backup.ReplacedStore.MailNote
 	relayEncrypts bool   // set for a replaced store if any backup is encrypted
 }
 
@@ -99,6 +100,8 @@ func (r backupRow) isOnAnotherReplica() bool {
 
 func (r backupRow) status() string {
 	switch {
+	case r.mailNote != "":
+		return "has mail"
 	case !r.isBackup():
 		return cmp.Or(replacedKinds[r.replacedKind].status, r.replacedKind)
 	case r.isDamaged() && r.isRestorable():

@@ -37,7 +37,7 @@ func withReplacedStores(ctx context.Context, svc admin.API, rows []backupRow) []
 		if at < 0 {
 			at = len(rows)
 		}
-		rows = slices.Insert(rows, at, backupRow{copies: []backup.Entry{entry}, replacedKind: s.Kind, relayEncrypts: hasEncrypted})
+		rows = slices.Insert(rows, at, backupRow{copies: []backup.Entry{entry}, replacedKind: s.Kind, mailNote: s.MailNote(), relayEncrypts: hasEncrypted})
 	}
 	return rows
 }
@@ -49,12 +49,16 @@ func replacedCells(e kit.Env, r backupRow) widget.Row {
 
 func replacedLines(e kit.Env, r backupRow) []string {
 	m := r.manifest()
+	last := fact("to remove", "agentmbx relay backups prune --replaced "+filepath.Base(r.id()))
+	if r.mailNote != "" {
+		last = fact("keep it", r.mailNote)
+	}
 	lines := e.DrawFacts(factsOf(
 		fact("note", replacedKinds[r.replacedKind].note),
 		fact("file", r.id()),
 		fact("replaced", e.Describer().Time(m.At)),
 		fact("size", display.Size(m.Bytes)),
-		fact("to remove", "agentmbx relay backups prune --replaced"),
+		last,
 	))
 	if !r.canUndo() {
 		return lines

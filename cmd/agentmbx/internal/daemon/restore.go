@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"syscall"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
@@ -36,9 +37,9 @@ func (lr *liveRelay) planRestore(ctx context.Context, id string, a admin.Restore
 		return nil, toAdminError(err)
 	}
 	restore, err := storage.PlanRestore(ctx, storage.PlanOptions{RestoreAction: a, Settings: lr.restartSettings(), Store: lr.store.(*sqlite.Store),
-		Key: lr.key, Epoch: id, CanServe: lr.canServe, Progress: progress, Log: lr.log})
+		Key: lr.key, Epoch: id, CanServe: lr.canServe, Reclaimer: lr.admin.Reclaimer(a.Actor), Progress: progress, Log: lr.log})
 	if err != nil {
-		return nil, toAdminError(backup.ExplainSpace(err, lr.settings.StoreDir))
+		return nil, toAdminError(err)
 	}
 	return &restorePlan{relay: lr, restore: restore}, nil
 }
@@ -50,8 +51,22 @@ func toAdminError(err error) error {
 	}
 	kinds := map[errkind.Kind]error{errkind.KindUsage: admin.ErrBadRequest, errkind.KindRefused: admin.ErrRefused,
 		errkind.KindNotFound: admin.ErrNotFound, errkind.KindUnhealthy: admin.ErrUnhealthy}
-	return admin.ErrorOfKind(admin.Kind(kinds[errkind.Of(err)]), cmdutil.OneLine(err))
+	converted := admin.ErrorOfKind(admin.Kind(kinds[errkind.Of(err)]), cmdutil.OneLine(err))
+	if errors.Is(err, backup.ErrNoSpace) || errors.Is(err, syscall.ENOSPC) {
+		return noSpaceError{converted, err}
+	}
+	return converted
 }
+
+// noSpaceError lets the admin service see that a restore lacked space, and already has advice about that.
+type noSpaceError struct {
+	error
+	cause error
+}
+
+func (e noSpaceError) Unwrap() error        { return e.error }
+func (e noSpaceError) Is(target error) bool { return target == backup.ErrNoSpace }
+func (e noSpaceError) As(target any) bool   { return errors.As(e.cause, target) }
 
 func (lr *liveRelay) restartSettings() config.Settings { return lr.currentSettings().Current() }
 
@@ -88,7 +103,7 @@ func (p *restorePlan) Check(ctx context.Context) error {
 
 func (p *restorePlan) Prepare(ctx context.Context, actor string) error {
 	if err := p.restore.Prepare(ctx, actor); err != nil {
-		return toAdminError(backup.ExplainSpace(err, p.relay.settings.StoreDir))
+		return toAdminError(err)
 	}
 	return toAdminError(p.relay.checkRestart()) // the preparation may have taken minutes
 }
@@ -138,7 +153,7 @@ func (s *starter) restoreAsPlanned(ctx context.Context) error {
 	receipt, err := p.restore.Finish(ctx)
 	if err != nil && !errors.Is(err, backup.ErrRestored) {
 		s.log.Error("the requested restore failed; keeping the old store", "actor", p.actor, "err", cmdutil.OneLine(err))
-		p.done(receipt, toAdminError(backup.ExplainSpace(err, s.settings.StoreDir)))
+		p.done(receipt, toAdminError(err))
 		return ctx.Err()
 	}
 	if err != nil {

@@ -41,11 +41,12 @@ func (f lockedFolder) prepareRestore(_ context.Context, o *backup.RestoreOptions
 	return nil
 }
 
-func (f lockedFolder) rollbackWarning(path string) string {
-	if f.backupFits() {
+// rollbackWarning is silent with a bucket, because the next backup then drops local copies.
+func (f lockedFolder) rollbackWarning(string) string {
+	if f.s.BackupURL != "" || f.backupFits() {
 		return ""
 	}
-	return "there is not enough disk space for the next backup: move " + path + " to another disk, or free other space" + backup.ReplacedNote(f.s.StoreDir)
+	return "there is not enough disk space for the next backup: keep the replaced store until you no longer need to go back; agentmbx relay status will say how to make space"
 }
 
 // backupFits reports whether the default backup folder has space for a copy of the store.

@@ -22,6 +22,7 @@ import (
 // RestoreOptions configures Restore.
 type RestoreOptions struct {
 	DryRun, Force bool
+	IsPlan        bool   // with DryRun: a restore is to follow, so local copies of backups may be dropped
 	KeyLost       bool   // ignore the configured relay key; a rekey must follow
 	IsLatest      bool   // see MeansLatest
 	Identity      string // file of age identities; "" uses the configured one
@@ -43,6 +44,7 @@ func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source s
 		return err
 	}
 	r.dryRun, r.o.Force, r.o.KeyLost = o.DryRun, o.Force, o.KeyLost
+	r.o.Reclaimer.DryRun = o.DryRun && !o.IsPlan
 	r.isLatest, r.stages = o.IsLatest, cmp.Or(o.Restorer, r.stages)
 	removeFolder, err := makeFolder(s.StoreDir)
 	if err != nil {

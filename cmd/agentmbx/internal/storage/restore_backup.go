@@ -76,6 +76,7 @@ func newRestorer(s config.Settings, key wire.PrivateKey, identityFile, actor str
 	r = &restorer{s: s, stages: new(backup.Restorer), lastRecords: map[string]bucketRecords{}}
 	r.o = backup.RestoreOptions{StoreDir: s.StoreDir, Key: key.Public(), PrivateKey: key, Actor: actor,
 		Version: cmdutil.Version, Log: log, Evidence: restoreEvent, EvidenceIfOn: !s.Evidence.On}
+	r.o.Reclaimer = NewReclaimer(s, key.Public(), log)
 	r.o.MailAlways = s.DatabaseURL != "" || identityFile != ""
 	r.o.Identities, err = s.Identities(identityFile)
 	return r, err

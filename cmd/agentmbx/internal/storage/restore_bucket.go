@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -167,23 +168,60 @@ func (r *restorer) restoreObject(ctx context.Context, folder *offsite.Folder, b 
 	case b.Receipt.Encrypted && len(r.o.Identities) == 0:
 		return backup.RestoreReceipt{}, fmt.Errorf("%s: %w", b.Path, backup.ErrEncrypted)
 	}
-	r.attempted, r.object = b.Path, bucketObject{b, folder}
-	warned := len(r.warnings)
-	receipt, err := r.restoreTemporary(ctx, b.Path, func(dir string) (string, error) { return r.fetchObject(ctx, dir) })
-	if !errors.Is(err, backup.ErrNoSpace) {
-		return receipt, err
-	}
-	// Pruning keeps enough disk space free to restore a local backup, but not to download one
-	// as well. So look for a local copy of this backup.
-	for _, e := range r.localBackups(ctx) {
-		if e.Receipt.SHA256 == b.Receipt.SHA256 {
-			r.warnings = r.warnings[:warned]
-			if receipt, localErr := r.restoreFile(ctx, e.Path, e.Path); !errors.Is(localErr, backup.ErrBad) {
-				return receipt, localErr
-			}
+	// A reclaimer without a bucket only measures.
+	fits := (&backup.Reclaimer{Folder: r.o.Reclaimer.Folder}).FreeForCopies(ctx, r.s.StoreDir, objectCopies, b.Receipt)
+	if !fits {
+		if receipt, ok, err := r.restoreLocalCopy(ctx, b); ok {
+			return receipt, err
 		}
 	}
-	return receipt, fmt.Errorf("%w (a restore from a bucket needs space for the download and for the store)", err)
+	r.attempted, r.object = b.Path, bucketObject{b, folder}
+	willFit := r.o.Reclaimer.FreeForCopies(ctx, r.s.StoreDir, objectCopies, b.Receipt)
+	if r.o.Reclaimer.DryRun && willFit && !fits {
+		return r.previewStream(ctx)
+	}
+	warned := len(r.warnings)
+	receipt, err := r.restoreTemporary(ctx, b.Path, func(dir string) (string, error) { return r.fetchObject(ctx, dir) })
+	if fits && errors.Is(err, backup.ErrNoSpace) { // a migration needs more
+		r.warnings = r.warnings[:warned]
+		if receipt, ok, err := r.restoreLocalCopy(ctx, b); ok {
+			return receipt, err
+		}
+	}
+	return receipt, r.o.Reclaimer.Explain(err)
+}
+
+// objectCopies counts the copies that a restore from a bucket writes: the download, and the new store.
+const objectCopies = 2
+
+// restoreLocalCopy restores b from the backup folder, which needs no space for a download. ok is
+// false if that has no good copy.
+func (r *restorer) restoreLocalCopy(ctx context.Context, b offsite.Backup) (receipt backup.RestoreReceipt, ok bool, err error) {
+	for _, e := range r.localBackups(ctx) {
+		if e.Receipt.SHA256 != b.Receipt.SHA256 {
+			continue
+		}
+		warned := len(r.warnings)
+		if receipt, err = r.restoreFile(ctx, e.Path, e.Path); !isFaultOfCopy(err) && !errors.Is(err, backup.ErrBad) {
+			return receipt, true, err
+		}
+		r.warnings = r.warnings[:warned]
+	}
+	return backup.RestoreReceipt{}, false, nil
+}
+
+// previewStream previews r.object without a download, for a dry run that may not make space for one.
+func (r *restorer) previewStream(ctx context.Context) (backup.RestoreReceipt, error) {
+	object := r.object
+	var downloadErr error
+	r.o.Stream = &backup.Stream{Manifest: object.Receipt, Copy: func(ctx context.Context, w io.Writer) error {
+		downloadErr = object.folder.Download(ctx, object.Backup, w, nil)
+		return downloadErr
+	}}
+	defer func() { r.o.Stream = nil }()
+	receipt, err := r.restoreFile(ctx, object.Name, object.Path)
+	r.markFailedDownload(ctx, downloadErr)
+	return receipt, err
 }
 
 // restoreRecords makes a store that has only the revocations and the waiting mail in the bucket, for a relay

@@ -49,6 +49,9 @@ func (r *restorer) restoreLatest(ctx context.Context, source string) (none backu
 		if len(r.lineage) > 0 && r.s.BackupURL == "" {
 			return none, fmt.Errorf("%w; the relay's bucket may have a good copy: set MBX_BACKUP_URL and its credentials", err)
 		}
+		if !r.o.Reclaimer.DryRun {
+			list = slices.DeleteFunc(list, func(e backup.Entry) bool { return slices.Contains(r.o.Reclaimer.Dropped(), e.Path) })
+		}
 		// Do not rely on the marks, which a failing volume may not have stored.
 		for i, e := range list {
 			if e.Receipt.SHA256 == latest.Receipt.SHA256 {

@@ -30,11 +30,15 @@ func (r *restorer) recordCheck(ctx context.Context, report backup.Report, verify
 // fetchObject downloads r.object into dir, and marks it if it is damaged.
 func (r *restorer) fetchObject(ctx context.Context, dir string) (string, error) {
 	path, err := r.object.folder.Fetch(ctx, r.object.Backup, dir, r.o.Progress)
+	r.markFailedDownload(ctx, err)
+	return path, err
+}
+
+func (r *restorer) markFailedDownload(ctx context.Context, err error) {
 	if backup.Damaged(err) {
 		failed := backup.Check{Name: "download", Text: "the object is missing or differs from its manifest"}
 		r.markObject(ctx, backup.Report{Checks: []backup.Check{failed}}, nil)
 	}
-	return path, err
 }
 
 func (r *restorer) markObject(ctx context.Context, report backup.Report, verifyErr error) {

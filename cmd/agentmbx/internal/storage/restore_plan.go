@@ -31,8 +31,10 @@ type PlanOptions struct {
 	Epoch    string // for the restored store
 	// CanServe returns why this relay would refuse the restored store.
 	CanServe func(store.Reader) error
-	Progress func(stage string, done, total int64)
-	Log      *slog.Logger
+	// Reclaimer takes turns with the relay's backups.
+	Reclaimer *backup.Reclaimer
+	Progress  func(stage string, done, total int64)
+	Log       *slog.Logger
 }
 
 // PlannedRestore is a restore that was previewed beside the serving relay, for its next start.
@@ -62,6 +64,10 @@ func PlanRestore(ctx context.Context, o PlanOptions) (_ *PlannedRestore, err err
 	r.stagedPath, r.isLatest = o.File, MeansLatest(o.Name, o.File)
 	r.recordsTimeout = firstRecordsTimeout(s)
 	r.o.Force, r.o.Epoch, r.o.Progress = o.Force, o.Epoch, o.Progress
+	if o.Reclaimer != nil {
+		r.o.Reclaimer = o.Reclaimer
+	}
+	r.o.Reclaimer.DryRun = o.DryRun
 	r.o.Accept, r.o.MailAlways = p.accept, o.Identity != ""
 	if p.Preview, err = r.restoreSource(ctx, o.File); err == nil {
 		return p, nil

@@ -163,7 +163,7 @@ type pruneOutput struct {
 
 func newPruneBackups(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "prune",
+		Use:   "prune [NAME...]",
 		Short: "Remove old backups or replaced stores",
 		Long: `Keep the newest MBX_BACKUP_KEEP scheduled backups and as many unscheduled ones, remove
 the rest, and show why each is kept or removed. An unscheduled backup is also removed
@@ -175,22 +175,30 @@ could not be drilled or restored for lack of disk space. Only this relay's backu
 removed, and never the newest verified one. On a stopped relay, the command keeps at
 least as many as the relay did, unless you set those variables.
 
+With NAMEs, it asks for confirmation, and removes only those backups from the backup
+folder. Their copies in a bucket stay.
+
 --replaced removes no backup. It asks for confirmation, and removes the stores that
 restores have replaced and the copies from before migrations. You can then no longer go
-back to them. A file that a pending restore needs is kept.`,
+back to them. NAMEs select some of them. A file that a pending restore needs is kept.`,
 		Example: `  agentmbx relay backups prune --dry-run
   agentmbx relay backups prune --store-dir ./data --json
+  agentmbx relay backups prune NAME NAME
   agentmbx relay backups prune --replaced`,
+		Args: cobra.ArbitraryArgs,
 	}
 	target := connect.Bind(cmd, "backup-dir")
 	replaced := cmd.Flags().Bool("replaced", false, "remove replaced stores and copies from before a migration instead")
 	flags := cmdutil.BindAction(cmd, false)
-	cmd.Flag("yes").Usage = "with --replaced, do not ask for confirmation"
-	return target.SettingsBuilder(e).Action(flags, func(ctx context.Context, s config.Settings, _ []string) (_ *cmdutil.Result, err error) {
+	cmd.Flag("yes").Usage = "with NAMEs or --replaced, do not ask for confirmation"
+	return target.SettingsBuilder(e).Action(flags, func(ctx context.Context, s config.Settings, names []string) (_ *cmdutil.Result, err error) {
 		var list []backup.Decision
-		if *replaced {
-			list, err = pruneReplaced(ctx, e, target, s, flags)
-		} else {
+		switch {
+		case *replaced:
+			list, err = pruneReplaced(ctx, e, target, s, names, flags)
+		case len(names) > 0:
+			list, err = pruneNamed(ctx, e, target, s, names, flags)
+		default:
 			err = target.Builder(e).Open(ctx, func(svc admin.API) (err error) {
 				noteIgnoredSettings(ctx, e, svc, target, "backup.dir", "backup.keep", "backup.keep_daily")
 				list, err = svc.PruneBackups(ctx, flags.DryRun, flags.Action())

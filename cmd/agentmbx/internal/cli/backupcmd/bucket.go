@@ -86,12 +86,15 @@ func verifyRemote(ctx context.Context, e cmdutil.Streams, s config.Settings, url
 	return report, err
 }
 
-func drillRemote(ctx context.Context, e cmdutil.Streams, s config.Settings, o drill.Options) (drill.Receipt, error) {
+func drillRemote(ctx context.Context, e cmdutil.Streams, s config.Settings, o drill.Options, space *backup.Reclaimer) (drill.Receipt, error) {
 	b, err := findRemote(ctx, s, o.File)
 	if err != nil {
 		return drill.Receipt{}, err
 	}
 	o.File, o.Scratch = "", b.scratchFolder(s)
+	if !b.Receipt.Encrypted || len(o.Identities) > 0 { // otherwise it only hashes the object
+		space.FreeForCopies(ctx, o.Scratch, 2, b.Receipt)
+	}
 	o.Record = func(r backup.Report, err error) error { b.recordVerification(ctx, e, r, err); return nil }
 	r, err := b.folder.Drill(ctx, b.Backup, o)
 	if err != nil || !r.Passed || r.Source == drill.FromOffsiteHash {

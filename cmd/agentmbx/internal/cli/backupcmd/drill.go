@@ -163,15 +163,20 @@ func drillWithoutStore(ctx context.Context, e cmdutil.Streams, s config.Settings
 	}
 	show, finish := cmdutil.ProgressBar(e, admin.JobDrill)
 	o := drill.Options{File: a.File, Key: key, Limits: s.Limits, Identities: ids, Version: cmdutil.Version, Now: time.Now, Progress: show}
+	space := storage.NewReclaimer(s, key.Public(), nil)
+	if storage.IsListening(ctx, s.StoreDir) { // only the relay knows which copies are in use
+		space.InBucket = nil
+	}
 	ctx, release := claimScratch(ctx, s)
 	var receipt drill.Receipt
 	if offsite.IsURL(a.File) {
-		receipt, err = drillRemote(ctx, e, s, o)
+		receipt, err = drillRemote(ctx, e, s, o, space)
 	} else {
 		o.Scratch, o.Record = scratchFolder(s, a.File), verificationRecorder(e, s)
+		space.FreeForFile(ctx, o.Scratch, o.File)
 		receipt, err = drill.Run(ctx, o)
 	}
-	err = release(err)
+	receipt.Removed, err = space.Dropped(), space.Explain(release(err))
 	finish()
 	if errors.Is(err, backup.ErrEncrypted) {
 		return errkind.Usage(fmt.Errorf("%w with --identity", err))

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
@@ -33,7 +34,9 @@ func replacedListResult(list []backup.ReplacedStore) *cmdutil.Result {
 	if len(list) == 0 {
 		return cmdutil.Lines([]backup.ReplacedStore{}, "no replaced stores")
 	}
-	return cmdutil.Render(list, func(e cmdutil.Streams, list []backup.ReplacedStore) error { return printReplaced(e.Out, list) })
+	return cmdutil.Render(list, func(e cmdutil.Streams, list []backup.ReplacedStore) error {
+		return errors.Join(printReplaced(e.Out, list), printMailNotes(e.Err, list))
+	})
 }
 
 func printReplaced(w io.Writer, list []backup.ReplacedStore) error {
@@ -41,6 +44,19 @@ func printReplaced(w io.Writer, list []backup.ReplacedStore) error {
 		return []string{s.Kind, display.Time(s.At), display.Size(s.Bytes), s.Path}
 	})
 }
+
+// printMailNotes names the stores that have left-out mail.
+func printMailNotes(w io.Writer, list []backup.ReplacedStore) error {
+	var lines []string
+	for _, s := range list {
+		if s.LeftOutMail > 0 {
+			lines = append(lines, "keep "+filepath.Base(s.Path)+": "+s.MailNote()+"; restore it to get that mail back")
+		}
+	}
+	return cmdutil.PrintLines(w, lines...)
+}
+
+func hasLeftOutMail(s backup.ReplacedStore) bool { return s.LeftOutMail > 0 }
 
 // noteReplaced follows the list of backups. It uses standard error, because scripts take every
 // row of the output for a backup.
@@ -52,8 +68,12 @@ func noteReplaced(ctx context.Context, e cmdutil.Streams, target *connect.Target
 	if len(list) == 0 {
 		return nil
 	}
-	e.Advise("\nAlso on the store's disk: " + summariseReplaced(list) + ". To free that space: agentmbx relay backups prune --replaced")
-	return printReplaced(e.Err, list)
+	heading := "\nAlso on the store's disk: " + summariseReplaced(list) + "."
+	if !slices.ContainsFunc(list, hasLeftOutMail) {
+		heading += " To free that space: agentmbx relay backups prune --replaced"
+	}
+	e.Advise(heading)
+	return errors.Join(printReplaced(e.Err, list), printMailNotes(e.Err, list))
 }
 
 func summariseReplaced(list []backup.ReplacedStore) string {
@@ -64,9 +84,9 @@ func summariseReplaced(list []backup.ReplacedStore) string {
 	return fmt.Sprintf("%s (%s)", display.Plural(len(list), "replaced store"), display.Size(bytes))
 }
 
-// pruneReplaced removes the replaced stores that exist now. That excludes the copy which opening
-// a stopped store of an older schema is about to save.
-func pruneReplaced(ctx context.Context, e cmdutil.Streams, target *connect.Target, s config.Settings, flags *cmdutil.ActionFlags) (done []backup.Decision, err error) {
+// pruneReplaced removes the selected replaced stores, or else all that exist now. That excludes the
+// copy which opening a stopped store of an older schema is about to save.
+func pruneReplaced(ctx context.Context, e cmdutil.Streams, target *connect.Target, s config.Settings, selected []string, flags *cmdutil.ActionFlags) (done []backup.Decision, err error) {
 	if !target.Remote() && !storage.Locate(s).Shared() {
 		if err := backup.CheckNoRestore(s.StoreDir); err != nil {
 			return nil, errkind.FromRestore(err)
@@ -76,18 +96,21 @@ func pruneReplaced(ctx context.Context, e cmdutil.Streams, target *connect.Targe
 	if err != nil {
 		return nil, err
 	}
-	var names []string // a relay in a container has other paths for the same files
+	if list, err = selectReplaced(list, selected); err != nil {
+		return nil, errkind.FromAdmin(err)
+	}
+	var spare []backup.ReplacedStore
 	for _, replaced := range list {
 		if replaced.IsAt(s.RestoreSource()) {
 			fmt.Fprintf(e.Err, "note: keeping %s while MBX_RELAY_RESTORE_FROM names it\n", cmdutil.Printable(replaced.Path))
 			continue
 		}
-		names = append(names, filepath.Base(replaced.Path))
+		spare = append(spare, replaced)
 	}
 	opened := false
 	err = target.Builder(e).Open(ctx, func(svc admin.API) (err error) {
 		opened = true
-		done, err = confirmAndPrune(ctx, e, svc, names, flags)
+		done, err = confirmAndPrune(ctx, e, svc, spare, flags)
 		return err
 	})
 	if err != nil && !opened && len(list) > 0 {
@@ -96,24 +119,40 @@ func pruneReplaced(ctx context.Context, e cmdutil.Streams, target *connect.Targe
 	return done, err
 }
 
-// confirmAndPrune removes those of the named stores that the relay can spare.
-func confirmAndPrune(ctx context.Context, e cmdutil.Streams, svc admin.API, names []string, flags *cmdutil.ActionFlags) ([]backup.Decision, error) {
-	a := admin.PruneReplacedAction{Action: flags.Action(), Names: names, DryRun: true}
+// selectReplaced returns the stores that have the given file names or paths, or all if there are none.
+func selectReplaced(list []backup.ReplacedStore, names []string) (selected []backup.ReplacedStore, _ error) {
+	if len(names) == 0 {
+		return list, nil
+	}
+	for _, name := range names {
+		i := slices.IndexFunc(list, func(s backup.ReplacedStore) bool { return name == s.Path || name == filepath.Base(s.Path) })
+		if i < 0 {
+			return nil, fmt.Errorf("%w: no replaced store %.100q, so nothing was removed: list them with agentmbx relay backups --replaced", admin.ErrNotFound, name)
+		}
+		selected = append(selected, list[i])
+	}
+	return selected, nil
+}
+
+// confirmAndPrune removes those of the stores that the relay can spare.
+func confirmAndPrune(ctx context.Context, e cmdutil.Streams, svc admin.API, list []backup.ReplacedStore, flags *cmdutil.ActionFlags) ([]backup.Decision, error) {
+	a := admin.PruneReplacedAction{Action: flags.Action(), DryRun: true}
+	for _, s := range list {
+		a.Names = append(a.Names, filepath.Base(s.Path)) // a relay in a container has other paths for the same files
+	}
 	plan, err := svc.PruneReplaced(ctx, a)
 	if err != nil || flags.DryRun || len(backup.RemovedPaths(plan)) == 0 {
 		return plan, err
-	}
-	if !flags.Yes {
-		if err := printPruneOutput(cmdutil.Streams{Out: e.Err, Target: e.Target}, newPruneOutput(plan, true)); err != nil {
-			return nil, err
-		}
 	}
 	a.Names, a.DryRun = nil, false
 	for _, path := range backup.RemovedPaths(plan) {
 		a.Names = append(a.Names, filepath.Base(path))
 	}
 	question := "remove " + display.Plural(len(a.Names), "replaced store") + " for good; a restore or an upgrade cannot be undone without its replaced store"
-	if err := flags.Confirm(e, question); err != nil {
+	if slices.ContainsFunc(list, hasLeftOutMail) {
+		question += ", and the mail that a restore left out may be lost"
+	}
+	if err := confirmRemoval(e, flags, plan, question); err != nil {
 		return nil, err
 	}
 	return svc.PruneReplaced(ctx, a)

@@ -99,7 +99,8 @@ backup and for a copy of the replaced store.`,
 	return c.target.SettingsBuilder(e).Run(func(ctx context.Context, s config.Settings, args []string) error {
 		c.DryRun = c.flags.DryRun
 		c.label = c.relayLabel(s)
-		err := backup.ExplainSpace(c.run(ctx, s, args[0]), s.StoreDir)
+		advisor := &backup.Reclaimer{Folder: &backup.Folder{StoreDir: s.StoreDir}, Source: args[0]}
+		err := advisor.Explain(c.run(ctx, s, args[0]))
 		if errkind.IsSet(err) {
 			return err
 		}
@@ -182,7 +183,7 @@ func (c *restoreCommand) confirmStopped(ctx context.Context, s config.Settings, 
 	}
 	c.Restorer = new(backup.Restorer)
 	preview := c.RestoreOptions
-	preview.DryRun = true
+	preview.DryRun, preview.IsPlan = true, true
 	return storage.Restore(ctx, c.e, s, file, preview, func(plan backup.RestoreReceipt) error {
 		return c.confirmPlan(plan, "replace the store in "+s.StoreDir+", where no relay is running")
 	})

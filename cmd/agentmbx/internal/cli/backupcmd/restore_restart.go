@@ -65,7 +65,7 @@ func (c *restoreCommand) viaSocket(ctx context.Context, s config.Settings, relay
 		}
 	}()
 	if err := stageBackup(file, staging); err != nil {
-		return fmt.Errorf("the relay cannot read %s, so it must be copied into %s: %w", file, s.StoreDir, backup.ExplainSpace(err, s.StoreDir))
+		return fmt.Errorf("the relay cannot read %s, so it must be copied into %s: %w", file, s.StoreDir, err)
 	}
 	return c.viaRelay(ctx, relay, admin.RestoreAction{File: filepath.Join(relayPath, filepath.Base(file)), CopyOf: file})
 }
