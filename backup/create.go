@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -17,7 +16,7 @@ import (
 // Create takes a backup of src, verifies it and returns its manifest. If file is empty,
 // the backup is the next numbered one in the folder. Otherwise file is an absolute
 // path; if it ends in a slash, the backup is named after its time inside that
-// directory.
+// directory. If another relay takes such a name first, the backup gets the next one.
 //
 // Create returns [ErrExists], [ErrNoSpace] or [ErrRefused] if it cannot write the
 // backup, and [ErrBad] if the copy fails verification, which suggests that the store is
@@ -78,6 +77,8 @@ type createJob struct {
 	createdFiles []string // files to remove if the backup fails
 	hasMarker    bool     // this job wrote the pending marker
 	manifest     Manifest
+
+	timeInName time.Time // zero unless the backup is named after its time
 }
 
 // prepareNumbered chooses the number and path of the folder's next backup, and frees space for it.
@@ -100,21 +101,10 @@ func (job *createJob) prepareNumbered(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// The name may be taken within this second: by another relay in the same folder, or by a
-	// backup whose manifest a power cut has lost.
-	for ; ; job.manifest.N++ {
-		job.path = filepath.Join(job.Dir, job.Folder.backupName(job.manifest.At, job.manifest.N))
-		if slices.ContainsFunc(list, func(e Entry) bool { return e.Path == job.path && !e.Receipt.key.IsZero() && e.Receipt.key != job.Key }) {
-			continue
-		}
-		job.plainPath = strings.TrimSuffix(job.path, ".age") + job.partialSuffix()
-		if err := job.sweepBackup(job.path); err != nil { // a run may have been killed in this same second
-			return err
-		}
-		if err := job.checkAbsent(); !errors.Is(err, ErrExists) || job.manifest.N >= maxBackupNumber {
-			return err
-		}
-	}
+	job.path = filepath.Join(job.Dir, job.backupName(job.manifest.At, job.manifest.N))
+	err = job.findFreeName()
+	job.plainPath = strings.TrimSuffix(job.path, ".age") + job.partialSuffix()
+	return err
 }
 
 // prepareNamed checks the destination that the operator chose, and marks the backup as pending.
@@ -123,10 +113,8 @@ func (job *createJob) prepareNamed(ctx context.Context, file string) error {
 		return fmt.Errorf("%w: %s is not an absolute path", ErrRefused, file)
 	}
 	if strings.HasSuffix(file, "/") {
-		file += "relay-" + job.manifest.At.Format("20060102T150405.000Z") + ".db"
-		if job.manifest.Encrypted {
-			file += ".age"
-		}
+		job.timeInName = job.manifest.At
+		file += job.timedBackupName()
 	}
 	job.path = filepath.Clean(file)
 	dir := filepath.Dir(job.path)
@@ -134,11 +122,7 @@ func (job *createJob) prepareNamed(ctx context.Context, file string) error {
 	if err := job.checkPath(); err != nil {
 		return err
 	}
-	// Clean up after a crashed backup to the same file.
-	if err := job.sweepBackup(job.path); err != nil {
-		return err
-	}
-	if err := job.checkAbsent(); err != nil {
+	if err := job.findFreeName(); err != nil {
 		return err
 	}
 	job.plainPath = job.path + job.partialSuffix()
@@ -250,7 +234,9 @@ func (job *createJob) publishFiles() error {
 		return err
 	}
 	job.reachStep("name file")
-	if err := job.renameCreated(job.path+suffix, job.path); err != nil {
+	if err := job.renameCreated(job.path+suffix, job.path); errors.Is(err, ErrExists) {
+		return job.publishUnderNextName(err)
+	} else if err != nil {
 		return err
 	}
 	job.reachStep("sync file")

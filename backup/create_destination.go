@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/agentmbx/agentmbx/relay/safefile"
@@ -109,4 +110,70 @@ func (job *createJob) checkAbsent() error {
 		}
 	}
 	return nil
+}
+
+// timedBackupName returns the name of a backup in a folder that the operator named.
+func (job *createJob) timedBackupName() string {
+	name := "relay-" + job.timeInName.Format("20060102T150405.000Z") + ".db"
+	if job.manifest.Encrypted {
+		name += ".age"
+	}
+	return name
+}
+
+// advanceName sets job.path to the name with the next number or millisecond. It returns false if
+// there is none, as when the operator chose the name.
+func (job *createJob) advanceName() bool {
+	switch {
+	case job.manifest.N > 0 && job.manifest.N < maxBackupNumber:
+		job.manifest.N++
+		job.path = filepath.Join(job.Dir, job.backupName(job.manifest.At, job.manifest.N))
+	case !job.timeInName.IsZero():
+		job.timeInName = job.timeInName.Add(time.Millisecond)
+		job.path = filepath.Join(filepath.Dir(job.path), job.timedBackupName())
+	default:
+		return false
+	}
+	return true
+}
+
+// findFreeName advances job.path while it is taken: by another relay in the same folder, or by
+// a backup whose manifest a power cut has lost.
+func (job *createJob) findFreeName() error {
+	for {
+		if err := job.sweepBackup(job.path); err != nil { // a run with this name may have been killed
+			return err
+		}
+		if err := job.checkAbsent(); !errors.Is(err, ErrExists) || !job.advanceName() {
+			return err
+		}
+	}
+}
+
+// publishUnderNextName finishes a backup whose name was taken while it was being written. It
+// returns taken if the backup can have no other name.
+func (job *createJob) publishUnderNextName(taken error) error {
+	former, suffix := job.path, job.partialSuffix()
+	if !job.advanceName() {
+		return taken
+	}
+	// The manifest goes first, or a sweep would attach it to the other relay's backup.
+	if err := job.removeFile(former + manifestSuffix + suffix); err != nil {
+		return err
+	}
+	if err := safefile.Sync(filepath.Dir(former)); err != nil {
+		return err
+	}
+	if err := job.findFreeName(); err != nil {
+		return err
+	}
+	if err := job.renameCreated(former+suffix, job.path+suffix); err != nil {
+		return err
+	}
+	if job.hasMarker {
+		job.writeMarker()
+	}
+	job.manifest.File = job.path
+	job.manifest.Restore = RestoreCommand(job.path, job.StoreDir, job.manifest.Encrypted)
+	return job.publishFiles()
 }

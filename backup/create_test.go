@@ -159,7 +159,7 @@ func TestCreateFails(t *testing.T) {
 		}
 	}
 	// Fail each step after the copy by putting a folder at the path that it needs.
-	for _, obstacle := range []string{".json", ".json" + f.partialSuffix(), ""} {
+	for _, obstacle := range []string{".json", ".json" + f.partialSuffix()} {
 		path := filepath.Join(f.Dir, f.backupName(day0, 2))
 		f.onStep = func(step string) {
 			if step == "verify" {

@@ -58,17 +58,21 @@ func writeNew(path string, b []byte) error {
 }
 
 // renameNoReplace renames a file unless the new name exists. It uses a hard link, which
-// cannot overwrite a file, and falls back to a check and a rename on file systems without
+// cannot overwrite a file, and falls back to renameExclusive on file systems without
 // links. named reports whether the new name was created, even if err is not nil.
 func renameNoReplace(from, to string, remove func(string) error) (named bool, err error) {
 	err = os.Link(from, to)
 	if err == nil {
 		return true, remove(from)
 	}
-	if _, statErr := os.Lstat(to); errors.Is(err, fs.ErrExist) || !errors.Is(statErr, fs.ErrNotExist) {
+	if _, statErr := os.Lstat(to); !errors.Is(statErr, fs.ErrNotExist) {
+		err = fs.ErrExist
+	} else if !errors.Is(err, fs.ErrExist) {
+		err = renameExclusive(from, to)
+	}
+	if errors.Is(err, fs.ErrExist) {
 		return false, fmt.Errorf("%w: %s: another process created it during the backup; choose another name", ErrExists, to)
 	}
-	err = os.Rename(from, to)
 	return err == nil, err
 }
 

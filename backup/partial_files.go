@@ -1,8 +1,10 @@
 package backup
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -86,15 +88,34 @@ func (f *Folder) sweepBackup(path string) error {
 			return err
 		}
 		r, err := parseManifest(b)
-		backup, statErr := os.Lstat(path)
-		if err == nil && statErr == nil && backup.Mode().IsRegular() && backup.Size() == r.Bytes && r.key == f.Key && filepath.Base(r.File) == filepath.Base(path) {
+		complete := false
+		if err == nil {
+			if complete, err = f.hasFinalName(r, path); err != nil {
+				return err
+			}
+		}
+		if complete {
 			f.logger().Info("an interrupted backup is complete; keeping it", "file", path)
 			if _, err := renameNoReplace(aside, manifestPath, f.removeFile); err != nil && !errors.Is(err, ErrExists) {
 				return err
 			}
 		}
 	}
-	return errors.Join(f.removeOwnFile(path+f.partialSuffix()), f.removeOwnFile(aside))
+	return errors.Join(f.removeOwnFile(aside), f.removeOwnFile(path+f.partialSuffix()))
+}
+
+// hasFinalName reports whether the file at path is this relay's interrupted backup, which m describes.
+func (f *Folder) hasFinalName(m Manifest, path string) (bool, error) {
+	st, err := os.Lstat(path)
+	if err != nil || !st.Mode().IsRegular() || st.Size() != m.Bytes || m.key != f.Key || filepath.Base(m.File) != filepath.Base(path) {
+		return false, nil
+	}
+	if _, err := os.Lstat(path + f.partialSuffix()); errors.Is(err, fs.ErrNotExist) {
+		return true, nil
+	}
+	// The backup still has its temporary name, so another relay may have taken the final one.
+	sum, err := hashFile(context.Background(), path, io.Discard, func(int64, int64) {})
+	return err == nil && sum.hex() == m.SHA256, err
 }
 
 // removeOwnFile removes path if it is a regular file that this process could have created.
