@@ -207,7 +207,13 @@ func (b *bucket) checkUpload(encrypted bool) error {
 	case b.Key.IsZero():
 		return fmt.Errorf("%w: uploads require the relay's key: put relay.key back or set MBX_RELAY_KEY", errkind.ErrRefused)
 	case !encrypted && !b.AllowUnencrypted:
-		return fmt.Errorf("%w: %s requires encryption: set MBX_BACKUP_AGE_RECIPIENT, or name a FILE for an unencrypted backup", errkind.ErrRefused, b.Bucket.URL())
+		fix := "set MBX_BACKUP_AGE_RECIPIENT"
+		if len(b.Folder.Recipients) > 0 {
+			fix = "omit --plain"
+		}
+		// A remote command downloads a regular backup, which is uploaded too.
+		return fmt.Errorf("%w: %s requires encryption: %s; for an unencrypted copy, run agentmbx relay backup FILE --plain on the relay's machine",
+			errkind.ErrRefused, b.Bucket.URL(), fix)
 	}
 	return b.Bucket.Client().Err()
 }

@@ -49,7 +49,8 @@ func TestBucketCommands(t *testing.T) {
 			t.Errorf("%s is not encrypted", key)
 		}
 	}
-	r.run("backup", "--plain").want(t, 3, "requires encryption")
+	r.run("backup", "--plain").want(t, 3, "requires encryption: omit --plain; for an unencrypted copy, run agentmbx relay backup FILE --plain on the relay's machine")
+	r.run("backup", filepath.Join(t.TempDir(), "plain.db"), "--plain").want(t, 0, "")
 	r.run("backup", bucketURL).want(t, 2, "MBX_BACKUP_URL")
 	r.run("verify", newest.Offsite).want(t, 0, "a good backup")
 	r.run("verify", bucketURL+"/relay-20200101T000000Z-000001.db.age").want(t, 4, "there is no")
