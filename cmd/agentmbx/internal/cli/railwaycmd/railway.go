@@ -300,6 +300,9 @@ func keyFileError(file string, err error) error {
 	return errkind.NotFound(fmt.Errorf("%s %s: pass the relay's key file with --key, or generate a key for a new relay: (umask 077; set -C; agentmbx relay keygen > %s)", file, why, file))
 }
 
+// maxAlignedValue keeps a post-quantum recipient, which must be printed whole, from widening the other rows.
+const maxAlignedValue = 200
+
 func printVars(e cmdutil.Streams, list []railway.Var) error {
 	w := cmdutil.NewTable(e.Out)
 	for _, v := range list {
@@ -307,7 +310,11 @@ func printVars(e cmdutil.Streams, list []railway.Var) error {
 		if v.File != "" {
 			value = "the contents of " + v.File
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\n", v.Name, cmdutil.Printable(value), v.Why)
+		separator := "\t"
+		if len(value) > maxAlignedValue {
+			separator = "  "
+		}
+		fmt.Fprintf(w, "%s\t%s%s%s\n", v.Name, cmdutil.Printable(value), separator, v.Why)
 	}
 	return w.Flush()
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 // NewConfig returns "relay config".
@@ -41,7 +42,9 @@ func newConfigShow(e cmdutil.Streams) *cobra.Command {
 and the settings file. A running relay may have been started with others.
 
 For a remote relay, print the settings that it is running with. That requires a token
-with full access.`,
+with full access.
+
+Only --json shows a post-quantum age recipient in full.`,
 		Example: `  agentmbx relay config show --only-set
   agentmbx relay config show --context prod
   agentmbx relay config show --store-dir ./data --json`,
@@ -86,9 +89,13 @@ func showRemoteSettings(cmd *cobra.Command, target *connect.Target, show func([]
 	return show(list)
 }
 
+// postQuantumRecipient matches a key of about 2,000 characters, which would widen every row of a table.
+var postQuantumRecipient = lazyregexp.New(`(?i)(age1pq1\w{16})\w{1000,}(\w{8})`)
+
 func printSettings(e cmdutil.Streams, list []config.Effective) error {
 	return cmdutil.PrintTable(e.Out, "SETTING\tVALUE\tSOURCE", list, func(v config.Effective) []string {
-		return []string{v.Key, cmp.Or(v.Value, "-"), v.SourceText()}
+		value := postQuantumRecipient().ReplaceAllString(v.Value, "$1…$2")
+		return []string{v.Key, cmp.Or(value, "-"), v.SourceText()}
 	})
 }
 

@@ -1,17 +1,19 @@
 package relaycmd
 
 import (
+	"errors"
 	"fmt"
 
 	"filippo.io/age"
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func NewKeygen(e cmdutil.Streams) *cobra.Command {
-	var forBackups bool
+	var forBackups, postQuantum bool
 	cmd := &cobra.Command{
 		Use:   "keygen",
 		Short: "Generate a relay key, or an age key for backups",
@@ -22,30 +24,53 @@ With --age, generate a key that encrypts backups. The identity goes to stdout, f
 MBX_BACKUP_AGE_IDENTITY. To keep the identity off the relay, set MBX_BACKUP_AGE_RECIPIENT
 to the recipient instead, which goes to stderr.
 
+Add --post-quantum for an age key that also resists quantum computers. Its recipient has
+about 2,000 characters, and cannot be combined with classic ones.
+
 Nothing is stored. Keep both keys outside the relay's volume: a restore needs them.
 In the examples, "set -C" stops the shell from overwriting an existing key file.`,
 		Example: `  (umask 077; set -C; agentmbx relay keygen > relay.key)
-  (umask 077; set -C; agentmbx relay keygen --age > backup.key)`,
+  (umask 077; set -C; agentmbx relay keygen --age > backup.key)
+  (umask 077; set -C; agentmbx relay keygen --age --post-quantum > backup.key)`,
 		RunE: func(*cobra.Command, []string) error {
 			if forBackups {
-				return runAgeKeygen(e)
+				return runAgeKeygen(e, postQuantum)
+			}
+			if postQuantum {
+				return errkind.Usage(errors.New("--post-quantum applies only to age keys: add --age"))
 			}
 			return runKeygen(e)
 		},
 	}
 	cmd.Flags().BoolVar(&forBackups, "age", false, "generate an age key for backups instead")
+	cmd.Flags().BoolVar(&postQuantum, "post-quantum", false, "with --age: generate a post-quantum key")
 	return cmd
 }
 
-func runAgeKeygen(e cmdutil.Streams) error {
+func generateAgeKey(postQuantum bool) (identity, recipient fmt.Stringer, err error) {
+	if postQuantum {
+		id, err := age.GenerateHybridIdentity()
+		if err != nil {
+			return nil, nil, err
+		}
+		return id, id.Recipient(), nil
+	}
 	id, err := age.GenerateX25519Identity()
+	if err != nil {
+		return nil, nil, err
+	}
+	return id, id.Recipient(), nil
+}
+
+func runAgeKeygen(e cmdutil.Streams, postQuantum bool) error {
+	id, recipient, err := generateAgeKey(postQuantum)
 	if err != nil {
 		return fmt.Errorf("generate an age key: %w", err)
 	}
 	if _, err := fmt.Fprintln(e.Out, id); err != nil {
 		return fmt.Errorf("print the age key: %w", err)
 	}
-	_, err = fmt.Fprintln(e.Err, "recipient:", id.Recipient())
+	_, err = fmt.Fprintln(e.Err, "recipient:", recipient)
 	return err
 }
 
