@@ -44,6 +44,9 @@ func (l *Local) checkRehearsal() health.Condition {
 
 // checkIdentity reads the identity's file only in a thorough survey of a serving relay.
 func (s *survey) checkIdentity() {
+	mixed := health.BackupMixedAgeKeys.If(s.l.o.MixedAgeKeys)
+	mixed.NoAlert = true
+	s.add(mixed)
 	if s.thorough {
 		s.add(s.l.backups.CheckIdentity(s.l.serving.Load()))
 	} else {

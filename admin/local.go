@@ -42,6 +42,9 @@ type Options struct {
 	IdentityFile string
 	// Identities are used if IdentityFile is empty.
 	Identities []age.Identity
+	// MixedAgeKeys is set if the recipients were derived from the post-quantum identities,
+	// and leave out classic ones. It raises a notice.
+	MixedAgeKeys bool
 	// AllowUnencrypted permits backups without recipients in a bucket, or of a store
 	// whose backups were encrypted.
 	AllowUnencrypted bool

@@ -37,7 +37,7 @@ func ParseRecipients(s string) ([]age.Recipient, error) {
 	}
 	if len(list) > 1 { // age refuses to mix post-quantum recipients with weaker ones
 		if _, err := age.Encrypt(io.Discard, list...); err != nil {
-			return nil, errors.New("these age recipients cannot be used together: post-quantum recipients cannot be mixed with others")
+			return nil, fmt.Errorf("these age recipients cannot be used together: %w; keep only one kind", err)
 		}
 	}
 	return list, nil

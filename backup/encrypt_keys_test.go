@@ -28,7 +28,7 @@ func TestParseRecipients(t *testing.T) {
 		{a.Recipient().String(), 1, ""},
 		{a.Recipient().String() + ", " + b.Recipient().String() + "\n", 2, ""},
 		{pq.Recipient().String(), 1, ""},
-		{pq.Recipient().String() + " " + a.Recipient().String(), 0, "cannot be used together"},
+		{pq.Recipient().String() + " " + a.Recipient().String(), 0, "cannot be used together: incompatible recipients"},
 		{a.String(), 0, "is a secret key"},
 		{strings.ToLower(a.String()), 0, "is a secret key"},
 		{a.Recipient().String()[:30], 0, "recipient 1 is invalid"},

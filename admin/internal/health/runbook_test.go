@@ -40,7 +40,7 @@ func TestRunbookIsFresh(t *testing.T) {
 			id = fmt.Sprintf("[%s](%s)", id, strings.NewReplacer("docs/troubleshoot/", "", "docs/", "../").Replace(k.Docs))
 		}
 		alert := "`" + k.Alert + "`"
-		if k == AlertUnconfirmed || k == BackupsNeverPruned {
+		if k == AlertUnconfirmed || k == BackupsNeverPruned || k == BackupMixedAgeKeys {
 			alert = "none"
 		}
 		table += fmt.Sprintf("| %s (%s) | %s | %s | %s |\n", id, k.Severity, markdown(k.Summary), markdown(k.Next), alert)

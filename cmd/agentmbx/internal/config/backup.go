@@ -127,9 +127,19 @@ func (r *Reader) deriveRecipient(s *Settings) {
 	}
 	// age cannot encrypt to both kinds at once.
 	s.AgeRecipient = cmp.Or(strings.Join(postQuantum, ","), strings.Join(classic, ","))
+	s.MixedAgeKeys = len(postQuantum) > 0 && len(classic) > 0
 	if s.AgeRecipient != "" {
 		r.sources[key] = source{kind: "default", name: "(from the age identity)"}
 	}
+}
+
+// ageKeyWarnings says which identities deriveRecipient has left out.
+func (s Settings) ageKeyWarnings() []string {
+	if !s.MixedAgeKeys {
+		return nil
+	}
+	return []string{"the age identities mix classic and post-quantum keys, so only the post-quantum ones decrypt new backups: " +
+		"keep a copy of both kinds, and set MBX_BACKUP_AGE_RECIPIENT to choose one"}
 }
 
 // Bucket returns the location in BackupURL, and false if there is none.

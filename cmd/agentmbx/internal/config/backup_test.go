@@ -3,7 +3,43 @@ package config
 import (
 	"strings"
 	"testing"
+
+	"filippo.io/age"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
+
+func TestMixedAgeKeys(t *testing.T) {
+	classic, hybrid := testkit.Must(age.GenerateX25519Identity()), testkit.Must(age.GenerateHybridIdentity())
+	const identity, recipient = "MBX_BACKUP_AGE_IDENTITY", "MBX_BACKUP_AGE_RECIPIENT"
+	both := classic.String() + "\n" + hybrid.String()
+	type env = map[string]string
+	for name, tt := range map[string]struct {
+		env   env
+		warns bool
+	}{
+		"both kinds":    {env{identity: both}, true},
+		"classic":       {env{identity: classic.String()}, false},
+		"post-quantum":  {env{identity: hybrid.String()}, false},
+		"recipient set": {env{identity: both, recipient: classic.Recipient().String()}, false},
+		"unencrypted":   {env{identity: both, "MBX_BACKUP_ALLOW_UNENCRYPTED": "true"}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			got := strings.Join(new(Reader).Warnings(mustRead(t, settingsCase{env: tt.env})), "\n")
+			if (got != "") != tt.warns || strings.Contains(got, "AGE-SECRET") {
+				t.Errorf("got the warning %q; want one: %t, and no key", got, tt.warns)
+			}
+		})
+	}
+	_, _, err := settingsCase{env: env{recipient: classic.Recipient().String() + "," + hybrid.Recipient().String()}}.read(t)
+	wantUsage(t, err, "can't mix post-quantum and classic recipients")
+
+	_, _, err = settingsCase{env: env{recipient: hybrid.String()}}.read(t)
+	wantUsage(t, err, "is a secret key")
+	if strings.Contains(err.Error(), "AGE-SECRET") {
+		t.Error("the error shows the key")
+	}
+}
 
 func TestWaitingMail(t *testing.T) {
 	const bucket, appendOnly = "backup:\n  url: s3://bucket/relay\n", "  append_only: true\n"

@@ -40,6 +40,7 @@ type Settings struct {
 	RecordedSchedule              string // the relay's Retention.Schedule, in a command
 	AgeRecipient                  string
 	AgeIdentity, AgeIdentityFile  string
+	MixedAgeKeys                  bool // AgeRecipient is derived, and leaves out the classic identities
 	AllowUnencrypted              bool
 	WaitingMail                   string // "on", "off" or "auto"; see CopiesMail
 	BackupURL                     string // "" keeps backups only in BackupDir

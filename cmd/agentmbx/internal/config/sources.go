@@ -40,7 +40,7 @@ func (r *Reader) overrideWarnings() (warnings []string) {
 // Warnings returns a warning for each overridden value, and for each setting in s that has no effect
 // or deletes after a suspiciously short time.
 func (r *Reader) Warnings(s Settings) []string {
-	warnings := append(r.overrideWarnings(), s.waitingMailWarnings()...)
+	warnings := slices.Concat(r.overrideWarnings(), s.waitingMailWarnings(), s.ageKeyWarnings())
 	for _, st := range s.Table() {
 		age, isDuration := st.value.(field[time.Duration])
 		if !isDuration || !age.form.deletes {

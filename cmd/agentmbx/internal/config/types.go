@@ -257,8 +257,8 @@ func schedule(to *string) value {
 
 func recipients(to *string) value {
 	return field[string]{to, form{expected: "age recipients (age1…), separated by commas", list: true}, func(s string) (string, error) {
-		_, err := backup.ParseRecipients(s)
-		return s, validIf(err == nil)
+		_, err := backup.ParseRecipients(s) // its errors never quote the value
+		return s, err
 	}}
 }
 

@@ -94,7 +94,7 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 	o.AllowUnencrypted, o.ReplicaName = s.AllowUnencrypted, serve.replicaName
 	o.EvidenceProblem = evidenceFileProblem(setting, st, s.StoreDir)
 	o.AgreedSettings, o.Probes, o.Faults = serve.agreedSettings, serve.probes, serve.faults
-	o.RestoreIfEmpty = s.RestoreIfEmpty
+	o.RestoreIfEmpty, o.MixedAgeKeys = s.RestoreIfEmpty, s.MixedAgeKeys
 	o.DatabaseDigest = postgres.URLDigest(s.DatabaseURL)
 	o.PublicURL, o.CheckPublicURL, o.InviteLinks = s.PublicURL, s.CheckPublicURL, s.InviteLinks
 	if s.AgeIdentityFile == "" { // an identity file is read only when needed
