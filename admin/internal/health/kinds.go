@@ -166,7 +166,7 @@ var (
 		Summary: "backups are refused, because they would not be encrypted", Next: "set MBX_BACKUP_AGE_RECIPIENT", Docs: "docs/operate/backups.md#encrypt-backups"})
 	BackupMixedAgeKeys = declare(Kind{ID: "backup-mixed-age-keys", Severity: Notice, Private: true,
 		Summary: "the age identities mix classic and post-quantum keys, so only the post-quantum ones decrypt new backups",
-		Next:    "keep a copy of both kinds, and set MBX_BACKUP_AGE_RECIPIENT to choose one", Docs: "docs/operate/backups.md#post-quantum-keys"})
+		Next:    "keep a copy of both kinds, choose one with MBX_BACKUP_AGE_RECIPIENT, and restart", Docs: "docs/operate/backups.md#post-quantum-keys"})
 	BackupRecipientChanged = declare(Kind{ID: "backup-recipient-changed", Severity: Warning, Shared: true, Private: true, AlertAfter: time.Hour,
 		Summary: "the age recipient has changed, so the current identity may decrypt no backup", Next: "keep the earlier identity until the next backup, or run agentmbx relay backup",
 		Docs: "docs/operate/offsite.md#check-that-it-could-recover"})
