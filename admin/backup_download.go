@@ -95,5 +95,9 @@ func (l *Local) DownloadBackup(ctx context.Context, a DownloadAction, w io.Write
 		// Continue, because the operator needs a backup most when the store is full or damaged.
 		l.log.Error("cannot record the download in the relay log; downloading anyway", "actor", a.Actor, "file", e.Path, "err", err)
 	}
+	// Only a verified backup is known to have the size in its manifest.
+	if response, ok := w.(interface{ SetLength(int64) }); ok && e.Verified {
+		response.SetLength(e.Receipt.Bytes - a.Offset)
+	}
 	return l.backups.Download(ctx, e.Path, a.Offset, w)
 }

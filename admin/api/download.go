@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strconv"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/backup"
 )
 
 // downloadPath is not among the routes, because its response is not JSON.
@@ -26,6 +28,9 @@ func (h *handler) serveDownload(w http.ResponseWriter, r *http.Request) {
 	err := h.service.DownloadBackup(r.Context(), a, out)
 	if err != nil && out.began {
 		h.log.Warn("backup download failed; the client must download it again", "err", err)
+		if errors.Is(err, backup.ErrBad) { // with the last bytes, the client finds the damage itself
+			_ = http.NewResponseController(w).Flush() // fails only if the client has gone
+		}
 		panic(http.ErrAbortHandler) // so that the client does not accept a partial file
 	}
 	if err != nil {
@@ -38,8 +43,13 @@ type downloadWriter struct {
 	ctx     context.Context
 	w       http.ResponseWriter
 	timeout time.Duration
+	length  int64 // 0 if unknown
 	began   bool
 }
+
+// SetLength lets clients and proxies notice a response that ends early. admin.Local calls it
+// before the first Write.
+func (d *downloadWriter) SetLength(n int64) { d.length = n }
 
 func (d *downloadWriter) Write(p []byte) (int, error) {
 	if d.ctx.Err() != nil {
@@ -49,6 +59,9 @@ func (d *downloadWriter) Write(p []byte) (int, error) {
 		d.began = true
 		d.w.Header().Set("Content-Type", "application/octet-stream")
 		d.w.Header().Set("Cache-Control", "no-store")
+		if d.length > 0 {
+			d.w.Header().Set("Content-Length", strconv.FormatInt(d.length, 10))
+		}
 	}
 	// A full socket buffer can block a write for minutes on a slow link.
 	_ = http.NewResponseController(d.w).SetWriteDeadline(time.Now().Add(10 * d.timeout))

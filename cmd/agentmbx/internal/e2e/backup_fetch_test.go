@@ -96,11 +96,13 @@ func TestFetchBackup(t *testing.T) {
 	}
 	wantCopies(6)
 
-	wrongBytes := func(w http.ResponseWriter, _ *http.Request, _ http.Handler) { _, _ = io.WriteString(w, "wrong") }
+	wrongBytes := func(w http.ResponseWriter, q *http.Request, next http.Handler) {
+		_, _ = w.Write(make([]byte, relayResponse(q, next).Body.Len()))
+	}
 	r.remote("backup", dir, "--url", r.proxy(wrongBytes)).want(t, 5, "does not match")
-	r.remote("backup", dir, "--url", r.proxy(func(w http.ResponseWriter, q *http.Request, _ http.Handler) {
+	r.remote("backup", dir, "--url", r.proxy(func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
 		w.Header().Set("Content-Length", "100")
-		wrongBytes(w, q, nil)
+		_, _ = io.WriteString(w, "short")
 	})).want(t, 1, "did not finish")
 	wantCopies(6)
 

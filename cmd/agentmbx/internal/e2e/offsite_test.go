@@ -209,12 +209,8 @@ func TestDownloadBackup(t *testing.T) {
 	r.run("log", "--op", "backup-download", "--json").want(t, 0, "tcp:127.0.0.1")
 
 	r.flipBit(key)
-	// The relay aborts its response. If that cuts off the last bytes, the client fetches them and finds the damage itself.
-	if got := download(full, m.Offsite, "a"); got.code == 5 {
-		got.want(t, 5, "its SHA-256 does not match its manifest")
-	} else {
-		got.want(t, 1, "did not finish")
-	}
+	download(full, m.Offsite, "a").want(t, 5, "its SHA-256 does not match its manifest")
+	r.run("admin", "backups", "download", m.Offsite, dir+"/a").want(t, 5, "its SHA-256 does not match its manifest")
 	if files, _ := os.ReadDir(dir); len(files) != 4 {
 		t.Errorf("got %v; want two backups and their manifests", files)
 	}

@@ -105,33 +105,61 @@ func Download(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.Dow
 		switch {
 		case out.err != nil:
 			return fmt.Errorf("save the backup on this machine: %w", out.err)
-		case err != nil && out.done > 0:
-			return fmt.Errorf("the download did not finish: %w; if it fails again, run agentmbx relay admin backups verify %s", err, a.Name)
+		case err != nil && (out.done > 0 || errors.Is(err, errEndedEarly)):
+			return explainUnfinished(ctx, svc, a.Name, err)
 		}
 		return err
 	})
 }
 
-// leastProgress is what an interrupted request must have downloaded to start the count of failures again.
+// explainUnfinished returns the error of a download that began and then stopped with err. A file
+// that is too short ends as a response that a proxy has cut does, so the relay's list decides.
+func explainUnfinished(ctx context.Context, svc admin.API, name string, err error) error {
+	if admin.Kind(err) == "" && ctx.Err() == nil {
+		list, listErr := svc.Backups(ctx)
+		if listErr != nil {
+			err = fmt.Errorf("%w; the relay's backups cannot be listed either: %v", err, listErr)
+		}
+		for _, e := range list {
+			if e.Path == name && e.Ours && !e.Verified {
+				return fmt.Errorf("%s: %w: %s (%v); use a different backup", name, backup.ErrBad, e.Problem, err)
+			}
+		}
+	}
+	return fmt.Errorf("the download did not finish: %w; if it fails again, run agentmbx relay admin backups verify %s", err, name)
+}
+
+// errEndedEarly means that a response seemed complete, but lacked the end of the backup.
+var errEndedEarly = errors.New("the response ended early")
+
+// leastProgress is how much more must have been downloaded to start the count of failures again.
 const leastProgress = 64 << 10
 
 // downloadAll continues a download that a remote relay's proxy or the network has interrupted.
+// It goes by the manifest's size, because a response need not have a length. It returns nil once
+// that many bytes have arrived, and the caller checks them.
 func downloadAll(ctx context.Context, svc admin.API, a admin.DownloadAction, out *progressWriter) error {
 	var interruption error
+	var countedFrom int64 // out.done when the count of failures began
 	for failures := 1; ; failures++ {
 		a.Offset = out.done
 		err := svc.DownloadBackup(ctx, a, out)
+		if err == nil {
+			err = fmt.Errorf("%w, after %d of %d bytes", errEndedEarly, out.done, out.total)
+		}
 		switch {
-		case err == nil, out.err != nil, out.done >= out.total:
-			return err
+		case out.err != nil:
+			return out.err
+		case out.done > 0 && out.done >= out.total:
+			return nil
 		case a.Offset > 0 && errors.Is(err, admin.ErrBadRequest): // an older relay takes no offset
 			return interruption
 		case a.Offset > 0 && errors.Is(err, admin.ErrNotFound): // another replica may have responded
 		default:
 			interruption = err
 		}
-		if out.done-a.Offset >= leastProgress {
-			failures = 1
+		if out.done-countedFrom >= leastProgress {
+			failures, countedFrom = 1, out.done
 		}
 		if !connect.AwaitRetry(ctx, svc, interruption, failures) {
 			return err
