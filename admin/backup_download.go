@@ -22,11 +22,14 @@ type DownloadAction struct {
 	RefusePlain bool `json:"refuse_plain,omitempty"`
 }
 
+const opDownload = "backup-download"
+
 // downloadLogEntry is the relay log entry of a download.
 type downloadLogEntry struct {
 	logHeader
 	File   string `json:"file"`
 	Offset int64  `json:"offset,omitempty"`
+	Bytes  int64  `json:"bytes"` // the backup's size; releases before 0.12.0 omit it
 }
 
 // FindBackup returns the entry that has name as its path, URL or file name. It prefers a
@@ -91,7 +94,8 @@ func (l *Local) DownloadBackup(ctx context.Context, a DownloadAction, w io.Write
 	if a.RefusePlain && !e.Receipt.Encrypted && len(l.o.Backups.Recipients) > 0 {
 		return fmt.Errorf("%w: %s is not encrypted, unlike this relay's regular backups, so its download requires full access", ErrRefused, filepath.Base(e.Path))
 	}
-	if err := l.appendLog(ctx, "backup-download", downloadLogEntry{newLogHeader("backup-download", l.now(), a.Action), e.Path, a.Offset}); err != nil {
+	entry := downloadLogEntry{newLogHeader(opDownload, l.now(), a.Action), e.Path, a.Offset, e.Receipt.Bytes}
+	if err := l.appendLog(ctx, opDownload, entry); err != nil {
 		// Continue, because the operator needs a backup most when the store is full or damaged.
 		l.log.Error("cannot record the download in the relay log; downloading anyway", "actor", a.Actor, "file", e.Path, "err", err)
 	}
@@ -99,5 +103,11 @@ func (l *Local) DownloadBackup(ctx context.Context, a DownloadAction, w io.Write
 	if response, ok := w.(interface{ SetLength(int64) }); ok && e.Verified {
 		response.SetLength(e.Receipt.Bytes - a.Offset)
 	}
-	return l.backups.Download(ctx, e.Path, a.Offset, w)
+	if err := l.backups.Download(ctx, e.Path, a.Offset, w); err != nil || !e.Verified {
+		return err
+	}
+	if err := l.recordDownload(ctx); err != nil {
+		l.log.Error("cannot record that the download has finished", "actor", a.Actor, "file", e.Path, "err", err)
+	}
+	return nil
 }

@@ -48,6 +48,8 @@ func (l *Local) Acknowledge(ctx context.Context, a AcknowledgeAction) (Acknowled
 		return l.dismissKeptMail(ctx, a)
 	case kind == health.BackupsStopped:
 		return l.dismissStoppedBackups(ctx, a)
+	case kind == health.DownloadsStopped:
+		return l.dismissStoppedDownloads(ctx, a)
 	case kind == health.MailExpiring:
 		return l.acknowledgeExpiry(ctx, a)
 	case kind != health.RecoveryDegraded:

@@ -164,7 +164,7 @@ func (s *survey) checkStore(r store.Reader) error {
 	}
 	for _, check := range []func(store.Reader) error{
 		s.checkOrigin, s.checkRecovery, s.checkRecoverable, s.checkAuthority, s.checkDeliveries, s.checkReplicas, s.checkQueues, s.checkSweep, s.checkNotices,
-		s.checkTokens, s.checkBackupRhythm,
+		s.checkTokens, s.checkBackupRhythm, s.checkDownloadRhythm,
 	} {
 		if err := check(r); err != nil {
 			return err

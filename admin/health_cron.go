@@ -125,14 +125,10 @@ func readBackupTimes(r store.Reader) (times []time.Time, _ error) {
 // allows for one missed run. The usual interval is the second longest, so that a single outage
 // does not count.
 func longestPause(times []time.Time) time.Duration {
-	var intervals []time.Duration
-	for i := 1; i < len(times); i++ {
-		intervals = append(intervals, times[i].Sub(times[i-1]))
-	}
+	intervals := sortedIntervals(times)
 	if len(intervals) < 2 {
 		return longestRoutine
 	}
-	slices.Sort(intervals)
 	usual := intervals[len(intervals)-2]
 	if usual < shortestRhythm && len(times) < rhythmBackups {
 		return longestRoutine
@@ -140,23 +136,41 @@ func longestPause(times []time.Time) time.Duration {
 	return max(2*usual+overdueAfter, overdueAge)
 }
 
+// sortedIntervals returns the intervals between consecutive times, shortest first.
+func sortedIntervals(times []time.Time) (intervals []time.Duration) {
+	for i := 1; i < len(times); i++ {
+		intervals = append(intervals, times[i].Sub(times[i-1]))
+	}
+	slices.Sort(intervals)
+	return intervals
+}
+
 // dismissStoppedBackups ends the condition BackupsStopped, until backups resume and stop again.
 func (l *Local) dismissStoppedBackups(ctx context.Context, a AcknowledgeAction) (AcknowledgeResult, error) {
-	result := AcknowledgeResult{DryRun: a.DryRun}
-	err := l.applyLogged(ctx, opAcknowledge, a.Action, a.DryRun, func(tx store.Tx, _ time.Time, h logHeader) (any, error) {
+	return l.dismiss(ctx, a, func(tx store.Tx) (health.Condition, error) {
 		c, last, err := l.findStoppedBackups(tx)
 		if err != nil {
-			return nil, err
+			return c, err
 		}
 		if !c.Active() {
-			return nil, fmt.Errorf("%w: the running relay does not report that its backups have stopped", ErrNotFound)
+			return c, fmt.Errorf("%w: the running relay does not report that its backups have stopped", ErrNotFound)
+		}
+		return c, storeio.SetStateJSON(tx, store.StateBackupsStopped, last)
+	})
+}
+
+// dismiss logs an acknowledgement in one transaction with end, which ends a condition and returns
+// it as it was.
+func (l *Local) dismiss(ctx context.Context, a AcknowledgeAction, end func(store.Tx) (health.Condition, error)) (AcknowledgeResult, error) {
+	result := AcknowledgeResult{DryRun: a.DryRun}
+	err := l.applyLogged(ctx, opAcknowledge, a.Action, a.DryRun, func(tx store.Tx, _ time.Time, h logHeader) (any, error) {
+		c, err := end(tx)
+		if err != nil {
+			return nil, err
 		}
 		result.Condition = l.exportCondition(c)
 		epochs, err := acknowledgedEpochs(tx) // repeated, because only the latest entries are read
-		if err != nil {
-			return nil, err
-		}
-		return acknowledgeLogEntry{h, a.ID, epochs}, storeio.SetStateJSON(tx, store.StateBackupsStopped, last)
+		return acknowledgeLogEntry{h, a.ID, epochs}, err
 	})
 	if err != nil {
 		return AcknowledgeResult{}, err

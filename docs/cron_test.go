@@ -31,6 +31,11 @@ fails() {
 	if mail=$(cron "$1"); then exit 1; fi
 	[[ $mail == *"agentmbx: "* ]] || exit 1
 }
+age_copies() { # MINUTES
+	at=$(($(date +%s) - $1 * 60))
+	touch -t "$(date -d "@$at" +%Y%m%d%H%M 2>/dev/null || date -r "$at" +%Y%m%d%H%M)" ~/relay-backups/*
+}
+want_copies() { [ "$(ls -A ~/relay-backups | wc -l)" -eq $(($1 * 2)) ]; }
 check_lines() { # FOLDER BACKUP DRILL
 	fails "$2"
 	mkdir "$1"
@@ -69,8 +74,8 @@ func TestCrontabLines(t *testing.T) {
 			lines = append(lines, s.cronCommands(b)...)
 		}
 	}
-	if len(lines) != 4 {
-		t.Fatalf("got %q; want a backup and a drill, for a server and then for a context", lines)
+	if len(lines) != 3 {
+		t.Fatalf("got %q; want a backup and a drill for a server, and one line for a context", lines)
 	}
 	fmt.Fprintf(&s.script, "lines=(%s)\n", strings.Join(lines, " "))
 	s.script.WriteString(s.rewrite.Replace(cronHelpers + initRelay + `
@@ -84,13 +89,32 @@ __at 'the lines for a context'
 ln -sf "$DOCS_BINARY" "$DOCS_ROOT/usr/bin/agentmbx"
 (umask 077; agentmbx relay admin tokens create cron >prod.token)
 "$DOCS_BINARY" relay context add prod --url https://relay.example:7375 --token-file prod.token
-check_lines ~/relay-backups "${lines[2]}" "${lines[3]}"
+fails "${lines[2]}"
+mkdir ~/relay-backups
+silent "${lines[2]}"
+want_copies 1
+
+__at 'the next 23 hours'
+silent "${lines[2]}"
+age_copies $((23 * 60))
+silent "${lines[2]}"
+want_copies 1
+
+__at 'the next day, and after a weekend'
+age_copies $((24 * 60 - 5))
+silent "${lines[2]}"
+want_copies 2
+age_copies $((3 * 24 * 60))
+silent "${lines[2]/--keep 30/--keep 2}"
+want_copies 2
+for copy in ~/relay-backups/*.db.age; do agentmbx relay verify "$copy"; done
 
 __at 'a relay that is down'
 systemctl stop agentmbx-relay
+silent "${lines[2]}"
+age_copies $((24 * 60))
 fails "${lines[2]/--keep 30/--keep 1}"
-fails "${lines[3]}"
-[ "$(ls -A ~/relay-backups | wc -l)" -eq 4 ]
+want_copies 2
 `))
 	s.run()
 }

@@ -17,7 +17,7 @@ import (
 
 // statusNotices are the notices that a status shows, although they are not problems.
 var statusNotices = []string{"admin-token-expiring", "authority-remembered", "backup-mixed-age-keys", "backups-never-pruned", "backups-stopped",
-	"bucket-mail-failing", "bucket-mail-kept", "bucket-mail-undeleted", "enrolment-review", "mail-expiring", "store-on-share"}
+	"bucket-mail-failing", "bucket-mail-kept", "bucket-mail-undeleted", "downloads-stopped", "enrolment-review", "mail-expiring", "store-on-share"}
 
 // Status describes how a relay is set up and what state it is in, apart from st.Problems.
 // running is false for the store of a stopped relay.

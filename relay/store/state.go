@@ -24,6 +24,7 @@ const (
 	StateBackupWarnings   = staterow.BackupWarnings
 	StateBadBackups       = staterow.BadBackups
 	StateBucketDismissed  = staterow.BucketDismissed
+	StateDownloads        = staterow.Downloads
 	StateExpirySeen       = staterow.ExpirySeen
 	StateJobRequest       = staterow.JobRequest
 	StateKeyMismatch      = staterow.KeyMismatch

@@ -14,6 +14,7 @@ var consequences = map[*Kind][]*Kind{
 	StoreDamaged:  {StoreFailing},
 	StoreFull:     {StoreFailing, DiskLow, StoreWillNotFit, BackupSpace, BackupFolder},
 	StoreReplaced: {PublicURLFailing, BackupFailed},
+	SweepHeld:     {DownloadsStopped}, // the clock has jumped
 
 	IssuerUnusable: {IssuerFailing, DenyListStale},
 	IssuerNoKeys:   {IssuerUnusable, IssuerFailing, DenyListStale},
@@ -21,7 +22,7 @@ var consequences = map[*Kind][]*Kind{
 
 	BackupFolder:      {BackupFailed, BackupIncomplete, BackupMissing, DrillFailed},
 	BackupUnencrypted: {BackupFailed, BackupOverdue},
-	BackupFailed:      {BackupOverdue, BackupRecipientChanged, BucketBackupMissing},
+	BackupFailed:      {BackupOverdue, BackupRecipientChanged, BucketBackupMissing, DownloadsStopped},
 	DrillFailed:       {DrillOverdue, BackupBad, BackupMissing, BucketDamaged},
 	BackupBad:         {BackupMissing, BucketDamaged},
 	IdentityMissing:   {DrillFailed},

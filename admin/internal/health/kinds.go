@@ -145,6 +145,10 @@ var (
 		Summary: "the relay has no backup schedule, and its backups have stopped",
 		Next:    "check the cron job and its token, set MBX_BACKUP_SCHEDULE, or run agentmbx relay admin conditions acknowledge backups-stopped",
 		Docs:    "docs/operate/admin.md#a-token-for-cron"})
+	DownloadsStopped = declare(Kind{ID: "downloads-stopped", Severity: Notice, Shared: true, Private: true,
+		Summary: "regular downloads of backups have stopped", Ended: "a backup was downloaded, or you acknowledged the notice",
+		Next: "check the job that downloads them and its token, or run agentmbx relay admin conditions acknowledge downloads-stopped",
+		Docs: "docs/operate/backups.md#back-up-from-cron"})
 	BackupIncomplete = declare(Kind{ID: "backup-incomplete", Severity: Warning, Shared: true,
 		Summary: "a step after the last backup failed", Next: "fix the cause, then run agentmbx relay backup"})
 	BackupMissing = declare(Kind{ID: "backup-missing", Severity: Warning,

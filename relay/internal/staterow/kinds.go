@@ -37,6 +37,7 @@ var Kinds = []Kind{
 	{BadBackups, "0.6.0", Newest, Keep, Keep, AsMissing},
 	{BucketDismissed, "0.9.0", Newest, Keep, Keep, AsMissing},
 	{ConfigFile, "0.7.0", Extract, Keep, Remove, Fails},
+	{Downloads, "0.12.0", Newest, Keep, Keep, AsMissing},
 	{OffsiteMail, "0.12.0", Union, Keep, Remove, AsMissing},
 	{OffsiteMailDismissed, "0.12.0", Newest, Keep, Keep, AsMissing},
 	{OffsiteWriter, "0.8.0", Newest, Keep, Keep, Strict},
@@ -133,6 +134,8 @@ const (
 	BucketDismissed = "bucket-dismissed"
 	// ConfigFile is the settings file in base64. Only a backup has it.
 	ConfigFile = "config-file"
+	// Downloads is an admin.downloadHistory. Acknowledging downloads-stopped empties it.
+	Downloads = "downloads"
 	// OffsiteMail is an offsite.Segments: the waiting mail in the bucket that the store has, or has had.
 	// Without it, the relay merges that mail before it removes any. A restore takes the replaced
 	// store's entries only if it keeps all of that store's mail.

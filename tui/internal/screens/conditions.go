@@ -48,6 +48,7 @@ var acknowledgeWarnings = map[string]string{
 	"store-replaced":    "This keeps the new store. Hosts that the earlier one had revoked can enrol again.",
 	"alert-unconfirmed": "This resolves the alerts without a success. The next failure alerts again.",
 	"backups-stopped":   "This ends the notice until backups resume and stop again. The relay takes none by itself.",
+	"downloads-stopped": "This ends the notice until downloads become regular again and then stop.",
 	"mail-expiring":     "This ends the notice for these hosts until the reported mail has gone. That mail still expires.",
 	"bucket-mail-kept":  "This ends the notice without merging that mail. It stays in the bucket until it has expired.",
 	"bucket-unset":      "This keeps the relay without a bucket. Losing its volume then loses its revocations and backups.",

@@ -56,6 +56,7 @@ var healthFaults = []healthFault{
 	{name: "a volume that will be too small", condition: "store-will-not-fit", cause: "needs a size of", delay: time.Minute, inject: outgrowVolume},
 	{name: "a sweep that falls behind", condition: "sweep-behind", cause: "grew by 90000 rows", inject: fallBehind},
 	{name: "mail that nobody collects", condition: "mail-expiring", cause: "waits for beta", inject: leaveMailUncollected},
+	{name: "a laptop that no longer downloads", condition: "downloads-stopped", cause: "the last was at", inject: stopDownloading},
 	{name: "deleted store", condition: "store-failing", cause: "moved or deleted", losesStore: true, inject: func(r *watchedRelay) func() {
 		r.serveHosts()
 		r.run("backup").want(r.t, 0, "")

@@ -1,0 +1,135 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/internal/health"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+)
+
+// This file finds that regular downloads of backups have stopped. Without a bucket, they make the
+// only copies that outlive the relay's volume.
+
+const (
+	// downloadDay is how long further downloads count as the same one. That covers a response that
+	// a proxy cut after the relay had sent it, and an operator who repeats a command.
+	downloadDay = 20 * time.Hour
+	// shortestDownloadPause lets a laptop stay shut for a long weekend.
+	shortestDownloadPause = 5 * 24 * time.Hour
+	// downloadSkew is how far in the future a time may be, because of another replica's clock.
+	downloadSkew = time.Hour
+)
+
+// downloadHistory is the stored record of the downloads that the relay sent to their end.
+type downloadHistory struct {
+	Times []time.Time `json:"times,omitempty"` // at most rhythmBackups, downloadDay apart, oldest first
+	Last  time.Time   `json:"last,omitzero"`   // also of a download that Times leaves out
+}
+
+// readDownloads returns the history without the times that a wrong clock has left in the future.
+func readDownloads(r store.Reader, now time.Time) (downloadHistory, error) {
+	h, err := storeio.StateJSON[downloadHistory](r, store.StateDownloads)
+	isFuture := func(t time.Time) bool { return t.Sub(now) > downloadSkew }
+	h.Times = slices.DeleteFunc(h.Times, isFuture)
+	if len(h.Times) > 0 && isFuture(h.Last) {
+		h.Last = h.Times[len(h.Times)-1]
+	}
+	return h, err
+}
+
+// recordDownload adds a download that has just ended to the history.
+func (l *Local) recordDownload(ctx context.Context) error {
+	now := l.now()
+	err := storeio.Record(ctx, l.store, func(tx store.Tx) error {
+		h, err := readDownloads(tx, now)
+		if err != nil {
+			return err
+		}
+		if len(h.Times) == 0 || now.Sub(h.Times[len(h.Times)-1]) >= downloadDay {
+			h.Times = append(h.Times, now)
+		}
+		h.Times, h.Last = h.Times[max(len(h.Times)-rhythmBackups, 0):], now
+		return storeio.SetStateJSON(tx, store.StateDownloads, h)
+	})
+	l.monitor.Wake()
+	return err
+}
+
+// longestPause returns how long the next download may take, and false if there is no rhythm. The
+// usual interval is the longest that another one resembles, so neither a holiday nor scattered
+// manual downloads set it.
+func (h downloadHistory) longestPause() (time.Duration, bool) {
+	intervals := sortedIntervals(h.Times)
+	for i := len(intervals) - 2; i >= 0; i-- {
+		if usual := intervals[i]; intervals[i+1] <= 2*usual {
+			return max(2*usual+overdueAfter, shortestDownloadPause), true
+		}
+	}
+	return 0, false
+}
+
+func (s *survey) checkDownloadRhythm(r store.Reader) error {
+	if !s.thorough {
+		return nil
+	}
+	c, err := s.l.findStoppedDownloads(r)
+	s.add(c)
+	return err
+}
+
+// findStoppedDownloads returns the condition DownloadsStopped.
+func (l *Local) findStoppedDownloads(r store.Reader) (health.Condition, error) {
+	absent := health.DownloadsStopped.If(false)
+	if l.o.ReadOnlyBucket != "" { // a copy has inherited the history of the original
+		return absent, nil
+	}
+	now := l.now()
+	h, err := readDownloads(r, now)
+	pause, isRegular := h.longestPause()
+	if err != nil || !isRegular || now.Sub(h.Last) <= pause {
+		return absent, err
+	}
+	unrecorded, err := lastUnrecordedDownload(r)
+	if err != nil || now.Sub(unrecorded).Abs() <= pause {
+		return absent, err
+	}
+	if unrecorded.After(h.Last) && unrecorded.Before(now) {
+		h.Last = unrecorded
+	}
+	return health.DownloadsStopped.Because("", "the last was at "+display.Time(h.Last)), nil
+}
+
+// lastUnrecordedDownload returns when the latest download began, if a release before 0.12.0 served
+// it, and otherwise zero. Such a release keeps no history, as after a rollback or beside a newer replica.
+func lastUnrecordedDownload(r store.Reader) (time.Time, error) {
+	rows, err := r.Log(opDownload, 0, 1)
+	if err != nil || len(rows) == 0 {
+		return time.Time{}, err
+	}
+	var entry downloadLogEntry
+	if json.Unmarshal(rows[0].Receipt, &entry) != nil || entry.Bytes > 0 { // an imported entry may have another form
+		return time.Time{}, nil
+	}
+	return rows[0].At, nil
+}
+
+// dismissStoppedDownloads ends the condition DownloadsStopped, until a new rhythm forms and stops.
+func (l *Local) dismissStoppedDownloads(ctx context.Context, a AcknowledgeAction) (AcknowledgeResult, error) {
+	return l.dismiss(ctx, a, func(tx store.Tx) (health.Condition, error) {
+		c, err := l.findStoppedDownloads(tx)
+		if err != nil {
+			return c, err
+		}
+		if !c.Active() {
+			return c, fmt.Errorf("%w: the relay does not report that downloads have stopped", ErrNotFound)
+		}
+		// The row stays, or a restore would bring back the backup's.
+		return c, storeio.SetStateJSON(tx, store.StateDownloads, downloadHistory{})
+	})
+}
