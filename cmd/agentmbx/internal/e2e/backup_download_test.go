@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"testing"
@@ -56,12 +57,14 @@ func inTurn(faults ...s3test.Fault) s3test.Fault {
 
 const wholeResponse = 1 << 30
 
+//test:slow
 func TestDownloadContinuesAfterAnEarlyEnd(t *testing.T) {
 	r := newFetchRelay(t)
 	m, _ := r.backup()
-	const part = 64 << 10
+	part := int(m.Bytes)/3 + 1
 	for name, faults := range map[string][]s3test.Fault{
 		"repeated early ends":         {endAfter(part)},
+		"many small parts":            append(slices.Repeat([]s3test.Fault{endAfter(32 << 10)}, 8), endAfter(wholeResponse)),
 		"an empty response":           {endAfter(0), endAfter(wholeResponse)},
 		"before the last byte":        {endAfter(int(m.Bytes) - 1)},
 		"a reset after the last byte": {resetAfter(wholeResponse)},
@@ -80,7 +83,7 @@ func TestDownloadContinuesAfterAnEarlyEnd(t *testing.T) {
 		if got, want := response.Header().Get("Content-Length"), strconv.FormatInt(atomic.LoadInt64(&left), 10); got != want {
 			t.Errorf("got Content-Length %q; want %s", got, want)
 		}
-		atomic.AddInt64(&left, -part)
+		atomic.AddInt64(&left, -int64(part))
 		_, _ = w.Write(response.Body.Next(part))
 	})).want(t, 0, "SHA-256 checked")
 }
