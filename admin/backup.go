@@ -39,6 +39,7 @@ func (l *Local) startRedactedBackup(ctx context.Context, q jobs.Request, a Backu
 // [VerifyArgs] for JobDrillFile. It is empty for JobDrill, which uses the
 // newest verified backup, off-site if there is a bucket. Identity is the path of an age
 // identity file, whose content may be sent in [jobs.Request.Secret] instead of being read.
+// Upload, only for JobDrillFile, is the ID of a complete [Upload] to use instead of File.
 type DrillArgs = backupjobs.DrillArgs
 
 // VerifyArgs are the arguments of [JobVerify]. File is the name of a backup,
@@ -71,6 +72,9 @@ func (l *Local) verifyBackup(ctx context.Context, t *jobs.Task, a VerifyArgs) (o
 }
 
 func (l *Local) drillBackup(ctx context.Context, t *jobs.Task, a DrillArgs) (o backupjobs.Outcome, err error) {
+	if a.Upload != "" {
+		return l.drillUpload(ctx, t, a)
+	}
 	path, err := l.locateBackup(ctx, a.File)
 	switch {
 	case err == nil:

@@ -160,6 +160,7 @@ type Local struct {
 	jobs     *jobs.Runner
 	backups  *backupjobs.Manager
 	replicas *replicaSet
+	uploads  *uploadSet
 	issuer   *issuerSync
 	monitor  *health.Monitor
 	origin   originCheck
@@ -196,6 +197,7 @@ func NewLocal(o Options) (l *Local, err error) {
 			return Status{Jobs: states}.Job(JobBackup), err
 		},
 	})
+	l.uploads = newUploadSet(o.Backups, o.Log)
 	l.issuer = &issuerSync{o: o, store: l.store, started: l.started}
 	l.jobs, err = jobs.New(jobs.Options{
 		Store: o.Store, Code: Kind, Asked: logJobRequest, Ended: l.reportRun, Now: o.Now, Since: o.Since, Log: o.Log, LeaseTime: o.LeaseTime,
@@ -270,12 +272,13 @@ func (l *Local) runAsLeader(ctx context.Context) {
 	group.Wait()
 }
 
-// Close stops any unfinished runs.
+// Close stops any unfinished runs, and removes unused uploads.
 func (l *Local) Close() error {
 	err := l.jobs.Close()
 	if l.replicas.elector != nil {
 		l.replicas.elector.Stop()
 	}
+	l.uploads.close()
 	l.backups.Close()
 	return err
 }

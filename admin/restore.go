@@ -32,7 +32,7 @@ type RestoreReader interface {
 	RestoreState(ctx context.Context, id string) (RestoreState, error)
 }
 
-// RestoreAction selects the backup to restore, by either Name or File.
+// RestoreAction selects the backup to restore, by one of Name, File and Upload.
 type RestoreAction struct {
 	Action
 	Name string `json:"name,omitempty"` // see FindBackup; or a rollback copy
@@ -40,6 +40,7 @@ type RestoreAction struct {
 	// original. The admin API accepts them only on its socket.
 	File   string `json:"file,omitempty"`
 	CopyOf string `json:"copy_of,omitempty"`
+	Upload string `json:"upload,omitempty"` // the ID of a complete [Upload]
 	// Identity is the content of an age identity file. It is neither stored nor logged.
 	Identity string `json:"identity,omitempty"`
 	Force    bool   `json:"force,omitempty"`   // replace a damaged store
@@ -110,8 +111,11 @@ func (l *Local) PlanRestore(_ context.Context, a RestoreAction) (RestoreState, e
 	if err := l.checkRestorable(a.Action); err != nil {
 		return RestoreState{}, err
 	}
-	if (a.Name == "") == (a.File == "") {
-		return RestoreState{}, fmt.Errorf("%w: give either the name or the file of a backup", ErrBadRequest)
+	if a.Upload != "" && a.Name == "" && a.File == "" {
+		return l.planUploadedRestore(a)
+	}
+	if a.Upload != "" || (a.Name == "") == (a.File == "") {
+		return RestoreState{}, fmt.Errorf("%w: give either the name or the file of a backup, or an upload", ErrBadRequest)
 	}
 	if a.File != "" && !filepath.IsAbs(a.File) && !offsite.IsURL(a.File) {
 		return RestoreState{}, fmt.Errorf("%w: the file must be an absolute path or an s3:// URL", ErrBadRequest)

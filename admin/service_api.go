@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"io"
 
 	"github.com/agentmbx/agentmbx/admin/internal/sealed"
 	"github.com/agentmbx/agentmbx/backup"
@@ -65,6 +66,14 @@ type APIWriter interface {
 	RemoveBackups(ctx context.Context, a RemoveBackupsAction) ([]backup.Decision, error)
 	// PruneReplaced removes replaced stores, except one that a pending restore needs.
 	PruneReplaced(ctx context.Context, a PruneReplacedAction) ([]backup.Decision, error)
+
+	// BeginUpload prepares to receive a backup for a restore or a drill, or returns the state of
+	// an upload of the same file. It refuses a file that does not fit. workflow.Upload makes the
+	// calls in order.
+	BeginUpload(ctx context.Context, a UploadAction) (Upload, error)
+	// WriteUpload stores a part of an upload. It keeps what has arrived of a part that is cut short,
+	// and ignores bytes that it already has. It returns ErrNotFound if the upload must begin again.
+	WriteUpload(ctx context.Context, p UploadPart, content io.Reader) (Upload, error)
 }
 
 // seal is embedded by the implementations of API. The alias keeps the field private.

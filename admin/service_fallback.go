@@ -249,6 +249,18 @@ func (f writeFallback) PruneReplaced(ctx context.Context, a PruneReplacedAction)
 	return forwardWrite(ctx, f, APIWriter.PruneReplaced, a)
 }
 
+func (f writeFallback) BeginUpload(ctx context.Context, a UploadAction) (Upload, error) {
+	return forwardWrite(ctx, f, APIWriter.BeginUpload, a)
+}
+
+func (f writeFallback) WriteUpload(ctx context.Context, p UploadPart, content io.Reader) (Upload, error) {
+	writer, err := asWriter[APIWriter](f.ServiceWriter)
+	if err != nil {
+		return Upload{}, err
+	}
+	return writer.WriteUpload(ctx, p, content)
+}
+
 // The last two calls have their own error texts. A read-only Service refuses them itself.
 
 func (f writeFallback) Reload(ctx context.Context, a Action) (ReloadResult, error) {

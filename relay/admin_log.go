@@ -25,7 +25,7 @@ var logOps = []string{
 	// Written by package admin.
 	"acknowledge", "backup", "backup-download", "backup-prune", "backup-upload", "condition-begin",
 	"condition-end", "config-reload", "crash", "drill", "rebuild-evidence", "resolve-delivery",
-	"resolve-evidence", "restore-failed", "restore-request", "run-job", "start", "stop", "test-channel",
+	"resolve-evidence", "restore-failed", "restore-request", "run-job", "start", "stop", "test-channel", "upload",
 	// Written while the relay is stopped.
 	"import", "rekey", "restore",
 }

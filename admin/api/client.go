@@ -140,19 +140,25 @@ func readResponse(resp *http.Response) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(resp.Body, maxResponse+1))
 }
 
-// sendRequest returns io.ErrUnexpectedEOF if the connection closes before the response begins.
-// net/http reports some of those cases with unexported errors, so a trace detects them.
+// sendRequest is sendStream for a body in memory.
 func (c *Client) sendRequest(ctx context.Context, method, path string, body []byte) (*http.Response, error) {
+	return c.sendStream(ctx, method, path, bytes.NewReader(body), int64(len(body)))
+}
+
+// sendStream returns io.ErrUnexpectedEOF if the connection closes before the response begins.
+// net/http reports some of those cases with unexported errors, so a trace detects them.
+func (c *Client) sendStream(ctx context.Context, method, path string, body io.Reader, size int64) (*http.Response, error) {
 	var waiting atomic.Bool // connected, and no byte of the response has arrived
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GetConn:              func(string) { waiting.Store(false) },
 		GotConn:              func(httptrace.GotConnInfo) { waiting.Store(true) },
 		GotFirstResponseByte: func() { waiting.Store(false) },
 	})
-	req, err := http.NewRequestWithContext(ctx, method, c.base+path, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, method, c.base+path, body)
 	if err != nil {
 		return nil, err
 	}
+	req.ContentLength = size
 	if c.token != "" {
 		req.Header.Set("Authorization", "Bearer "+c.token)
 	}

@@ -27,6 +27,7 @@ type addedField struct {
 // addedFields lists the newest first, so that an error names a version that accepts the whole
 // request. The tests in .ci/compat find a missing entry.
 var addedFields = []addedField{
+	{"/v1/restore/dry-run", "upload", "0.12.0", "restoring an uploaded file"},
 	{"/v1/tokens/create", "backups", "0.11.0", "tokens for backups"},
 	{downloadPath, "offset", "0.11.0", "resuming a download"},
 	{downloadPath, "refuse_plain", "0.11.0", "refusing an unencrypted download"},
@@ -48,6 +49,7 @@ var addedFields = []addedField{
 // addedJobArguments is like addedFields, for the arguments of a job. A relay decodes those only
 // when the job runs.
 var addedJobArguments = []addedField{
+	{"/v1/runs", "upload", "0.12.0", "drilling an uploaded file"},
 	{"/v1/runs", "take_over", "0.8.0", "taking over a bucket"},
 }
 

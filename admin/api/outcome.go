@@ -41,9 +41,10 @@ func ExplainOutcome(err error) error {
 	return err
 }
 
-// isChange reports whether a request is neither a read nor a dry run.
+// isChange reports whether a request is neither a read, a dry run nor the start of an upload,
+// all of which are safe to repeat.
 func isChange(method, path string, body []byte) bool {
-	if method == http.MethodGet || path == "/v1/diagnostics" || strings.HasSuffix(path, "/dry-run") {
+	if method == http.MethodGet || path == "/v1/diagnostics" || path == beginUpload.path || strings.HasSuffix(path, "/dry-run") {
 		return false
 	}
 	var q struct {

@@ -202,9 +202,12 @@ var (
 	})
 )
 
+// beginUpload is followed by requests to uploadPartPath. Its limit fits a manifest in base64.
+var beginUpload = writeRoute("BeginUpload", "/v1/uploads", admin.APIWriter.BeginUpload).withBodyLimit(2 * admin.MaxUploadManifest)
+
 func refuseUnlistedBackup(a admin.RestoreAction) error {
 	if a.File != "" || a.CopyOf != "" {
-		return fmt.Errorf("%w: a remote caller may restore only a backup that agentmbx relay backups lists", admin.ErrRefused)
+		return fmt.Errorf("%w: a remote caller may restore only an upload, or a backup that agentmbx relay backups lists", admin.ErrRefused)
 	}
 	return nil
 }

@@ -94,23 +94,23 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer func() {
 		if p := recover(); p != nil {
 			h.log.Error("admin API request panicked", "call", rt.callName(), "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
-			h.reportOutcome(rt, fmt.Errorf("panic: %v", p))
+			h.reportOutcome(rt.callName(), fmt.Errorf("panic: %v", p))
 			h.writeResult(w, nil, errPanicked)
 		}
 	}()
 	v, err := rt.handleRequest(w, r, h.service, h.actorPrefix)
 	if err == nil || isRelayFailure(r, err) {
-		h.reportOutcome(rt, err)
+		h.reportOutcome(rt.callName(), err)
 	}
 	h.writeResult(w, v, err)
 }
 
-func (h *handler) reportOutcome(rt endpoint, err error) {
+func (h *handler) reportOutcome(call string, err error) {
 	if errors.Is(err, store.ErrUnavailable) { // the operator may never repeat the call
 		fault.Report(h.log, fault.Store, "", err)
 		return
 	}
-	fault.Report(h.log, fault.Request, "admin API "+rt.callName(), err)
+	fault.Report(h.log, fault.Request, "admin API "+call, err)
 }
 
 // isRelayFailure reports whether err is the relay's own failure, and not the result of a bad,
@@ -225,8 +225,8 @@ func writeJSON(w http.ResponseWriter, status int, v any) {
 	_, _ = w.Write(doc) // fails only if the client has gone
 }
 
-// serveNonJSON serves the endpoints outside the route table: metrics, downloads, file
-// comparison and profiles. It reports whether it handled the request.
+// serveNonJSON serves the endpoints outside the route table: metrics, downloads, uploads,
+// file comparison and profiles. It reports whether it handled the request.
 func (h *handler) serveNonJSON(w http.ResponseWriter, r *http.Request) bool {
 	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
 	kind, profile := strings.CutPrefix(r.URL.Path, profilesPath)
@@ -235,6 +235,8 @@ func (h *handler) serveNonJSON(w http.ResponseWriter, r *http.Request) bool {
 		h.serveMetrics(w, r)
 	case r.Method == http.MethodPost && r.URL.Path == downloadPath:
 		h.serveDownload(w, r)
+	case r.Method == http.MethodPost && r.URL.Path == uploadPartPath:
+		h.serveUploadPart(w, r)
 	case r.Method == http.MethodPost && r.URL.Path == sameFilePath && h.onSocket:
 		h.serveSameFile(w, r)
 	case r.Method == http.MethodGet && profile && h.onSocket:

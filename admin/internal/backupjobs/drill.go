@@ -22,11 +22,14 @@ import (
 type DrillArgs struct {
 	File     string `json:"file"`
 	Identity string `json:"identity"`
+	Upload   string `json:"upload,omitempty"`
+
+	label string // see DrillUpload
 }
 
 // Drill rehearses a restore of the newest verified backup, from the bucket if there is one.
 func (m *Manager) Drill(ctx context.Context, t *jobs.Task, a DrillArgs) (Outcome, error) {
-	if a.File != "" {
+	if a.File != "" || a.Upload != "" {
 		return Outcome{}, fmt.Errorf("%w: to drill a file, use the job %s", errkind.ErrBadRequest, JobDrillFile)
 	}
 	defer m.HoldSpace(ctx)(false)
@@ -73,7 +76,7 @@ func (m *Manager) runDrill(ctx context.Context, t *jobs.Task, a DrillArgs) (o Ou
 	if err != nil {
 		return o, err
 	}
-	opts := drill.Options{Key: m.Key, Limits: m.Relay.Limits(), Identities: ids, Version: m.Version, Log: m.Log, Now: m.Now, Progress: t.Progress}
+	opts := drill.Options{Name: a.label, Key: m.Key, Limits: m.Relay.Limits(), Identities: ids, Version: m.Version, Log: m.Log, Now: m.Now, Progress: t.Progress}
 	space := m.Reclaimer(t.AskedBy)
 	defer func() { o.removed, err = space.Dropped(), space.Explain(err) }()
 	var r drill.Receipt
@@ -93,6 +96,7 @@ func (m *Manager) runDrill(ctx context.Context, t *jobs.Task, a DrillArgs) (o Ou
 		return o, err
 	}
 	r.Removed = space.Dropped()
+	a.relabel(&r)
 	o.result = r
 	if err := m.appendLog(ctx, "drill", drillLogEntry{r, t.AskedBy}); err != nil {
 		return o, err

@@ -1,0 +1,207 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/safefile"
+)
+
+// UploadAction describes a backup on the caller's machine.
+type UploadAction struct {
+	Action
+	// Name is the file's name without its folder. The relay only displays it.
+	Name   string `json:"name"`
+	Bytes  int64  `json:"bytes"`
+	SHA256 string `json:"sha256"` // in lowercase hex
+	// Manifest is the content of the backup's manifest, or nil if it has none.
+	Manifest []byte `json:"manifest,omitzero"`
+}
+
+// Limits of an upload, in bytes.
+const (
+	MaxUploadPart     = 8 << 20
+	MaxUploadManifest = 64 << 10
+	maxUploadName     = 1024
+)
+
+// UploadPart says where in an upload some bytes belong.
+type UploadPart struct {
+	ID     string `json:"id"`
+	Offset int64  `json:"offset"` // at most Upload.Received
+	Bytes  int64  `json:"bytes"`  // at most MaxUploadPart
+}
+
+// Upload is the state of an upload. Once it is complete, give its ID as RestoreAction.Upload or
+// DrillArgs.Upload. The relay removes the file when that restore or drill has ended.
+type Upload struct {
+	ID       string `json:"id"`
+	Received int64  `json:"received"` // the offset of the next part
+}
+
+// ErrPartTooLarge means that a proxy has refused a part of an upload because of its size.
+var ErrPartTooLarge = errors.New("a proxy in front of the relay refuses a request of this size")
+
+// errUploadToReplica also refuses a drill, because a proxy need not send two requests to one replica.
+var errUploadToReplica error = &kindError{ErrRefused, "replicas accept no uploads, because the parts could reach different replicas: " +
+	"drill the file on this machine with MBX_RELAY_KEY set, or restore it as docs/operate/replicas.md describes"}
+
+func (a UploadAction) validate() error {
+	badName := a.Name == "" || len(a.Name) > maxUploadName || !utf8.ValidString(a.Name) || strings.Contains(a.Name, "/") || strings.ContainsFunc(a.Name, isControlChar)
+	switch {
+	case badName:
+		return fmt.Errorf("%w: the file's name must be 1 to %d bytes of UTF-8, without slashes or control characters: rename the file", ErrBadRequest, maxUploadName)
+	case a.Bytes < 1:
+		return fmt.Errorf("%w: the file must not be empty", ErrBadRequest)
+	case len(a.SHA256) != 64 || strings.Trim(a.SHA256, "0123456789abcdef") != "":
+		return fmt.Errorf("%w: sha256 must be 64 lowercase hexadecimal digits", ErrBadRequest)
+	case len(a.Manifest) > MaxUploadManifest:
+		return fmt.Errorf("%w: the manifest exceeds %d bytes", ErrBadRequest, MaxUploadManifest)
+	}
+	return a.Action.validate(reasonOptional)
+}
+
+// uploadLogEntry is the relay log entry for the start of an upload.
+type uploadLogEntry struct {
+	logHeader
+	Name   string `json:"name"`
+	Bytes  int64  `json:"bytes"`
+	SHA256 string `json:"sha256"`
+	ID     string `json:"id"`
+}
+
+// BeginUpload implements [APIWriter].
+func (l *Local) BeginUpload(ctx context.Context, a UploadAction) (Upload, error) {
+	if l.store.IsShared() {
+		return Upload{}, errUploadToReplica
+	}
+	if err := a.validate(); err != nil {
+		return Upload{}, err
+	}
+	state, isNew, err := l.uploads.begin(a, l.checkUploadFits)
+	if err != nil || !isNew {
+		return state, err
+	}
+	entry := uploadLogEntry{newLogHeader("upload", l.now(), a.Action), a.Name, a.Bytes, a.SHA256, state.ID}
+	// A retry does not log again, so a lost connection must not cancel the entry.
+	if err := l.appendLog(context.WithoutCancel(ctx), "upload", entry); err != nil {
+		// Continue, because the operator needs a restore most when the store is damaged.
+		l.log.Error("cannot record the upload in the relay log; accepting it anyway", "actor", a.Actor, "name", a.Name, "err", err)
+	}
+	return state, nil
+}
+
+// checkUploadFits refuses a file of size bytes, unless the store's disk has space for it and for
+// its drill or restore.
+func (l *Local) checkUploadFits(size int64) error {
+	dir := l.o.Backups.StoreDir
+	free, disk, err := safefile.Space(dir)
+	if err != nil {
+		return fmt.Errorf("check the free space in %s: %w", dir, err)
+	}
+	size = min(size, 1<<60) // so that the sum cannot overflow
+	if need := size + backup.DrillSpace(size, disk); free < need {
+		return fmt.Errorf("%w: %w in %s to receive and check this file: %s needed, %s free; free up space there and try again",
+			ErrRefused, backup.ErrNoSpace, dir, display.Size(need), display.Size(free))
+	}
+	return nil
+}
+
+// WriteUpload implements [APIWriter].
+func (l *Local) WriteUpload(ctx context.Context, p UploadPart, content io.Reader) (Upload, error) {
+	state, err := l.uploads.checkPart(p)
+	if err != nil {
+		return Upload{}, err
+	}
+	// No lock is held during a read, so a part whose connection hangs does not delay its repetition.
+	buffer := make([]byte, 64<<10)
+	for offset, end := p.Offset, p.Offset+p.Bytes; offset < end; {
+		n, readErr := content.Read(buffer[:min(int64(len(buffer)), end-offset)])
+		if ctx.Err() != nil {
+			return Upload{}, context.Cause(ctx)
+		}
+		if state, err = l.uploads.write(p.ID, offset, buffer[:n]); err != nil || readErr == io.EOF {
+			return state, err
+		}
+		if readErr != nil {
+			return Upload{}, readErr
+		}
+		offset += int64(n)
+	}
+	return state, nil
+}
+
+// planUploadedRestore is [Local.PlanRestore] for an upload.
+func (l *Local) planUploadedRestore(a RestoreAction) (RestoreState, error) {
+	// Take the file first, because begin discards an earlier plan, which may be of the same upload.
+	file, err := l.uploads.take(a.Upload)
+	if err != nil {
+		return RestoreState{}, err
+	}
+	a.File, a.CopyOf = file.path, file.label
+	state, err := l.o.Restores.begin(a, l.log, func(ctx context.Context, id string, progress func(string, int64, int64)) (wrapped RestorePlan, _ error) {
+		defer func() {
+			if wrapped == nil {
+				file.release()
+			}
+		}()
+		plan, err := l.planWithClaim(ctx, id, a, progress)
+		if err != nil {
+			return nil, err
+		}
+		return uploadedPlan{plan, file.release}, nil
+	})
+	if err != nil {
+		file.release()
+	}
+	return state, err
+}
+
+// uploadedPlan releases its upload when it is discarded or has been carried out.
+type uploadedPlan struct {
+	RestorePlan
+	release func()
+}
+
+var _ RestorePreparer = uploadedPlan{}
+
+func (p uploadedPlan) Prepare(ctx context.Context, actor string) error {
+	if preparer, ok := p.RestorePlan.(RestorePreparer); ok {
+		return preparer.Prepare(ctx, actor)
+	}
+	return nil
+}
+
+func (p uploadedPlan) Discard() {
+	p.RestorePlan.Discard()
+	p.release()
+}
+
+func (p uploadedPlan) Restart(actor string, done func(backup.RestoreReceipt, error)) {
+	p.RestorePlan.Restart(actor, func(receipt backup.RestoreReceipt, err error) {
+		p.release() // the backup after the restore needs the space
+		done(receipt, err)
+	})
+}
+
+// drillUpload is [JobDrillFile] for an upload.
+func (l *Local) drillUpload(ctx context.Context, t *jobs.Task, a DrillArgs) (o backupjobs.Outcome, err error) {
+	if a.File != "" {
+		return o, fmt.Errorf("%w: give either a file or an upload", ErrBadRequest)
+	}
+	file, err := l.uploads.take(a.Upload)
+	if err != nil {
+		return o, err
+	}
+	defer file.release()
+	a.File = file.path
+	return l.backups.DrillUpload(ctx, t, a, file.label)
+}

@@ -1,0 +1,274 @@
+package admin
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"hash"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/fault"
+	"github.com/agentmbx/agentmbx/relay/store/owner"
+)
+
+// uploadLife is how long an upload that nothing uses is kept after its last request.
+const uploadLife = 15 * time.Minute
+
+// uploadSet has the files that operators have uploaded, in the store's folder. A new upload replaces
+// any that no drill or restore is using, which limits their number. The state is only in memory,
+// so no upload outlasts its relay.
+type uploadSet struct {
+	folder *backup.Folder
+	log    *slog.Logger
+	life   time.Duration
+
+	mu     sync.Mutex
+	byID   map[string]*uploadedFile
+	closed bool
+	// The sender of the last upload that was cut short learns why from its next request.
+	failedID string
+	failure  error
+}
+
+func newUploadSet(folder *backup.Folder, log *slog.Logger) *uploadSet {
+	return &uploadSet{folder: folder, log: log, life: uploadLife, byID: map[string]*uploadedFile{}}
+}
+
+// uploadedFile is one upload. Its set's lock guards it.
+type uploadedFile struct {
+	Upload
+	action  UploadAction
+	dir     string
+	out     *os.File // nil once the file is complete
+	sum     hash.Hash
+	users   int // drills and restores
+	expiry  *time.Timer
+	unclaim func(error) error
+}
+
+// path has a fixed name, because the sender's is untrusted.
+func (u *uploadedFile) path() string { return filepath.Join(u.dir, "uploaded") }
+
+func (u *uploadedFile) matches(a UploadAction) bool {
+	own := u.action
+	sameManifest := bytes.Equal(own.Manifest, a.Manifest) && (own.Manifest == nil) == (a.Manifest == nil)
+	return own.Name == a.Name && own.Bytes == a.Bytes && own.SHA256 == a.SHA256 && sameManifest
+}
+
+var errUploadStoppedForMail = fmt.Errorf("%w: %w: the upload was removed to leave space for mail; free up space and try again", ErrRefused, backup.ErrNoSpace)
+
+// begin returns the upload of a's file. If there is none yet, it calls checkFits and creates one.
+func (s *uploadSet) begin(a UploadAction, checkFits func(size int64) error) (_ Upload, isNew bool, _ error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		return Upload{}, false, fmt.Errorf("%w: the relay is restarting or stopping", ErrRefused)
+	}
+	for _, u := range s.byID {
+		if u.matches(a) {
+			u.expiry.Reset(s.life)
+			return u.Upload, false, nil
+		}
+	}
+	s.removeUnused(fmt.Errorf("%w: a later upload by %s has replaced this one", ErrRefused, a.Actor))
+	if err := checkFits(a.Bytes); err != nil {
+		return Upload{}, false, err
+	}
+	u, err := s.create(a)
+	if err != nil {
+		return Upload{}, false, explainUploadError(err)
+	}
+	return u.Upload, true, nil
+}
+
+func (s *uploadSet) create(a UploadAction) (_ *uploadedFile, err error) {
+	u := &uploadedFile{Upload: Upload{ID: uuid.NewString()}, action: a, sum: sha256.New()}
+	// It is named like a drill's, so the start after a crash removes it.
+	if u.dir, err = owner.MkdirTemp(s.folder.StoreDir, backup.DrillPrefix(s.folder.Key)+"upload-"); err != nil {
+		return nil, err
+	}
+	if err := u.createFiles(); err != nil {
+		return nil, errors.Join(err, os.RemoveAll(u.dir))
+	}
+	var claim context.Context
+	claim, u.unclaim = s.folder.ClaimScratch(context.Background(), true)
+	context.AfterFunc(claim, func() {
+		if errors.Is(context.Cause(claim), backup.ErrNoSpace) {
+			s.removeIfUnused(u.ID, errUploadStoppedForMail) // a drill or restore has its own claim
+		}
+	})
+	u.expiry = time.AfterFunc(s.life, func() { s.removeIfUnused(u.ID, nil) })
+	s.byID[u.ID] = u
+	return u, nil
+}
+
+func (u *uploadedFile) createFiles() (err error) {
+	const flags = os.O_WRONLY | os.O_CREATE | os.O_EXCL
+	if u.action.Manifest != nil {
+		manifest, err := owner.OpenFile(u.path()+".json", flags, 0o600)
+		if err != nil {
+			return err
+		}
+		_, err = manifest.Write(u.action.Manifest)
+		if err := errors.Join(err, manifest.Close()); err != nil {
+			return err
+		}
+	}
+	u.out, err = owner.OpenFile(u.path(), flags, 0o600)
+	return err
+}
+
+// explainUploadError makes a full disk a refusal, which the sender does not retry.
+func explainUploadError(err error) error {
+	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+		return errUploadStoppedForMail
+	}
+	return fmt.Errorf("store the upload: %w", err)
+}
+
+func (s *uploadSet) find(id string) (*uploadedFile, error) {
+	if u := s.byID[id]; u != nil {
+		return u, nil
+	}
+	if s.failure != nil && id == s.failedID {
+		return nil, s.failure
+	}
+	return nil, fmt.Errorf("%w: this relay has no upload %.100q, which may have expired or been lost in a restart: upload the file again", ErrNotFound, id)
+}
+
+// checkPart refuses a part that would leave a gap, or exceed the file.
+func (s *uploadSet) checkPart(p UploadPart) (Upload, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	u, err := s.find(p.ID)
+	switch {
+	case err != nil:
+		return Upload{}, err
+	case p.Offset < 0 || p.Offset > u.Received:
+		return Upload{}, fmt.Errorf("%w: the offset must be 0 to %d, which is what the relay has received", ErrBadRequest, u.Received)
+	case p.Bytes < 1 || p.Bytes > min(MaxUploadPart, u.action.Bytes-p.Offset):
+		return Upload{}, fmt.Errorf("%w: a part must have 1 to %d bytes, and end within the file", ErrBadRequest, MaxUploadPart)
+	}
+	return u.Upload, nil
+}
+
+// write stores the next bytes of a part that has passed checkPart. It skips those that the file
+// already has, so nothing can change a complete file.
+func (s *uploadSet) write(id string, offset int64, data []byte) (Upload, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	u, err := s.find(id)
+	if err != nil {
+		return Upload{}, err
+	}
+	u.expiry.Reset(s.life)
+	if known := u.Received - offset; known < int64(len(data)) {
+		err = u.append(data[known:])
+	}
+	if err != nil {
+		s.remove(u, err)
+		return Upload{}, err
+	}
+	return u.Upload, nil
+}
+
+// append does not sync the file, which is of no use after a crash.
+func (u *uploadedFile) append(data []byte) error {
+	if _, err := u.out.Write(data); err != nil {
+		return explainUploadError(err)
+	}
+	u.sum.Write(data)
+	if u.Received += int64(len(data)); u.Received < u.action.Bytes {
+		return nil
+	}
+	if err := u.closeFile(); err != nil {
+		return explainUploadError(err)
+	}
+	if hex.EncodeToString(u.sum.Sum(nil)) != u.action.SHA256 {
+		return fmt.Errorf("%w: the upload has another SHA-256 than was announced, so the file has changed or was damaged on its way: upload it again", ErrRefused)
+	}
+	return nil
+}
+
+func (u *uploadedFile) closeFile() error {
+	out := u.out
+	if out == nil {
+		return nil
+	}
+	u.out = nil
+	return out.Close()
+}
+
+// takenUpload is a complete upload that a drill or a restore is using.
+type takenUpload struct {
+	path    string
+	label   string // replaces path in receipts, logs and errors
+	release func() // removes the file, unless it has another user; may be repeated
+}
+
+func (s *uploadSet) take(id string) (takenUpload, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	u, err := s.find(id)
+	if err != nil {
+		return takenUpload{}, err
+	}
+	if u.Received < u.action.Bytes {
+		return takenUpload{}, fmt.Errorf("%w: the upload is incomplete: the relay has %d of %d bytes", ErrRefused, u.Received, u.action.Bytes)
+	}
+	u.users++
+	return takenUpload{u.path(), u.action.Name + " (uploaded)", sync.OnceFunc(func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if u.users--; u.users == 0 {
+			s.remove(u, nil)
+		}
+	})}, nil
+}
+
+// close leaves the files that are in use, because a restore goes on after its relay has stopped.
+func (s *uploadSet) close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.closed = true
+	s.removeUnused(nil)
+}
+
+func (s *uploadSet) removeIfUnused(id string, why error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if u := s.byID[id]; u != nil && u.users == 0 {
+		s.remove(u, why)
+	}
+}
+
+func (s *uploadSet) removeUnused(why error) {
+	for _, u := range s.byID {
+		if u.users == 0 {
+			s.remove(u, why)
+		}
+	}
+}
+
+// remove deletes an upload. why is for its sender, and is nil if that may simply begin again.
+func (s *uploadSet) remove(u *uploadedFile, why error) {
+	delete(s.byID, u.ID)
+	if why != nil {
+		s.failedID, s.failure = u.ID, why
+	}
+	u.expiry.Stop()
+	err := errors.Join(u.closeFile(), os.RemoveAll(u.dir))
+	_ = u.unclaim(nil) // it has no error of its own
+	fault.Task(s.log, "remove an uploaded file", err)
+}
