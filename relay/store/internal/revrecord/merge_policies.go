@@ -19,7 +19,9 @@ func (m *Merger) mergePolicies() error {
 			name := policyName{p.Kind, p.Subject}
 			was := have[name]
 			unchanged := p.ChangedAt.Equal(was.ChangedAt) && p.Value == was.Value
-			if unchanged || p.ChangedAt.Before(was.ChangedAt) {
+			// Nothing removes a token's revocation, so only an altered backup can claim a later removal.
+			revokes := p.Kind == store.PolicyTokenRevoked && was.Value == "" && p.Value != ""
+			if unchanged || p.ChangedAt.Before(was.ChangedAt) && !revokes {
 				continue
 			}
 			have[name] = p
