@@ -181,7 +181,7 @@ func TestUploadMemoryDoesNotGrowWithItsSize(t *testing.T) {
 		runtime.ReadMemStats(&before)
 		samples := 0
 		testkit.NoError(t, sendPattern(t.Context(), c, size, func(string, int64, int64) {
-			if samples++; samples%100 == 0 {
+			if samples++; samples%8 == 0 {
 				runtime.GC()
 				runtime.ReadMemStats(&now)
 				peak = max(peak, now.HeapAlloc)

@@ -17,6 +17,8 @@ import (
 
 const (
 	minUploadPart = 64 << 10
+	// uploadProgressStep is how many bytes pass between two reports, each of which redraws a bar.
+	uploadProgressStep = 256 << 10
 	// maxUploadRetries lets the delays without progress add up to about 30 seconds.
 	maxUploadRetries = 8
 )
@@ -141,8 +143,9 @@ func (s *fileSection) Read(p []byte) (int, error) {
 	}
 	p = p[:min(int64(len(p)), s.end-s.offset)]
 	n, err := s.run.file.ReadAt(p, s.offset)
-	s.offset += int64(n)
-	s.run.progress(s.stage, s.offset, s.run.action.Bytes)
+	if s.offset += int64(n); s.offset%uploadProgressStep < int64(n) {
+		s.run.progress(s.stage, s.offset, s.run.action.Bytes)
+	}
 	switch {
 	case n == len(p):
 	case err == io.EOF:

@@ -48,10 +48,14 @@ failures; --details or a pipe shows every check.
 If the relay is running, it runs the drill. Otherwise this command locks and opens the
 store. If there is no store, or the relay cannot read FILE, this command drills FILE with
 relay.key or MBX_RELAY_KEY, and the result is not logged. The exit code is 5 if a check
-fails. For a remote relay, FILE is the name of one of its backups or a path on its machine.`,
+fails. For a remote relay, FILE is the name of one of its backups or a path on its machine.
+
+With --upload, FILE and --identity are on this machine, and are sent to the remote relay.
+That requires full access. If the upload is interrupted, repeat the command to continue it.`,
 		Example: `  agentmbx relay drill --store-dir ./data
   agentmbx relay drill data/backups/relay-20261130T031700Z-000017.db --json
-  agentmbx relay drill FILE.db.age --identity ~/relay-backup.key`,
+  agentmbx relay drill FILE.db.age --identity ~/relay-backup.key
+  agentmbx relay drill ~/relay-backups/FILE.db.age --upload --context NAME`,
 		Args: cmdutil.NArgs(0, 1, ""),
 	}
 	return BindDrill(e, cmd)
@@ -60,16 +64,20 @@ fails. For a remote relay, FILE is the name of one of its backups or a path on i
 // BindDrill completes a command that runs a drill.
 func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	var identity string
+	var upload bool
 	e = cmdutil.BindQuiet(e, cmd)
 	cmdutil.Takes(cmd, cmdutil.Backup)
 	target := connect.Bind(cmd, "backup-dir")
 	cmdutil.File.FlagVar(cmd, &identity, "identity", "", "age identity `file` to decrypt the backup with")
+	bindUpload(cmd, &upload)
 	asJSON := cmdutil.JSONFlag(cmd)
 	details := cmd.Flags().Bool("details", false, "on a terminal, also show the checks that passed")
 	return target.SettingsBuilder(e).Run(func(ctx context.Context, s config.Settings, args []string) (err error) {
 		format := drillFormat{asJSON: *asJSON, details: *details}
 		a := admin.DrillArgs{File: cmp.Or(args...), Identity: identity}
-		if a.File != "" && !target.Remote() { // absolute, because the relay runs in another directory
+		if upload {
+			a.File, err = uploadPath(a.File)
+		} else if a.File != "" && !target.Remote() { // absolute, because the relay runs in another directory
 			a.File, err = storage.ResolveBackup(ctx, e.Err, s, a.File)
 		}
 		if err == nil && a.Identity != "" {
@@ -79,12 +87,11 @@ func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			return err
 		}
 		if target.Remote() {
-			noteRemoteFile(e, target, a.File)
 			return target.With(ctx, e, func(svc admin.API) error {
-				if a.File, err = remoteDrillFile(ctx, e, svc, a.File); err != nil {
-					return err
+				if upload {
+					return drillViaUpload(ctx, e, svc, a, format)
 				}
-				return drillViaService(ctx, e, svc, a, format)
+				return withUploadAdvice(e, a.File, func() error { return drillOnRemote(ctx, e, svc, a, format) })
 			})
 		}
 		if _, err := os.Stat(a.File); err != nil && filepath.IsAbs(a.File) {
@@ -99,6 +106,14 @@ func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		}
 		return runDrill(ctx, e, s, a, format)
 	})
+}
+
+// drillOnRemote has a remote relay drill one of its own files.
+func drillOnRemote(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.DrillArgs, format drillFormat) (err error) {
+	if a.File, err = remoteDrillFile(ctx, e, svc, a.File); err != nil {
+		return err
+	}
+	return drillViaService(ctx, e, svc, a, format)
 }
 
 // remoteDrillFile returns FILE as a URL or an absolute path, which relays before 0.10.0 require.

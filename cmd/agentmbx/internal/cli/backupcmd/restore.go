@@ -29,6 +29,7 @@ type restoreCommand struct {
 	flags   *cmdutil.ActionFlags
 	restart bool
 	details bool
+	upload  bool
 
 	identityText string         // for a running relay, if there is no --identity
 	label        string         // see relayLabel
@@ -49,9 +50,12 @@ the backup folder is tried. If both are damaged, "latest" uses an older backup, 
 A running relay requires --restart. It checks the backup, the key and the free space
 while it serves. The command shows the plan and asks; the relay then restarts itself and
 restores. If that fails, it serves the old store. A remote relay requires full access,
-and accepts only its listed backups and rollback copies. --dry-run shows only the plan.
+and FILE is one of its listed backups or rollback copies. --dry-run shows only the plan.
 If no relay is running, the command restores the store itself, and asks only
 with --restart in a terminal.
+
+With --upload, FILE is on this machine, and is sent to the remote relay with its
+manifest. If the upload is interrupted, repeat the command to continue it.
 
 A terminal shows a summary of what changes. --details, a pipe and --json show every row.
 
@@ -82,6 +86,7 @@ With MBX_RELAY_DATABASE_URL, it replaces the store in PostgreSQL, in one transac
 Stop every replica first: they refuse --restart. The store's folder needs space for the
 backup and for a copy of the replaced store.`,
 		Example: `  agentmbx relay restore latest --restart
+  agentmbx relay restore ~/relay-backups/FILE.db.age --upload --restart --context NAME
   agentmbx relay restore ./data/backups/FILE.db --store-dir ./data --dry-run
   agentmbx relay restore ./data/backups/FILE.db --store-dir ./data
   agentmbx relay restore s3://BUCKET/PREFIX --store-dir ./data --identity backup.key
@@ -95,6 +100,7 @@ backup and for a copy of the replaced store.`,
 	cmd.Flags().BoolVar(&c.details, "details", false, "on a terminal, show the file, the epochs and every count")
 	cmd.Flags().BoolVar(&c.Force, "force", false, "restore even if the current store is damaged or may be in use")
 	cmd.Flags().BoolVar(&c.KeyLost, "key-lost", false, "restore without the relay key; run agentmbx relay rekey afterwards")
+	bindUpload(cmd, &c.upload)
 	cmdutil.File.FlagVar(cmd, &c.Identity, "identity", "", "age identity `file` to decrypt the backup with")
 	return c.target.SettingsBuilder(e).Run(func(ctx context.Context, s config.Settings, args []string) error {
 		c.DryRun = c.flags.DryRun
@@ -108,7 +114,12 @@ backup and for a copy of the replaced store.`,
 	})
 }
 
-func (c *restoreCommand) run(ctx context.Context, s config.Settings, name string) error {
+func (c *restoreCommand) run(ctx context.Context, s config.Settings, name string) (err error) {
+	if c.upload {
+		if name, err = uploadPath(name); err != nil {
+			return err
+		}
+	}
 	switch {
 	case name == "":
 		return errkind.Usage(errors.New("FILE is empty"))
@@ -150,12 +161,14 @@ func (c *restoreCommand) onRemote(ctx context.Context, name string) error {
 	if !c.asksRelay() {
 		return c.refuseRunning("the relay "+cmdutil.RelayName(c.cmd)+" is selected, but without --restart this command works only on a relay's own machine, with --store-dir", name, "")
 	}
-	noteRemoteFile(c.e, c.target, name)
 	relay, err := c.target.Client()
 	if err != nil {
 		return err
 	}
-	return c.viaRelay(ctx, relay, admin.RestoreAction{Name: name})
+	if c.upload {
+		return c.viaUpload(ctx, relay, name)
+	}
+	return withUploadAdvice(c.e, name, func() error { return c.viaRelay(ctx, relay, admin.RestoreAction{Name: name}) })
 }
 
 // onStore restores the store of a stopped relay.
@@ -191,6 +204,9 @@ func (c *restoreCommand) confirmStopped(ctx context.Context, s config.Settings, 
 
 func (c *restoreCommand) refuseRunning(why, name, storeDir string) error {
 	command := c.restartCommand(name, storeDir)
+	if c.upload {
+		command += " --upload"
+	}
 	if c.Force {
 		command += " --force"
 	}

@@ -167,11 +167,16 @@ func (c *restoreCommand) readIdentity() (string, error) {
 	if c.Identity == "" {
 		return c.identityText, nil
 	}
-	text, err := safefile.Read(c.Identity, connect.MaxIdentityFile)
+	return readIdentityFile(c.Identity)
+}
+
+// readIdentityFile returns the content of a valid age identity file, to send to a relay.
+func readIdentityFile(path string) (string, error) {
+	text, err := safefile.Read(path, connect.MaxIdentityFile)
 	if err != nil {
 		return "", fmt.Errorf("read the age identities: %w", err)
 	}
-	_, err = backup.ParseIdentities(c.Identity, text)
+	_, err = backup.ParseIdentities(path, text)
 	return backup.IdentityText(text), err
 }
 

@@ -133,7 +133,12 @@ func runReportingJob[R any](ctx context.Context, e cmdutil.Streams, svc admin.AP
 	if err != nil {
 		return err
 	}
-	run, failed := connect.QueueJob(ctx, e, svc, jobs.Request{Job: job, Args: encoded})
+	return reportJob(ctx, e, svc, jobs.Request{Job: job, Args: encoded}, noun, print, asJSON)
+}
+
+// reportJob is runReportingJob for a complete request.
+func reportJob[R any](ctx context.Context, e cmdutil.Streams, svc admin.API, q jobs.Request, noun string, print func(cmdutil.Streams, R) error, asJSON bool) error {
+	run, failed := connect.QueueJob(ctx, e, svc, q)
 	if len(run.Result) == 0 {
 		return failed
 	}

@@ -116,7 +116,7 @@ func findObstacle(cmd *cobra.Command, args []string) string {
 
 // isLocalFileError reports whether a remote relay refused to check a file that is on this machine.
 func isLocalFileError(cmd *cobra.Command, args []string, err error) bool {
-	if name := commandName(cmd); name != "verify" && name != "drill" {
+	if name := commandName(cmd); name != "verify" && name != "drill" || cmd.Flags().Changed("upload") {
 		return false
 	}
 	if !slices.Contains([]errkind.Kind{errkind.KindUsage, errkind.KindRefused, errkind.KindNotFound}, errkind.Of(err)) {

@@ -1,0 +1,134 @@
+package backupcmd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/admin/workflow"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+)
+
+func bindUpload(cmd *cobra.Command, upload *bool) {
+	cmd.Flags().BoolVar(upload, "upload", false, "FILE is on this machine: send it and its manifest to a remote relay")
+}
+
+// uploadPath returns the path of the file that --upload names. Being absolute, it cannot be taken
+// for "latest" or the name of one of the relay's backups.
+func uploadPath(name string) (string, error) {
+	if name == "" {
+		return "", errkind.Usage(errors.New("--upload requires FILE"))
+	}
+	if _, err := os.Lstat(name); err != nil {
+		return "", errkind.FromAdmin(fmt.Errorf("--upload requires a file on this machine: %w", err))
+	}
+	return filepath.Abs(name)
+}
+
+// withUploadAdvice runs use, which takes name for a file of the remote relay. If this machine has
+// such a file, it prints a note, and adds the flag to the error of a relay that has none.
+func withUploadAdvice(e cmdutil.Streams, name string, use func() error) error {
+	if info, err := os.Stat(name); err != nil || info.IsDir() {
+		return use()
+	}
+	fmt.Fprintln(e.Err, "note: FILE names a file on the remote relay's machine, unless you add --upload")
+	err := use()
+	if errors.Is(err, admin.ErrNotFound) {
+		return fmt.Errorf("%w; to send the file on this machine, add --upload", err)
+	}
+	return err
+}
+
+// uploadBackup sends a backup and any manifest to the relay, and returns the upload's ID.
+func uploadBackup(ctx context.Context, e cmdutil.Streams, svc admin.API, path string, by admin.Action) (string, error) {
+	if err := checkUploadable(path); err != nil {
+		return "", err
+	}
+	manifest, err := safefile.Read(path+".json", admin.MaxUploadManifest)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", fmt.Errorf("read the manifest: %w", err)
+	}
+	file, err := safefile.Open(path)
+	if err != nil {
+		return "", err
+	}
+	defer file.Close()
+	info, err := file.Stat()
+	if err != nil {
+		return "", err
+	}
+	a := admin.UploadAction{Action: by, Name: cmdutil.Printable(filepath.Base(path)), Bytes: info.Size(), Manifest: manifest}
+	show, hide := cmdutil.ProgressBar(e, a.Name)
+	defer hide()
+	return workflow.Upload(ctx, svc, a, file, show)
+}
+
+// checkUploadable makes those checks of a backup that the relay cannot make on a copy.
+func checkUploadable(path string) error {
+	info, err := os.Lstat(path)
+	switch {
+	case err != nil:
+		return err
+	case info.Mode()&fs.ModeSymlink != 0:
+		return fmt.Errorf("%s: %w: it is a symbolic link: use the path of its target", path, backup.ErrBad)
+	case !info.Mode().IsRegular() || info.Size() == 0:
+		return fmt.Errorf("%s: %w: it is empty, or not a regular file", path, backup.ErrBad)
+	}
+	sidecars, err := sqlite.Sidecars(path)
+	if len(sidecars) > 0 {
+		return fmt.Errorf("%s: %w: it is a store that is in use or was not closed cleanly, because %s exists", path, backup.ErrBad, sidecars[0])
+	}
+	return err
+}
+
+// viaUpload sends a file to a remote relay, and has the relay restore it.
+func (c *restoreCommand) viaUpload(ctx context.Context, relay *api.Client, path string) error {
+	// Report these mistakes first, because the upload may take long.
+	if _, err := c.readIdentity(); err != nil {
+		return errkind.Usage(err)
+	}
+	if !c.DryRun && !cmdutil.Interactive(c.e.In) {
+		if err := (&cmdutil.ActionFlags{Yes: c.flags.Yes}).Ask(c.e); err != nil {
+			return err
+		}
+	}
+	id, err := uploadBackup(ctx, c.e, relay, path, c.flags.Action())
+	if err != nil {
+		return err
+	}
+	return c.viaRelay(ctx, relay, admin.RestoreAction{Upload: id})
+}
+
+// drillViaUpload sends a file to a remote relay, and has the relay drill it. Both paths in a are
+// on this machine.
+func drillViaUpload(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.DrillArgs, format drillFormat) error {
+	q := jobs.Request{Job: admin.JobDrillFile}
+	if a.Identity != "" {
+		text, err := readIdentityFile(a.Identity)
+		if err != nil {
+			return errkind.Usage(err)
+		}
+		q.Secret = []byte(text)
+	}
+	id, err := uploadBackup(ctx, e, svc, a.File, admin.Action{Actor: cmdutil.Actor()})
+	if err != nil {
+		return errkind.FromAdmin(err)
+	}
+	if q.Args, err = json.Marshal(admin.DrillArgs{Upload: id}); err != nil {
+		return err
+	}
+	return reportJob(ctx, e, svc, q, "drill", format.print, format.asJSON)
+}
