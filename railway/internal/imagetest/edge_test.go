@@ -67,6 +67,8 @@ type edge struct {
 	alerts     testkit.Buffer
 	heartbeats atomic.Int64
 	adminCalls atomic.Int64 // the responses that the relay sent through the admin domain
+
+	adminBodies bodyLimiter
 }
 
 func startEdge(t *testing.T, certificate tls.Certificate, p *platform) *edge {
@@ -81,7 +83,7 @@ func startEdge(t *testing.T, certificate tls.Certificate, p *platform) *edge {
 	e := &edge{client: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots}}}
 	mux := http.NewServeMux()
 	mux.Handle("relay.example/", behindCloudflare(p))
-	mux.Handle(adminDomain+"/", e.toAdminPort(p))
+	mux.Handle(adminDomain+"/", e.adminBodies.wrap(e.toAdminPort(p)))
 	mux.Handle("accounts.example/", newProxy("http://127.0.0.1:7380"))
 	mux.Handle(s3test.Bucket+".storage.example/", bucket)
 	mux.HandleFunc("heartbeat.example/", func(http.ResponseWriter, *http.Request) { e.heartbeats.Add(1) })

@@ -133,7 +133,7 @@ func (o *owner) returnToOlderSchema() {
 	o.run("railway ssh -- agentmbx relay backup")
 }
 
-func TestRailwayImageWithoutBucket(t *testing.T) {
+func deployWithoutBucket(t *testing.T) *owner {
 	o := newOwner(t)
 	o.release(repository, testkit.Program(t))
 	o.createProject()
@@ -143,7 +143,17 @@ func TestRailwayImageWithoutBucket(t *testing.T) {
 	const none = ""
 	o.deploy(relayURL, none, none, none, issuerURL, none, "yes")
 	o.hosts = startHosts(t)
+	return o
+}
 
+func TestRailwayImageUpload(t *testing.T) {
+	o := deployWithoutBucket(t)
+	o.step("admin domain", o.addAdminDomain)
+	o.step("lost volume", func() { o.throughAdminDomain(o.restoreDownloadedCopy) })
+}
+
+func TestRailwayImageWithoutBucket(t *testing.T) {
+	o := deployWithoutBucket(t)
 	o.step("tunnel", o.useTunnel)
 	// Only the damaged store has the revocation.
 	o.step("damaged store that cannot start", o.repairWithVariables)

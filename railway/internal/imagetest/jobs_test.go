@@ -228,10 +228,19 @@ func (o *owner) loseVolume() {
 }
 
 func (o *owner) uploadBackup() {
-	stolen := o.hosts.enrol(o.t, "stolen")
-	o.hosts.queueMail(o.t)
 	download := o.guide.blocks(o.t, "Download without the admin API", 1)[0]
 	o.run(download)
+	o.recoverWithoutBucket(download, func() {
+		o.run(o.guide.blocks(o.t, "Without a bucket", 3)[0])
+		o.follow("Without an admin domain", 1)
+		o.run(o.guide.blocks(o.t, "Without an admin domain", 1)[0]) // it can be repeated
+	})
+}
+
+// recoverWithoutBucket downloads a backup as COPY, loses the volume, and calls restore while the mail domain is removed.
+func (o *owner) recoverWithoutBucket(download string, restore func()) {
+	stolen := o.hosts.enrol(o.t, "stolen")
+	o.hosts.queueMail(o.t)
 	o.set("COPY", o.find(`copy=(.+)`, o.run(download+` && echo "copy=$COPY"`)))
 	o.hosts.queueMail(o.t)
 	o.revoke(stolen)
@@ -239,8 +248,7 @@ func (o *owner) uploadBackup() {
 
 	o.platform.loseVolume(o.t)
 	o.platform.domainRemoved.Store(true)
-	o.follow("Without a bucket", 2)
-	o.run(o.guide.blocks(o.t, "Without a bucket", 2)[1]) // it can be repeated
+	restore()
 	o.revoke(stolen)
 	o.platform.domainRemoved.Store(false)
 	o.checkRestored(before)
