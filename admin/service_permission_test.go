@@ -14,13 +14,13 @@ import (
 )
 
 // Every exported method of Local is a call with an access, or belongs to its life cycle.
-// A call that names an actor is never a read.
+// A call that names an actor, or continues an upload, is never a read.
 func TestEveryCallHasAnAccess(t *testing.T) {
 	lifeCycle := []string{"BackupWarning", "Begin", "Close", "ExitAlert", "Failed", "FlushMail", "FlushRevocations", "IsStagingCopy", "KnownConditions", "MissedBucket", "Problems", "Reclaimer", "RunJobs", "SetBackupPolicy", "SetBackupPolicyWithDays", "SetConfigFile", "Started", "Stopped"}
 	for method := range reflect.TypeFor[*Local]().Methods() {
 		want := ReadPermission
 		for in := range method.Type.Ins() {
-			if in == reflect.TypeFor[jobs.Request]() || in.Implements(reflect.TypeFor[interface{ toRelayAction(bool) relay.Action }]()) {
+			if in == reflect.TypeFor[jobs.Request]() || in == reflect.TypeFor[UploadPart]() || in.Implements(reflect.TypeFor[interface{ toRelayAction(bool) relay.Action }]()) {
 				want = WritePermission
 			}
 		}
