@@ -3,6 +3,7 @@ package compat
 import (
 	"context"
 	"encoding/json"
+	"io"
 	"path/filepath"
 	"reflect"
 	"regexp"
@@ -48,7 +49,11 @@ func argumentsByField(ctx context.Context, call reflect.Type) map[string][]refle
 	zeroArguments := func() []reflect.Value {
 		args := []reflect.Value{reflect.ValueOf(ctx)}
 		for i := 1; i < call.NumIn(); i++ {
-			args = append(args, reflect.New(call.In(i)).Elem())
+			arg := reflect.New(call.In(i)).Elem()
+			if arg.Type() == reflect.TypeFor[io.Reader]() {
+				arg.Set(reflect.ValueOf(strings.NewReader("x")))
+			}
+			args = append(args, arg)
 		}
 		return args
 	}
