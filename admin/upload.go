@@ -24,6 +24,8 @@ type UploadAction struct {
 	SHA256 string `json:"sha256"` // in lowercase hex
 	// Manifest is the content of the backup's manifest, or nil if it has none.
 	Manifest []byte `json:"manifest,omitzero"`
+	// DryRun says that the upload is for a dry run, so no local copy of a backup is dropped for it.
+	DryRun bool `json:"dry_run,omitempty"`
 }
 
 // Limits of an upload, in bytes.
@@ -86,7 +88,18 @@ func (l *Local) BeginUpload(ctx context.Context, a UploadAction) (Upload, error)
 	if err := a.validate(); err != nil {
 		return Upload{}, err
 	}
-	state, isNew, err := l.uploads.begin(a, l.checkUploadFits)
+	if state, ok := l.uploads.resume(a); ok {
+		return state, nil
+	}
+	releaseSpace := l.backups.HoldSpace(ctx)
+	if err := l.freeForUpload(ctx, a); err != nil {
+		releaseSpace(!a.DryRun)
+		return Upload{}, err
+	}
+	state, isNew, err := l.uploads.begin(a, func() { releaseSpace(false) })
+	if !isNew {
+		releaseSpace(false)
+	}
 	if err != nil || !isNew {
 		return state, err
 	}
@@ -99,18 +112,21 @@ func (l *Local) BeginUpload(ctx context.Context, a UploadAction) (Upload, error)
 	return state, nil
 }
 
-// checkUploadFits refuses a file of size bytes, unless the store's disk has space for it and for
-// its drill or restore.
-func (l *Local) checkUploadFits(size int64) error {
-	dir := l.o.Backups.StoreDir
+// freeForUpload refuses a file, unless the store's disk has space for it and for its drill or
+// restore. It drops local copies of backups if that makes the space.
+func (l *Local) freeForUpload(ctx context.Context, a UploadAction) error {
+	const copies = 2
+	dir, size := l.o.Backups.StoreDir, min(a.Bytes, 1<<60) // so that no sum can overflow
+	space := l.Reclaimer(a.Actor)
+	space.DryRun = a.DryRun
+	space.FreeForCopies(ctx, dir, copies, backup.Manifest{Bytes: size})
 	free, disk, err := safefile.Space(dir)
 	if err != nil {
 		return fmt.Errorf("check the free space in %s: %w", dir, err)
 	}
-	size = min(size, 1<<60) // so that the sum cannot overflow
-	if need := size + backup.DrillSpace(size, disk); free < need {
-		return fmt.Errorf("%w: %w in %s to receive and check this file: %s needed, %s free; free up space there and try again",
-			ErrRefused, backup.ErrNoSpace, dir, display.Size(need), display.Size(free))
+	if need := backup.DrillSpace(copies*size, disk); free < need {
+		return space.Explain(fmt.Errorf("%w: %w in %s to receive and check this file: %s needed, %s free",
+			ErrRefused, backup.ErrNoSpace, dir, display.Size(need), display.Size(free)))
 	}
 	return nil
 }

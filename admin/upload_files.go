@@ -55,6 +55,7 @@ type uploadedFile struct {
 	users   int // drills and restores
 	expiry  *time.Timer
 	unclaim func(error) error
+	removed func() // see uploadSet.begin
 }
 
 // path has a fixed name, because the sender's is untrusted.
@@ -68,27 +69,39 @@ func (u *uploadedFile) matches(a UploadAction) bool {
 
 var errUploadStoppedForMail = fmt.Errorf("%w: %w: the upload was removed to leave space for mail; free up space and try again", ErrRefused, backup.ErrNoSpace)
 
-// begin returns the upload of a's file. If there is none yet, it calls checkFits and creates one.
-func (s *uploadSet) begin(a UploadAction, checkFits func(size int64) error) (_ Upload, isNew bool, _ error) {
+// resume returns the upload of a's file. If there is none, it makes way for one.
+func (s *uploadSet) resume(a UploadAction) (_ Upload, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.resumeLocked(a)
+}
+
+func (s *uploadSet) resumeLocked(a UploadAction) (_ Upload, ok bool) {
+	for _, u := range s.byID {
+		if u.matches(a) && !s.closed {
+			u.expiry.Reset(s.life)
+			return u.Upload, true
+		}
+	}
+	s.removeUnused(fmt.Errorf("%w: a later upload by %s has replaced this one", ErrRefused, a.Actor))
+	return Upload{}, false
+}
+
+// begin is resume, but creates the upload if there is none. It then calls removed once that has gone.
+func (s *uploadSet) begin(a UploadAction, removed func()) (_ Upload, isNew bool, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
 		return Upload{}, false, fmt.Errorf("%w: the relay is restarting or stopping", ErrRefused)
 	}
-	for _, u := range s.byID {
-		if u.matches(a) {
-			u.expiry.Reset(s.life)
-			return u.Upload, false, nil
-		}
-	}
-	s.removeUnused(fmt.Errorf("%w: a later upload by %s has replaced this one", ErrRefused, a.Actor))
-	if err := checkFits(a.Bytes); err != nil {
-		return Upload{}, false, err
+	if state, ok := s.resumeLocked(a); ok {
+		return state, false, nil
 	}
 	u, err := s.create(a)
 	if err != nil {
 		return Upload{}, false, explainUploadError(err)
 	}
+	u.removed = removed
 	return u.Upload, true, nil
 }
 
@@ -270,5 +283,6 @@ func (s *uploadSet) remove(u *uploadedFile, why error) {
 	u.expiry.Stop()
 	err := errors.Join(u.closeFile(), os.RemoveAll(u.dir))
 	_ = u.unclaim(nil) // it has no error of its own
+	u.removed()
 	fault.Task(s.log, "remove an uploaded file", err)
 }

@@ -36,7 +36,7 @@ func newUploadRig(t *testing.T) *uploadRig {
 func (r *uploadRig) send(content string, n int) string {
 	r.t.Helper()
 	a := UploadAction{Name: "copy.db", Bytes: int64(len(content)), SHA256: fmt.Sprintf("%x", sha256.Sum256([]byte(content)))}
-	state, _, err := r.begin(a, func(int64) error { return nil })
+	state, _, err := r.begin(a, func() {})
 	testkit.NoError(r.t, err)
 	_, err = r.write(state.ID, 0, []byte(content[:n]))
 	testkit.NoError(r.t, err)

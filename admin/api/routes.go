@@ -203,7 +203,7 @@ var (
 )
 
 // beginUpload is followed by requests to uploadPartPath. Its limit fits a manifest in base64.
-var beginUpload = writeRoute("BeginUpload", "/v1/uploads", admin.APIWriter.BeginUpload).withBodyLimit(2 * admin.MaxUploadManifest)
+var beginUpload = writeRoute("BeginUpload", "/v1/uploads", admin.APIWriter.BeginUpload).withBodyLimit(2 * admin.MaxUploadManifest).withoutTimeout()
 
 func refuseUnlistedBackup(a admin.RestoreAction) error {
 	if a.File != "" || a.CopyOf != "" {

@@ -52,8 +52,9 @@ func withUploadAdvice(e cmdutil.Streams, name string, use func() error) error {
 	return err
 }
 
-// uploadBackup sends a backup and any manifest to the relay, and returns the upload's ID.
-func uploadBackup(ctx context.Context, e cmdutil.Streams, svc admin.API, path string, by admin.Action) (string, error) {
+// uploadBackup sends a backup and any manifest to the relay, and returns the upload's ID. It
+// adds the file's details to a.
+func uploadBackup(ctx context.Context, e cmdutil.Streams, svc admin.API, path string, a admin.UploadAction) (string, error) {
 	if err := checkUploadable(path); err != nil {
 		return "", err
 	}
@@ -70,7 +71,7 @@ func uploadBackup(ctx context.Context, e cmdutil.Streams, svc admin.API, path st
 	if err != nil {
 		return "", err
 	}
-	a := admin.UploadAction{Action: by, Name: cmdutil.Printable(filepath.Base(path)), Bytes: info.Size(), Manifest: manifest}
+	a.Name, a.Bytes, a.Manifest = cmdutil.Printable(filepath.Base(path)), info.Size(), manifest
 	show, hide := cmdutil.ProgressBar(e, a.Name)
 	defer hide()
 	return workflow.Upload(ctx, svc, a, file, show)
@@ -105,7 +106,7 @@ func (c *restoreCommand) viaUpload(ctx context.Context, relay *api.Client, path 
 			return err
 		}
 	}
-	id, err := uploadBackup(ctx, c.e, relay, path, c.flags.Action())
+	id, err := uploadBackup(ctx, c.e, relay, path, admin.UploadAction{Action: c.flags.Action(), DryRun: c.DryRun})
 	if err != nil {
 		return err
 	}
@@ -123,7 +124,7 @@ func drillViaUpload(ctx context.Context, e cmdutil.Streams, svc admin.API, a adm
 		}
 		q.Secret = []byte(text)
 	}
-	id, err := uploadBackup(ctx, e, svc, a.File, admin.Action{Actor: cmdutil.Actor()})
+	id, err := uploadBackup(ctx, e, svc, a.File, admin.UploadAction{Action: admin.Action{Actor: cmdutil.Actor()}})
 	if err != nil {
 		return errkind.FromAdmin(err)
 	}
