@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/health"
-	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -146,7 +145,7 @@ func isDiskLow(size store.Size) bool {
 	return size.Free < max(size.Disk/10, 2*store.LeastFree(size.Disk))
 }
 
-func (s *survey) replacedNote() string { return backup.ReplacedNote(s.l.o.Backups.StoreDir) }
+func (s *survey) replacedNote() string { return s.l.backups.ReplacedNote() }
 
 func describeFreeSpace(size store.Size) string {
 	return fmt.Sprintf("%d of %d MiB are free", size.Free>>20, size.Disk>>20)

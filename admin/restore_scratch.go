@@ -19,6 +19,7 @@ type claimedPlan struct {
 // planWithClaim makes a plan whose files cost no backup. The plan is dropped if mail needs their
 // space, also while it awaits confirmation.
 func (l *Local) planWithClaim(ctx context.Context, id string, a RestoreAction, progress func(string, int64, int64)) (claimed RestorePlan, err error) {
+	l.backups.SetRestoring(a.File)
 	advisor := l.Reclaimer(a.Actor)
 	advisor.Source = a.File
 	releaseSpace := l.backups.HoldSpace(ctx)

@@ -41,7 +41,7 @@ func (f *Folder) Create(ctx context.Context, src Source, file string, progress f
 		if err != nil {
 			err = explainDiskFull(errors.Join(f.explainNotWritable(err, job.writeDir), job.removeCreated()), job.writeDir)
 			if sameDevice(job.writeDir, f.StoreDir) {
-				err = ExplainSpace(err, f.StoreDir)
+				err = f.explainSpace(err)
 			}
 			err = fmt.Errorf("%w%s", err, RemovalNote(job.manifest.Removed))
 		}

@@ -43,6 +43,8 @@ type Folder struct {
 	// OlderInBucket tells a backup with AfterRestore that the bucket has all the older ones. It then
 	// need not leave so much space that they stay when mail arrives.
 	OlderInBucket bool
+	// Restoring is the file that the operator is trying to restore, or "". Advice about disk space spares it.
+	Restoring string
 	// StoreRestored sets Manifest.StoreRestored in new backups.
 	StoreRestored time.Time
 	// DrillsCopy makes pruning leave space for [Folder.CopyForDrill] if the newest backup is encrypted.

@@ -61,7 +61,7 @@ func (f *Folder) ClaimScratch(ctx context.Context, serving bool) (_ context.Cont
 		if err != nil && !Damaged(err) && errors.Is(context.Cause(ctx), errStoppedForMail) {
 			err = errStoppedForMail
 		}
-		return ExplainSpace(err, f.StoreDir)
+		return f.explainSpace(err)
 	}
 }
 

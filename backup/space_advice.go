@@ -53,8 +53,7 @@ func (r *Reclaimer) adviceFor(short shortage) string {
 	}
 	return advice + describeReplacedSpace(r.Folder.StoreDir, func(list []ReplacedStore, i int) bool {
 		undoesLast := i == slices.IndexFunc(list, func(s ReplacedStore) bool { return s.Kind == ReplacedByRestore })
-		isSource := list[i].IsAt(r.Source) || filepath.Base(list[i].Path) == filepath.Base(r.Source)
-		return len(older) > 0 || undoesLast || isSource
+		return len(older) > 0 || undoesLast || list[i].isNamed(r.Source) || list[i].isNamed(r.Folder.Restoring)
 	})
 }
 
@@ -95,8 +94,16 @@ func joinNames(list []Entry, separator string) string {
 // ReplacedNote returns a clause about the stores that [ListReplaced] lists, to append to a message
 // about disk space. It is "" if there are none, and has no paths. It never suggests removing a store
 // that has [ReplacedStore.LeftOutMail].
-func ReplacedNote(storeDir string) string {
-	return describeReplacedSpace(storeDir, func([]ReplacedStore, int) bool { return false })
+func ReplacedNote(storeDir string) string { return (&Folder{StoreDir: storeDir}).ReplacedNote() }
+
+// ReplacedNote is like the function [ReplacedNote], and also spares f.Restoring.
+func (f *Folder) ReplacedNote() string {
+	return describeReplacedSpace(f.StoreDir, func(list []ReplacedStore, i int) bool { return list[i].isNamed(f.Restoring) })
+}
+
+// isNamed reports whether file is a path of s, or its name.
+func (s ReplacedStore) isNamed(file string) bool {
+	return s.IsAt(file) || filepath.Base(s.Path) == filepath.Base(file)
 }
 
 // describeReplacedSpace is ReplacedNote, but also spares the stores for which keep returns true.
@@ -134,10 +141,14 @@ func describeReplacedSpace(storeDir string, keep func(list []ReplacedStore, i in
 // ExplainSpace appends the [ReplacedNote] to an error about disk space that lacks it. It returns
 // any other error unchanged.
 func ExplainSpace(err error, storeDir string) error {
+	return (&Folder{StoreDir: storeDir}).explainSpace(err)
+}
+
+func (f *Folder) explainSpace(err error) error {
 	if !isAboutSpace(err) || errors.As(err, new(*spaceError)) {
 		return err
 	}
-	if note := ReplacedNote(storeDir); note != "" {
+	if note := f.ReplacedNote(); note != "" {
 		return &spaceError{err: err, note: note}
 	}
 	return err

@@ -39,10 +39,12 @@ func (m *Manager) verifyOffsite(ctx context.Context, source string, opts backup.
 		return backup.Report{}, err
 	}
 	opts.Scratch = m.Folder.Scratch(2 * b.Receipt.Bytes)
+	advisor := m.advisor()
+	advisor.FreeForCopies(ctx, opts.Scratch, 2, b.Receipt)
 	report, err := m.Bucket.Verify(ctx, b, opts)
 	m.markOffsite(ctx, b, report, err)
 	report.MarkCleared = report.Good && m.Bucket.Cleared(ctx, b)
-	return report, err
+	return report, advisor.Explain(err)
 }
 
 // drillOffsite drills the backup at source, or the newest verified one for "".

@@ -17,6 +17,8 @@ type env struct {
 	Options
 	policy atomic.Pointer[Policy]
 	config atomic.Pointer[[]byte] // replaces Folder.Config after a reload
+	// restoring is the source of the latest plan. A restore that succeeds makes a new Manager.
+	restoring atomic.Pointer[string]
 }
 
 // SetConfigFile replaces the configuration file that is kept with encrypted backups.
@@ -36,6 +38,9 @@ func (e *env) currentFolder() *backup.Folder {
 	f.DrillsCopy = e.Serving.Load() && policy.Drill.Spec != "" && e.Bucket == nil && !hasIdentity
 	if file := e.config.Load(); file != nil {
 		f.Config = *file
+	}
+	if file := e.restoring.Load(); file != nil {
+		f.Restoring = *file
 	}
 	return &f
 }

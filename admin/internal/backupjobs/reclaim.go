@@ -41,10 +41,21 @@ func (m *Manager) Use(path string) (done func()) {
 	return sync.OnceFunc(func() { m.filesInUse.add(name, -1) })
 }
 
+// SetRestoring keeps any later advice about disk space from suggesting the removal of file.
+func (m *Manager) SetRestoring(file string) { m.restoring.Store(&file) }
+
+// ReplacedNote is backup.Folder.ReplacedNote for the relay's folder.
+func (m *Manager) ReplacedNote() string { return m.currentFolder().ReplacedNote() }
+
+// advisor returns a reclaimer that drops nothing, and only measures for its advice.
+func (m *Manager) advisor() *backup.Reclaimer {
+	return &backup.Reclaimer{Folder: m.currentFolder(), InUse: m.filesInUse.has}
+}
+
 // Reclaimer returns a reclaimer that takes turns with the backups, and logs what it drops as actor's
 // work. Its caller must not hold the backup folder if there is a bucket.
 func (m *Manager) Reclaimer(actor string) *backup.Reclaimer {
-	r := &backup.Reclaimer{Folder: m.currentFolder(), InUse: m.filesInUse.has}
+	r := m.advisor()
 	if m.Bucket == nil {
 		return r
 	}

@@ -22,7 +22,7 @@ func (f *folder) shortfallProblem(s backup.Shortfall) string {
 	switch {
 	case s.Missing > 0:
 		return fmt.Sprintf("drilling or restoring the newest backup needs %d MiB more disk space: free some space, or enlarge the volume", (s.Missing+1<<20-1)>>20) +
-			backup.ReplacedNote(f.Folder.StoreDir)
+			f.currentFolder().ReplacedNote()
 	case s.Fit < s.Keep && f.Bucket == nil: // a bucket keeps them all
 		keepFewer := fmt.Sprintf("set MBX_BACKUP_KEEP=%d", s.Fit)
 		if f.Policy().KeepDaily > 0 {
@@ -39,7 +39,7 @@ func (f *folder) replacedNote() string {
 	if space := f.lastView().space; space != nil && !space.Folder.HasStore {
 		return ""
 	}
-	return backup.ReplacedNote(f.Folder.StoreDir)
+	return f.currentFolder().ReplacedNote()
 }
 
 // measureShortfall computes the shortfall of the backups in list, and stores it for Status.

@@ -16,6 +16,8 @@ const (
 	// longestHold limits the hold within any holdPeriod, so that repeated attempts cannot stop the backups.
 	longestHold = 30 * time.Minute
 	holdPeriod  = time.Hour
+	// holdPause is ample for the scheduler to start a backup, so a hold after it begins a new period.
+	holdPause = time.Minute
 	// contestedCopies counts a backup, and the download and the new store of a restore.
 	contestedCopies = 3
 )
@@ -34,7 +36,8 @@ type spaceHold struct {
 func (h *spaceHold) acquire(now time.Time, size int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if age := now.Sub(h.began); age < 0 || age >= holdPeriod {
+	hadPause := h.holders == 0 && now.Sub(h.until) >= holdPause
+	if age := now.Sub(h.began); hadPause || age < 0 || age >= holdPeriod {
 		h.began = now
 	}
 	h.holders, h.size = h.holders+1, size
@@ -80,9 +83,9 @@ func (m *Manager) HoldSpace(ctx context.Context) (release func(willRetry bool)) 
 	}
 	var once sync.Once
 	return func(willRetry bool) {
-		var until time.Time
+		until := m.Now()
 		if willRetry {
-			until = m.Now().Add(retryTime)
+			until = until.Add(retryTime)
 		}
 		once.Do(func() { m.spaceHold.release(until) })
 	}

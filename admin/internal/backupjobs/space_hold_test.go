@@ -23,6 +23,10 @@ func TestSpaceHoldEndsByItself(t *testing.T) {
 	testkit.Equal(t, "once the operator has given up", isHeld(retryTime), false)
 	testkit.Equal(t, "with the clock set back", isHeld(-time.Hour), false)
 
+	h.acquire(start.Add(longestHold), 1)
+	testkit.Equal(t, "after a pause", isHeld(longestHold+time.Minute), true)
+	h.release(time.Time{})
+
 	var free time.Duration
 	for at := holdPeriod; at < 4*holdPeriod; at += time.Minute {
 		h.acquire(start.Add(at), 1)

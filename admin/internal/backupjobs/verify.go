@@ -66,11 +66,13 @@ func (m *Manager) verifyBackup(ctx context.Context, t *jobs.Task, a VerifyArgs) 
 func (m *Manager) verifyFile(ctx context.Context, path string, opts backup.VerifyOptions) (backup.Report, error) {
 	defer m.Use(path)()
 	opts.Scratch = m.scratchDir(path)
+	advisor := m.advisor()
+	advisor.FreeForFile(ctx, opts.Scratch, path)
 	report, err := backup.Verify(ctx, path, opts)
 	if err := m.Folder.RecordVerification(&report, err); err != nil {
 		m.Log.Warn("cannot record the result of the verification; the list of backups will not show it", "err", err)
 	}
-	return report, err
+	return report, advisor.Explain(err)
 }
 
 // scratchDir returns the folder in which to decrypt or drill the backup at path.

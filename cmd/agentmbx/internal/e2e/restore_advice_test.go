@@ -100,3 +100,25 @@ func TestAdviceWorksWithADamagedStore(t *testing.T) {
 		s.relay.offline(restore...)
 	})
 }
+
+//test:slow
+func TestStatusSparesTheStoreOfARefusedUndo(t *testing.T) {
+	t.Parallel()
+	runSeedsWith(t, t.Name(), []int{1}, func(s *scenario) {
+		in, _ := newTightIncident(s)
+		d := s.relay
+		first := decode[backup.RestoreReceipt](s.t, d.online("restore", "latest", "--restart", "--yes", "--json"))
+		d.awaitIdle()
+		backups := in.listBackups()
+		for _, older := range backups[:len(backups)-1] { // so that none can make way
+			d.offline("backups", "prune", filepath.Base(older), "--yes")
+		}
+		s.stop()
+		in.leaveFree(2 << 20)
+		s.launchAndSettle()
+		suggestsRemoval := func() bool { return strings.Contains(d.online("status").out, "prune --replaced") }
+		testkit.WaitUntil(s.t, "the status mentions the replaced store", suggestsRemoval)
+		d.online("restore", first.Rollback, "--restart", "--yes").want(s.t, 1, "not enough disk space")
+		testkit.WaitUntil(s.t, "the status spares the replaced store", func() bool { return !suggestsRemoval() })
+	})
+}
