@@ -1,12 +1,14 @@
 package sqlite
 
 import (
+	"database/sql"
 	"errors"
 	"fmt"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // rotatedTimes rotates a host to the keys name1, name2 and so on.
@@ -132,6 +134,23 @@ func TestRestoreAfterRedelivery(t *testing.T) {
 		wantAcked(t, r, "beta", "alpha", "held", false)
 		wantAcked(t, r, "beta", "alpha", "queued", false)
 		wantQueue(t, r, "beta", "queued")
+		return nil
+	})
+}
+
+// An operator may restore a file that someone has edited.
+func TestRestoreRevokesAFormerKeyThatTheBackupRevives(t *testing.T) {
+	t.Parallel()
+	copied, current := backupAndStore(t, inSequence(enrolThreeHosts, rotatedTimes("alpha", 1)), revokeHost("alpha1", late))
+	alpha := key("alpha")
+	db := testkit.Must(sql.Open("sqlite", "file:"+copied))
+	_, err := db.Exec(`UPDATE enrolments SET revoked_at = NULL, host_name = 'revived' WHERE host_pubkey = ?;
+		UPDATE totals SET value = value + 1 WHERE name = 'enrolments'`, alpha[:])
+	testkit.NoError(t, err, db.Close())
+	s, _ := mustRenew(t, copied, current, RestoreOptions{})
+	mustView(t, s, func(r store.Reader) error {
+		wantLive(t, r, "alpha", false)
+		wantLive(t, r, "alpha1", false)
 		return nil
 	})
 }

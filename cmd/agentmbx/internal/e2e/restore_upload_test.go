@@ -150,11 +150,12 @@ func TestUploadedFileUndoesNoRevocation(t *testing.T) {
 	r.remote("backup", file).want(t, 0, "")
 	r.local("admin", "tokens", "revoke", "stolen", "--yes").want(t, 0, "")
 	r.local("admin", "hosts", "revoke", "beta", "--reason", "stolen", "--yes").want(t, 0, "")
-	// The file claims that the token's revocation was removed later.
-	file = editedCopy(t, file, `INSERT INTO policies (kind, subject, value, changed_at)
-		SELECT 'admin-token-revoked', subject, NULL, changed_at + 3600000 FROM policies WHERE kind = 'admin-token'`)
-	r.remote("restore", file, "--upload", "--restart", "--yes").want(t, 0, "restored")
-	r.as(stolen, "status").want(t, cmdutil.CodeRefused, "revoked")
+	for _, value := range []string{"NULL", "'1'"} { // the file claims that the token's revocation was removed or changed later
+		edited := editedCopy(t, file, `INSERT INTO policies (kind, subject, value, changed_at)
+			SELECT 'admin-token-revoked', subject, `+value+`, changed_at + 3600000 FROM policies WHERE kind = 'admin-token'`)
+		r.remote("restore", edited, "--upload", "--restart", "--yes").want(t, 0, "restored")
+		r.as(stolen, "status").want(t, cmdutil.CodeRefused, "revoked")
+	}
 	if got, err := r.beta.tryEnrol(r.url, nil); err != nil || got.enrol != http.StatusForbidden {
 		t.Errorf("the revoked host enrols: got %+v, %v; want 403", got, err)
 	}

@@ -20,7 +20,7 @@ func (m *Merger) mergePolicies() error {
 			was := have[name]
 			unchanged := p.ChangedAt.Equal(was.ChangedAt) && p.Value == was.Value
 			// Nothing removes a token's revocation, so only an altered backup can claim a later removal.
-			revokes := p.Kind == store.PolicyTokenRevoked && was.Value == "" && p.Value != ""
+			revokes := p.Kind == store.PolicyTokenRevoked && p.Value != "" && !isTokenRevocation(was.Value)
 			if unchanged || p.ChangedAt.Before(was.ChangedAt) && !revokes {
 				continue
 			}
@@ -32,6 +32,11 @@ func (m *Merger) mergePolicies() error {
 		}
 	}
 	return nil
+}
+
+func isTokenRevocation(value string) bool {
+	var revocation *store.TokenRevocation
+	return json.Unmarshal([]byte(value), &revocation) == nil && revocation != nil
 }
 
 // revokeUnconfirmedTokens revokes the admin tokens that neither a revocation record nor an intact

@@ -116,6 +116,11 @@ func (m *Merger) mergeRotations() error {
 		}
 		m.Counts.Rotations++
 	}
+	for _, e := range m.retired { // an altered backup may have the rotation without its revocation
+		if err := m.applyRevocation(store.Enrolment(e)); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
