@@ -91,7 +91,10 @@ ln -sf "$DOCS_BINARY" "$DOCS_ROOT/usr/bin/agentmbx"
 "$DOCS_BINARY" relay context add prod --url https://relay.example:7375 --token-file prod.token
 fails "${lines[2]}"
 mkdir ~/relay-backups
+leftover=~/relay-backups/relay-20200101T000000Z-000001.db.age.1.partial # of a download that was killed
+touch "$leftover"
 silent "${lines[2]}"
+rm "$leftover"
 want_copies 1
 
 __at 'the next 23 hours'
