@@ -197,7 +197,7 @@ func NewLocal(o Options) (l *Local, err error) {
 			return Status{Jobs: states}.Job(JobBackup), err
 		},
 	})
-	l.uploads = newUploadSet(o.Backups, o.Log)
+	l.uploads = newUploadSet(o.Backups, o.Log, l.backups.CompetesForSpace)
 	l.issuer = &issuerSync{o: o, store: l.store, started: l.started}
 	l.jobs, err = jobs.New(jobs.Options{
 		Store: o.Store, Code: Kind, Asked: logJobRequest, Ended: l.reportRun, Now: o.Now, Since: o.Since, Log: o.Log, LeaseTime: o.LeaseTime,

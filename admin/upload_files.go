@@ -22,8 +22,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 )
 
-// uploadLife is how long an upload that nothing uses is kept after its last request.
-const uploadLife = 15 * time.Minute
+const (
+	// uploadLife is how long an upload that nothing uses is kept after its last request.
+	uploadLife = 15 * time.Minute
+	// uploadIdle is the pause after which it gives way to a backup. That is longer than a sender waits
+	// before a retry, and shorter than a backup waits for space.
+	uploadIdle = 20 * time.Second
+)
 
 // uploadSet has the files that operators have uploaded, in the store's folder. A new upload replaces
 // any that no drill or restore is using, which limits their number. The state is only in memory,
@@ -32,6 +37,8 @@ type uploadSet struct {
 	folder *backup.Folder
 	log    *slog.Logger
 	life   time.Duration
+	// backupWaits reports whether a running backup may lack the space of an upload.
+	backupWaits func() bool
 
 	mu     sync.Mutex
 	byID   map[string]*uploadedFile
@@ -41,8 +48,8 @@ type uploadSet struct {
 	failure  error
 }
 
-func newUploadSet(folder *backup.Folder, log *slog.Logger) *uploadSet {
-	return &uploadSet{folder: folder, log: log, life: uploadLife, byID: map[string]*uploadedFile{}}
+func newUploadSet(folder *backup.Folder, log *slog.Logger, backupWaits func() bool) *uploadSet {
+	return &uploadSet{folder: folder, log: log, life: uploadLife, backupWaits: backupWaits, byID: map[string]*uploadedFile{}}
 }
 
 // uploadedFile is one upload. Its set's lock guards it.
@@ -52,7 +59,8 @@ type uploadedFile struct {
 	dir     string
 	out     *os.File // nil once the file is complete
 	sum     hash.Hash
-	users   int // drills and restores
+	users   int       // drills and restores
+	usedAt  time.Time // of its last request
 	expiry  *time.Timer
 	unclaim func(error) error
 	removed func() // see uploadSet.begin
@@ -79,7 +87,7 @@ func (s *uploadSet) resume(a UploadAction) (_ Upload, ok bool) {
 func (s *uploadSet) resumeLocked(a UploadAction) (_ Upload, ok bool) {
 	for _, u := range s.byID {
 		if u.matches(a) && !s.closed {
-			u.expiry.Reset(s.life)
+			u.usedAt = time.Now()
 			return u.Upload, true
 		}
 	}
@@ -121,7 +129,7 @@ func (s *uploadSet) create(a UploadAction) (_ *uploadedFile, err error) {
 			s.removeIfUnused(u.ID, errUploadStoppedForMail) // a drill or restore has its own claim
 		}
 	})
-	u.expiry = time.AfterFunc(s.life, func() { s.removeIfUnused(u.ID, nil) })
+	u.usedAt, u.expiry = time.Now(), time.AfterFunc(time.Second, func() { s.checkIdle(u) })
 	s.byID[u.ID] = u
 	return u, nil
 }
@@ -185,7 +193,7 @@ func (s *uploadSet) write(id string, offset int64, data []byte) (Upload, error) 
 	if err != nil {
 		return Upload{}, err
 	}
-	u.expiry.Reset(s.life)
+	u.usedAt = time.Now()
 	if known := u.Received - offset; known < int64(len(data)) {
 		err = u.append(data[known:])
 	}
@@ -256,6 +264,20 @@ func (s *uploadSet) close() {
 	defer s.mu.Unlock()
 	s.closed = true
 	s.removeUnused(nil)
+}
+
+// checkIdle runs every second, and removes an upload that its sender has abandoned.
+func (s *uploadSet) checkIdle(u *uploadedFile) {
+	backupWaits := s.backupWaits()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch idle := time.Since(u.usedAt); {
+	case s.byID[u.ID] == nil:
+	case u.users == 0 && (idle >= s.life || backupWaits && idle >= uploadIdle):
+		s.remove(u, nil)
+	default:
+		u.expiry.Reset(time.Second)
+	}
 }
 
 func (s *uploadSet) removeIfUnused(id string, why error) {

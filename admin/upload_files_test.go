@@ -18,16 +18,17 @@ import (
 // uploadRig is an uploadSet on a disk whose free space the test sets.
 type uploadRig struct {
 	*uploadSet
-	t    *testing.T
-	free atomic.Int64
+	t           *testing.T
+	free        atomic.Int64
+	backupWaits atomic.Bool
 }
 
 func newUploadRig(t *testing.T) *uploadRig {
 	r := &uploadRig{t: t}
 	r.free.Store(1 << 40)
 	folder := &backup.Folder{StoreDir: t.TempDir(), Free: func(string) (int64, error) { return r.free.Load(), nil }}
-	r.uploadSet = newUploadSet(folder, slog.New(slog.DiscardHandler))
-	r.life = 10 * time.Second // the claim polls the disk meanwhile
+	r.uploadSet = newUploadSet(folder, slog.New(slog.DiscardHandler), r.backupWaits.Load)
+	r.life = 2 * uploadIdle // the claim polls the disk meanwhile
 	t.Cleanup(r.close)
 	return r
 }
@@ -60,6 +61,7 @@ func TestAnUnusedUploadIsRemoved(t *testing.T) {
 		want  error
 	}{
 		{"abandoned", func(r *uploadRig) { <-time.After(r.life) }, 0, ErrNotFound},
+		{"a backup needs the space", func(r *uploadRig) { r.backupWaits.Store(true); <-time.After(uploadIdle) }, 0, ErrNotFound},
 		{"the relay stops", func(r *uploadRig) { r.close() }, 0, ErrNotFound},
 		{"replaced", func(r *uploadRig) { r.send("another", 1) }, 1, ErrRefused},
 		{"mail needs the space", func(r *uploadRig) { r.free.Store(0); <-time.After(time.Second) }, 0, backup.ErrNoSpace},

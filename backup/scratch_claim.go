@@ -30,7 +30,7 @@ const (
 
 var (
 	errStoppedForMail = fmt.Errorf("the backup %w: %w: the check was stopped to leave space for mail; free up space and try again", ErrUnchecked, ErrNoSpace)
-	errScratchInUse   = fmt.Errorf("%w while a verification, a drill or the plan of a restore is in progress; try again when it has ended", ErrNoSpace)
+	errScratchInUse   = fmt.Errorf("%w while an upload, a verification, a drill or the plan of a restore is in progress; try again when it has ended", ErrNoSpace)
 )
 
 // ClaimScratch keeps backups from being removed for the space of a check's scratch files. If a

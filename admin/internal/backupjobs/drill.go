@@ -33,6 +33,8 @@ func (m *Manager) Drill(ctx context.Context, t *jobs.Task, a DrillArgs) (Outcome
 		return Outcome{}, fmt.Errorf("%w: to drill a file, use the job %s", errkind.ErrBadRequest, JobDrillFile)
 	}
 	defer m.HoldSpace(ctx)(false)
+	// Until its upload has ended, the drill would need the previous backup's local copy beside the newest.
+	m.awaitBackup(ctx, m.isBackupRunning)
 	check := m.asCheck(func(ctx context.Context) (Outcome, error) { return m.runDrill(ctx, t, a) })
 	if m.bucketWorker != nil {
 		// Wait for a backup that is being written, which needs the same space. A drill from the

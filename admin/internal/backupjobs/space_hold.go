@@ -76,11 +76,7 @@ func (m *Manager) HoldSpace(ctx context.Context) (release func(willRetry bool)) 
 		return func(bool) {}
 	}
 	m.spaceHold.acquire(m.Now(), usage.Data+usage.Log)
-	for m.IsSpaceHeld() && m.isWritingBackup(ctx) {
-		if backoff.Sleep(ctx, shortestPause) != nil {
-			break
-		}
-	}
+	m.awaitBackup(ctx, m.isWritingBackup)
 	var once sync.Once
 	return func(willRetry bool) {
 		until := m.Now()
@@ -91,12 +87,31 @@ func (m *Manager) HoldSpace(ctx context.Context) (release func(willRetry bool)) 
 	}
 }
 
+// awaitBackup returns once the space is not held, or isBusy returns false.
+func (m *Manager) awaitBackup(ctx context.Context, isBusy func(context.Context) bool) {
+	for m.IsSpaceHeld() && isBusy(ctx) {
+		if backoff.Sleep(ctx, shortestPause) != nil {
+			return
+		}
+	}
+}
+
 // IsSpaceHeld reports whether the scheduler must wait because of [Manager.HoldSpace].
 func (m *Manager) IsSpaceHeld() bool {
 	size := m.spaceHold.heldSize(m.Now())
-	if size == 0 {
-		return false
-	}
+	return size > 0 && m.isTight(size)
+}
+
+// CompetesForSpace reports whether a backup is being written on a disk that is too small for a restore as well.
+func (m *Manager) CompetesForSpace() bool {
+	ctx, cancel := context.WithTimeout(context.Background(), m.FolderTimeout)
+	defer cancel()
+	usage, err := m.Source.Size(ctx)
+	return err == nil && m.isTight(usage.Data+usage.Log) && m.isWritingBackup(ctx)
+}
+
+// isTight reports whether backups of size bytes compete with a restore for the store's disk.
+func (m *Manager) isTight(size int64) bool {
 	if space := m.folderWorker.lastView().space; space != nil && !space.Folder.HasStore {
 		return false
 	}
@@ -104,8 +119,12 @@ func (m *Manager) IsSpaceHeld() bool {
 	return err == nil && free < backup.DrillSpace(contestedCopies*size, disk)+backup.MailSpace(disk)
 }
 
-// isWritingBackup is false during an upload, which takes no space and may be slow.
-func (m *Manager) isWritingBackup(ctx context.Context) bool {
+func (m *Manager) isBackupRunning(ctx context.Context) bool {
 	j, err := m.BackupState(ctx)
-	return err == nil && j.Running != nil && !m.uploading.Load()
+	return err == nil && j.Running != nil
+}
+
+// isWritingBackup is false during an upload to the bucket, which takes no space and may be slow.
+func (m *Manager) isWritingBackup(ctx context.Context) bool {
+	return !m.uploading.Load() && m.isBackupRunning(ctx)
 }
