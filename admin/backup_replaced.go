@@ -45,6 +45,9 @@ func (l *Local) PruneReplaced(ctx context.Context, a PruneReplacedAction) (done 
 			return nil, err
 		}
 	}
+	if !l.serving.Load() { // no start of this release may have done it yet
+		l.markLeftOutMail(ctx)
+	}
 	err = l.o.Restores.withPendingSource(func(source string) (err error) {
 		done, err = l.removeReplaced(ctx, a, source)
 		return err

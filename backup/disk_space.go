@@ -52,8 +52,13 @@ func (f *Folder) checkSpaceAfterRestore(ctx context.Context, src Source, list []
 	}
 	missing, err := f.measureWithoutScratch(ctx, func() (int64, error) { return f.missingSpace(ctx, src, f.Dir, 1, reserve) })
 	if missing > 0 {
+		err = fmt.Errorf("%w; the backup after a restore costs no last copy of an older one", err)
 		advisor := &Reclaimer{Folder: f, short: shortage{spaceDeficit{missing, missing}, f.Dir}}
-		return advisor.Explain(fmt.Errorf("%w; unlike agentmbx relay backup, the backup after a restore removes no last copy of an older one", err))
+		// An ordinary backup needs less. Any error of this measurement has also ended the first.
+		if stillMissing, _ := f.missingSpace(ctx, src, f.Dir, 1, reservedSpace); stillMissing == 0 && len(advisor.pickToRemove(advisor.short)) == 0 {
+			return &spaceError{err: err, note: "; to take it although older ones may then make way for mail, run agentmbx relay backup", advised: true}
+		}
+		return fmt.Errorf("%w; to take the backup once there is space, run agentmbx relay backup", advisor.Explain(err))
 	}
 	return err
 }

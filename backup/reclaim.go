@@ -36,6 +36,7 @@ type Reclaimer struct {
 	unwritten int64                                  // the download that a dry run does without
 	inBucket  map[string]func(context.Context) error // nil until it is listed
 	bucketErr error                                  // why the bucket is not asked again
+	onlyGood  []Entry                                // the local copies of backups that are damaged in the bucket
 	short     shortage
 }
 
@@ -208,7 +209,9 @@ func (r *Reclaimer) readInBucket(ctx context.Context, e Entry) bool {
 	}
 	r.Folder.logger().Warn("keeping a local backup, because its copy in the bucket cannot be read", "file", e.Path, "err", err)
 	delete(r.inBucket, e.Receipt.SHA256)
-	if !Damaged(err) { // each further attempt could take minutes
+	if Damaged(err) {
+		r.onlyGood = append(r.onlyGood, e)
+	} else { // each further attempt could take minutes
 		r.bucketErr = err
 	}
 	return false

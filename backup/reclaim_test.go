@@ -133,6 +133,11 @@ func TestAdviceNamesBackupsBeforeALargerVolume(t *testing.T) {
 		v := newBucketVolume(t, 20*mib)
 		testkit.Equal(t, "advice", advise(v, v.reclaimer()), "not enough disk space; free up space, or enlarge the volume by 52 MiB")
 	})
+	t.Run("a damaged object", func(t *testing.T) {
+		v := newBucketVolume(t, 38*mib)
+		v.objects = map[int]error{1: ErrBad}
+		testkit.Contains(t, "advice", advise(v, v.reclaimer()), "prune "+v.name(2)+" "+v.name(3)+"; keep "+v.name(1)+", because the copy in the bucket is damaged")
+	})
 	t.Run("an outage", func(t *testing.T) {
 		v := newBucketVolume(t, 36*mib)
 		v.listErr = errors.New("it is down")
@@ -157,6 +162,7 @@ func TestAdviceSparesWhatTheOperatorIsSaving(t *testing.T) {
 	testkit.Contains(t, "without mail", ReplacedNote(v.StoreDir)+"$", "backups prune --replaced$")
 	leftOut := RestoreReceipt{Rollback: "/elsewhere/" + withMail, NewerMail: 70}
 	undone := []RestoreReceipt{{Source: spare}, {Rollback: spare, NewerMail: 3}}
+	testkit.NoError(t, MarkLeftOutMail(v.StoreDir, undone[1:]))
 	testkit.NoError(t, MarkLeftOutMail(v.StoreDir, append(undone, leftOut)))
 
 	const keep = "; keep " + withMail + ": it may have the only copy of 70 queued items that a restore left out"

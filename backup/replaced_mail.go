@@ -3,7 +3,6 @@ package backup
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -53,8 +52,8 @@ func (job *restoreJob) clearSourceMark() error {
 	return errors.Join(os.Remove(path+mailMarkSuffix), safefile.Sync(filepath.Dir(path)))
 }
 
-// MarkLeftOutMail sets [ReplacedStore.LeftOutMail] for the stores that an older release replaced.
-// receipts are those of the relay log, newest first.
+// MarkLeftOutMail updates [ReplacedStore.LeftOutMail] after the restores of an older release, which
+// neither sets nor clears it. receipts are those of the relay log, newest first.
 func MarkLeftOutMail(storeDir string, receipts []RestoreReceipt) error {
 	list, err := ListReplaced(storeDir)
 	for _, s := range list {
@@ -62,13 +61,14 @@ func MarkLeftOutMail(storeDir string, receipts []RestoreReceipt) error {
 		last := slices.IndexFunc(receipts, func(r RestoreReceipt) bool {
 			return filepath.Base(r.Rollback) == name || filepath.Base(r.Source) == name
 		})
-		if s.LeftOutMail > 0 || last < 0 || filepath.Base(receipts[last].Rollback) != name {
+		if last < 0 {
 			continue
 		}
-		if n := receipts[last].leftOutMail(); n > 0 {
-			if markErr := writeMailMark(s.Path, n); !errors.Is(markErr, fs.ErrExist) {
-				err = errors.Join(err, markErr)
-			}
+		switch r := receipts[last]; {
+		case s.LeftOutMail > 0 && filepath.Base(r.Source) == name:
+			err = errors.Join(err, os.Remove(s.Path+mailMarkSuffix))
+		case s.LeftOutMail == 0 && filepath.Base(r.Rollback) == name && r.leftOutMail() > 0:
+			err = errors.Join(err, writeMailMark(s.Path, r.leftOutMail()))
 		}
 	}
 	return err

@@ -49,7 +49,14 @@ func (r streamReader) Close() error {
 }
 
 // checkStream is runChecks for a stream. It reads the backup once, into the file of v.decryptTo.
-func (v *verification) checkStream(ctx context.Context, m Manifest) (err error) {
+func (v *verification) checkStream(ctx context.Context, m Manifest) error {
+	text, err := m.encode()
+	if err == nil {
+		m, err = parseManifest(text) // which checks it as a file's, and sets its key
+	}
+	if err != nil {
+		return err
+	}
 	v.encrypted = m.Encrypted
 	v.result.Receipt, v.result.Bytes, v.result.SHA256, v.result.Encrypted = &m, m.Bytes, m.SHA256, m.Encrypted
 	var kept string

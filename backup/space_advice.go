@@ -45,6 +45,9 @@ func (r *Reclaimer) adviceFor(short shortage) string {
 	if len(older) > 0 {
 		advice = "; to make space, remove " + display.Plural(len(older), "older backup") + ": agentmbx relay backups prune " + joinNames(older, " ")
 	}
+	if len(r.onlyGood) > 0 {
+		advice += "; keep " + joinNames(r.onlyGood, " and ") + ", because the copy in the bucket is damaged"
+	}
 	if r.bucketErr != nil {
 		advice = fmt.Sprintf("; local backups were kept because the bucket cannot be read (%s)%s", firstLine(r.bucketErr), advice)
 	}
@@ -58,7 +61,7 @@ func (r *Reclaimer) adviceFor(short shortage) string {
 }
 
 // pickToRemove returns the backups whose removal makes up for short, or nil. It leaves out those
-// that the bucket has, because the next attempt drops them.
+// that the bucket has, because the next attempt drops them, and those that only seem to be there.
 func (r *Reclaimer) pickToRemove(short shortage) []Entry {
 	list, err := r.listOn(context.Background(), short.dir)
 	if err != nil {
@@ -66,9 +69,10 @@ func (r *Reclaimer) pickToRemove(short shortage) []Entry {
 	}
 	var lastCopies []Entry
 	for _, e := range r.removable(list) {
-		if r.bucketErr == nil && r.inBucket[e.Receipt.SHA256] != nil {
+		switch {
+		case r.bucketErr == nil && r.inBucket[e.Receipt.SHA256] != nil:
 			short.need -= e.size
-		} else {
+		case !slices.ContainsFunc(r.onlyGood, func(good Entry) bool { return good.Path == e.Path }):
 			lastCopies = append(lastCopies, e)
 		}
 	}
@@ -130,7 +134,7 @@ func describeReplacedSpace(storeDir string, keep func(list []ReplacedStore, i in
 	note := "; replaced stores from before restores or upgrades use " + display.Size(size)
 	switch len(spare) {
 	case len(list):
-		note += ": remove them with agentmbx relay backups prune --replaced"
+		note += ": once you no longer need to go back, remove them with agentmbx relay backups prune --replaced"
 	case 0:
 	default:
 		note += ": remove the spare ones with agentmbx relay backups prune --replaced " + strings.Join(spare, " ")

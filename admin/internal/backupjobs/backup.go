@@ -121,12 +121,12 @@ func (m *Manager) backupToFolder(ctx context.Context, t *jobs.Task, a BackupArgs
 		o.addWarning(ctx, "older backups could not be removed", errors.Join(err, m.logPrune(ctx, done, t.AskedBy, "after a backup")))
 	}
 	if list, err := target.List(ctx); err == nil {
-		manifest.Warning = m.folderWorker.shortfallProblem(m.folderWorker.measureShortfall(list))
+		shortfall := m.folderWorker.measureShortfall(list)
+		if manifest.Warning = m.folderWorker.shortfallProblem(shortfall); manifest.Warning != "" {
+			o.detail += "; " + m.folderWorker.describeShortfall(shortfall)
+		}
 	}
 	o.result = manifest
-	if manifest.Warning != "" {
-		o.detail += "; " + manifest.Warning
-	}
 	return o, nil
 }
 

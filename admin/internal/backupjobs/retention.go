@@ -19,27 +19,28 @@ import (
 // shortfallProblem describes a retention shortfall and the next step, or returns "".
 // The backup's result, the list of backups, Status and the alert all use it.
 func (f *folder) shortfallProblem(s backup.Shortfall) string {
+	text := f.describeShortfall(s)
+	space := f.lastView().space
+	concernsOtherDevice := s.Missing == 0 && space != nil && !space.Folder.HasStore
+	if text == "" || concernsOtherDevice {
+		return text
+	}
+	return text + f.currentFolder().ReplacedNote()
+}
+
+// describeShortfall omits the advice about replaced stores, which a restore can make wrong. It may be stored.
+func (f *folder) describeShortfall(s backup.Shortfall) string {
 	switch {
 	case s.Missing > 0:
-		return fmt.Sprintf("drilling or restoring the newest backup needs %d MiB more disk space: free some space, or enlarge the volume", (s.Missing+1<<20-1)>>20) +
-			f.currentFolder().ReplacedNote()
+		return fmt.Sprintf("drilling or restoring the newest backup needs %d MiB more disk space: free some space, or enlarge the volume", (s.Missing+1<<20-1)>>20)
 	case s.Fit < s.Keep && f.Bucket == nil: // a bucket keeps them all
 		keepFewer := fmt.Sprintf("set MBX_BACKUP_KEEP=%d", s.Fit)
 		if f.Policy().KeepDaily > 0 {
 			keepFewer = "lower MBX_BACKUP_KEEP or MBX_BACKUP_KEEP_DAILY"
 		}
-		return fmt.Sprintf("there is disk space for only %d of %s: enlarge the volume, set MBX_BACKUP_DIR to a larger disk, or %s", s.Fit, display.Plural(s.Keep, "backup"), keepFewer) +
-			f.replacedNote()
+		return fmt.Sprintf("there is disk space for only %d of %s: enlarge the volume, set MBX_BACKUP_DIR to a larger disk, or %s", s.Fit, display.Plural(s.Keep, "backup"), keepFewer)
 	}
 	return ""
-}
-
-// replacedNote is backup.ReplacedNote, unless the backup folder is on another device than the store.
-func (f *folder) replacedNote() string {
-	if space := f.lastView().space; space != nil && !space.Folder.HasStore {
-		return ""
-	}
-	return f.currentFolder().ReplacedNote()
 }
 
 // measureShortfall computes the shortfall of the backups in list, and stores it for Status.

@@ -9,14 +9,15 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
-// newTightIncident starts a relay without a bucket. It has one backup without mail, and four of about 4 MiB.
-func newTightIncident(s *scenario) (in *incident, empty string) {
+// newTightIncident starts a relay on a small volume. It has one backup without mail, and four of about 4 MiB.
+func newTightIncident(s *scenario, withBucket bool) (in *incident, empty string) {
 	in = &incident{scenario: s}
-	s.relay = newModelRelay(s.t, false, false)
+	s.relay = newModelRelay(s.t, false, withBucket)
 	s.relay.dir = filepath.Join(testkit.SmallVolume(s.t, incidentVolumeMiB), "store")
 	s.prepare(approvalAuthority)
 	s.authority = openAuthority
@@ -55,7 +56,7 @@ func (in *incident) followAdvice(refusal commandResult) {
 func TestAdviceLetsAnUndoGetLeftOutMailBack(t *testing.T) {
 	t.Parallel()
 	runSeedsWith(t, t.Name(), []int{1}, func(s *scenario) {
-		in, empty := newTightIncident(s)
+		in, empty := newTightIncident(s, false)
 		t, d := s.t, s.relay
 		s.stop()
 		in.leaveFree(3 << 20)
@@ -91,7 +92,7 @@ func TestAdviceLetsAnUndoGetLeftOutMailBack(t *testing.T) {
 func TestAdviceWorksWithADamagedStore(t *testing.T) {
 	t.Parallel()
 	runSeedsWith(t, t.Name(), []int{1}, func(s *scenario) {
-		in, _ := newTightIncident(s)
+		in, _ := newTightIncident(s, false)
 		s.stop()
 		testkit.NoError(s.t, os.WriteFile(filepath.Join(s.relay.dir, "relay.db"), []byte(strings.Repeat("damage", 4096)), 0o600))
 		in.leaveFree(-3 << 20)
@@ -105,7 +106,7 @@ func TestAdviceWorksWithADamagedStore(t *testing.T) {
 func TestStatusSparesTheStoreOfARefusedUndo(t *testing.T) {
 	t.Parallel()
 	runSeedsWith(t, t.Name(), []int{1}, func(s *scenario) {
-		in, _ := newTightIncident(s)
+		in, _ := newTightIncident(s, false)
 		d := s.relay
 		first := decode[backup.RestoreReceipt](s.t, d.online("restore", "latest", "--restart", "--yes", "--json"))
 		d.awaitIdle()
@@ -116,9 +117,37 @@ func TestStatusSparesTheStoreOfARefusedUndo(t *testing.T) {
 		s.stop()
 		in.leaveFree(2 << 20)
 		s.launchAndSettle()
-		suggestsRemoval := func() bool { return strings.Contains(d.online("status").out, "prune --replaced") }
-		testkit.WaitUntil(s.t, "the status mentions the replaced store", suggestsRemoval)
+		testkit.WaitUntil(s.t, "the status mentions the replaced store", func() bool { return strings.Contains(d.online("status").out, "prune --replaced") })
 		d.online("restore", first.Rollback, "--restart", "--yes").want(s.t, 1, "not enough disk space")
-		testkit.WaitUntil(s.t, "the status spares the replaced store", func() bool { return !suggestsRemoval() })
+		if status := d.online("status").out; strings.Contains(status, "prune --replaced") {
+			s.t.Errorf("the status still suggests removing the store:\n%s", status)
+		}
+	})
+}
+
+// The volume has space for one copy of the backup, but not for its download as well.
+//
+//test:gate
+func TestDryRunOfABackupInTheBucketDropsNothing(t *testing.T) {
+	t.Parallel()
+	runSeedsWith(t, t.Name(), []int{1}, func(s *scenario) {
+		in, _ := newTightIncident(s, true)
+		t, d := s.t, s.relay
+		files := in.listBackups()
+		name := filepath.Base(files[1])
+		d.offline("backups", "prune", name, "--yes")
+		s.stop()
+		in.leaveFree(testkit.Must(os.Stat(files[2])).Size() + 2<<20)
+		files = in.listBackups()
+		plan := decode[backup.RestoreReceipt](t, d.offline("restore", name, "--dry-run", "--json"))
+		if plan.After.Bytes < 4<<20 || len(plan.WouldDrop) == 0 || !offsite.IsURL(plan.Source) {
+			t.Errorf("got %+v; want the plan for the bucket's backup, and the copies that would go", plan)
+		}
+		testkit.EqualSlices(t, "backups", in.listBackups(), files)
+		for _, e := range decode[[]backup.Entry](t, d.offline("backups", "--json")) {
+			testkit.Equal(t, e.Path+" is verified", e.Verified, true)
+		}
+		done := decode[backup.RestoreReceipt](t, d.offline("restore", name, "--json"))
+		testkit.EqualSlices(t, "dropped", done.Dropped, plan.WouldDrop)
 	})
 }
