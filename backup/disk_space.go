@@ -56,7 +56,8 @@ func (f *Folder) checkSpaceAfterRestore(ctx context.Context, src Source, list []
 		advisor := &Reclaimer{Folder: f, short: shortage{spaceDeficit{missing, missing}, f.Dir}}
 		// An ordinary backup needs less. Any error of this measurement has also ended the first.
 		if stillMissing, _ := f.missingSpace(ctx, src, f.Dir, 1, reservedSpace); stillMissing == 0 && len(advisor.pickToRemove(advisor.short)) == 0 {
-			return &spaceError{err: err, note: "; to take it although older ones may then make way for mail, run agentmbx relay backup", advised: true}
+			const note = "; to take it although older ones may then make way for mail, run agentmbx relay backup"
+			return &spaceError{err: err, note: note + advisor.replacedNote(false), advised: true}
 		}
 		return fmt.Errorf("%w; to take the backup once there is space, run agentmbx relay backup", advisor.Explain(err))
 	}

@@ -54,9 +54,14 @@ func (r *Reclaimer) adviceFor(short shortage) string {
 	if short.dir != r.Folder.StoreDir && !sameDevice(short.dir, r.Folder.StoreDir) {
 		return advice
 	}
-	return advice + describeReplacedSpace(r.Folder.StoreDir, func(list []ReplacedStore, i int) bool {
-		undoesLast := i == slices.IndexFunc(list, func(s ReplacedStore) bool { return s.Kind == ReplacedByRestore })
-		return len(older) > 0 || undoesLast || list[i].isNamed(r.Source) || list[i].isNamed(r.Folder.Restoring)
+	return advice + r.replacedNote(len(older) > 0)
+}
+
+// replacedNote is [Folder.ReplacedNote], but also spares the undo of the last restore, or all stores.
+func (r *Reclaimer) replacedNote(spareAll bool) string {
+	return describeReplacedSpace(r.Folder.StoreDir, false, func(list []ReplacedStore, i int) bool {
+		undoesLast := i == slices.IndexFunc(list, ReplacedStore.canUndo)
+		return spareAll || undoesLast || list[i].isNamed(r.Source) || list[i].isNamed(r.Folder.Restoring)
 	})
 }
 
@@ -102,8 +107,16 @@ func ReplacedNote(storeDir string) string { return (&Folder{StoreDir: storeDir})
 
 // ReplacedNote is like the function [ReplacedNote], and also spares f.Restoring.
 func (f *Folder) ReplacedNote() string {
-	return describeReplacedSpace(f.StoreDir, func(list []ReplacedStore, i int) bool { return list[i].isNamed(f.Restoring) })
+	return describeReplacedSpace(f.StoreDir, false, func(list []ReplacedStore, i int) bool { return list[i].isNamed(f.Restoring) })
 }
+
+// LastingReplacedNote is [ReplacedNote] for a text that is stored, and shown again after any later
+// restore. Its command names the stores, and spares all that can undo a restore.
+func (f *Folder) LastingReplacedNote() string {
+	return describeReplacedSpace(f.StoreDir, true, func(list []ReplacedStore, i int) bool { return list[i].canUndo() })
+}
+
+func (s ReplacedStore) canUndo() bool { return s.Kind == ReplacedByRestore }
 
 // isNamed reports whether file is a path of s, or its name.
 func (s ReplacedStore) isNamed(file string) bool {
@@ -111,7 +124,8 @@ func (s ReplacedStore) isNamed(file string) bool {
 }
 
 // describeReplacedSpace is ReplacedNote, but also spares the stores for which keep returns true.
-func describeReplacedSpace(storeDir string, keep func(list []ReplacedStore, i int) bool) string {
+// Its command names the others if it spares any, or if alwaysName is set.
+func describeReplacedSpace(storeDir string, alwaysName bool, keep func(list []ReplacedStore, i int) bool) string {
 	list, err := ListReplaced(storeDir)
 	if err != nil {
 		return "; the rollback folder cannot be read, and may hold replaced stores"
@@ -132,12 +146,16 @@ func describeReplacedSpace(storeDir string, keep func(list []ReplacedStore, i in
 		}
 	}
 	note := "; replaced stores from before restores or upgrades use " + display.Size(size)
-	switch len(spare) {
-	case len(list):
-		note += ": once you no longer need to go back, remove them with agentmbx relay backups prune --replaced"
-	case 0:
-	default:
+	switch {
+	case len(spare) == 0:
+	case len(spare) < len(list):
 		note += ": remove the spare ones with agentmbx relay backups prune --replaced " + strings.Join(spare, " ")
+	case alwaysName:
+		note += ": remove them with agentmbx relay backups prune --replaced " + strings.Join(spare, " ")
+	case slices.ContainsFunc(list, ReplacedStore.canUndo):
+		note += ": remove them with agentmbx relay backups prune --replaced, but only once you no longer need to go back"
+	default:
+		note += ": remove them with agentmbx relay backups prune --replaced"
 	}
 	return note + withMail
 }

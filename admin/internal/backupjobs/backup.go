@@ -123,7 +123,7 @@ func (m *Manager) backupToFolder(ctx context.Context, t *jobs.Task, a BackupArgs
 	if list, err := target.List(ctx); err == nil {
 		shortfall := m.folderWorker.measureShortfall(list)
 		if manifest.Warning = m.folderWorker.shortfallProblem(shortfall); manifest.Warning != "" {
-			o.detail += "; " + m.folderWorker.describeShortfall(shortfall)
+			o.detail += "; " + m.folderWorker.explainShortfall(shortfall, (*backup.Folder).LastingReplacedNote)
 		}
 	}
 	o.result = manifest

@@ -19,16 +19,20 @@ import (
 // shortfallProblem describes a retention shortfall and the next step, or returns "".
 // The backup's result, the list of backups, Status and the alert all use it.
 func (f *folder) shortfallProblem(s backup.Shortfall) string {
+	return f.explainShortfall(s, (*backup.Folder).ReplacedNote)
+}
+
+// explainShortfall is shortfallProblem with a choice of the note about replaced stores.
+func (f *folder) explainShortfall(s backup.Shortfall, note func(*backup.Folder) string) string {
 	text := f.describeShortfall(s)
 	space := f.lastView().space
 	concernsOtherDevice := s.Missing == 0 && space != nil && !space.Folder.HasStore
 	if text == "" || concernsOtherDevice {
 		return text
 	}
-	return text + f.currentFolder().ReplacedNote()
+	return text + note(f.currentFolder())
 }
 
-// describeShortfall omits the advice about replaced stores, which a restore can make wrong. It may be stored.
 func (f *folder) describeShortfall(s backup.Shortfall) string {
 	switch {
 	case s.Missing > 0:

@@ -112,7 +112,8 @@ type lockedStore interface {
 	// prepareRestore makes o replace this store.
 	prepareRestore(ctx context.Context, o *backup.RestoreOptions) error
 	// rollbackWarning returns advice about the file that keeps the replaced store, or "".
-	rollbackWarning(path string) string
+	// reclaimable returns the bytes that will be freed for the next backup.
+	rollbackWarning(path string, reclaimable func() int64) string
 	// ownsConfigFile reports whether the settings file in the store's folder configures every
 	// process that serves the store.
 	ownsConfigFile() bool

@@ -128,7 +128,7 @@ func (db *lockedDatabase) readState(ctx context.Context, name string) ([]byte, e
 	return db.State(ctx, name)
 }
 
-func (db *lockedDatabase) rollbackWarning(path string) string {
+func (db *lockedDatabase) rollbackWarning(path string, _ func() int64) string {
 	return "the replaced store is kept only on this machine's disk: if that is temporary, copy " + path + " elsewhere"
 }
 

@@ -41,19 +41,19 @@ func (f lockedFolder) prepareRestore(_ context.Context, o *backup.RestoreOptions
 	return nil
 }
 
-// rollbackWarning is silent with a bucket, because the next backup then drops local copies.
-func (f lockedFolder) rollbackWarning(string) string {
-	if f.s.BackupURL != "" || f.backupFits() {
+func (f lockedFolder) rollbackWarning(_ string, reclaimable func() int64) string {
+	if f.backupFits(0) || f.backupFits(reclaimable()) {
 		return ""
 	}
 	return "there is not enough disk space for the next backup: keep the replaced store until you no longer need to go back; agentmbx relay status will say how to make space"
 }
 
-// backupFits reports whether the default backup folder has space for a copy of the store.
-func (f lockedFolder) backupFits() bool {
+// backupFits reports whether the default backup folder has space for a copy of the store, once it has
+// gained some bytes.
+func (f lockedFolder) backupFits(gained int64) bool {
 	info, err := os.Stat(filepath.Join(f.s.StoreDir, sqlite.FileName))
 	free, disk, spaceErr := safefile.Space(f.s.StoreDir)
-	return err != nil || spaceErr != nil || filepath.Dir(f.s.BackupDir) != f.s.StoreDir || free >= info.Size()+store.LeastFree(disk)
+	return err != nil || spaceErr != nil || filepath.Dir(f.s.BackupDir) != f.s.StoreDir || free+gained >= info.Size()+store.LeastFree(disk)
 }
 
 // lockStore locks the store in o.Dir and cleans up after a crashed restore. If an

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -206,11 +207,28 @@ func (r *restorer) withLateWarnings(receipt backup.RestoreReceipt, err error) (b
 		receipt.Warnings = append(receipt.Warnings, r.configNote)
 	}
 	if err == nil && receipt.Rollback != "" {
-		if warning := r.target.rollbackWarning(receipt.Rollback); warning != "" {
+		if warning := r.target.rollbackWarning(receipt.Rollback, r.reclaimable); warning != "" {
 			receipt.Warnings = append(receipt.Warnings, warning)
 		}
 	}
 	return receipt, err
+}
+
+// reclaimable estimates the space that the backup after this restore will gain: that of a temporary
+// copy of the source and, with a bucket, that of the older local backups.
+func (r *restorer) reclaimable() (size int64) {
+	if info, err := os.Lstat(r.chosen.path); err == nil && r.chosen.path != r.chosen.source {
+		size = info.Size()
+	}
+	if r.s.BackupURL == "" {
+		return size
+	}
+	for i, e := range r.localBackups(context.Background()) {
+		if i > 0 {
+			size += e.Receipt.Bytes
+		}
+	}
+	return size
 }
 
 // writeConfig puts back the configuration file of a lost volume. Wherever that could
