@@ -271,9 +271,13 @@ func (s *uploadSet) checkIdle(u *uploadedFile) {
 	backupWaits := s.backupWaits()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch idle := time.Since(u.usedAt); {
+	allowedIdle := s.life
+	if backupWaits {
+		allowedIdle = min(allowedIdle, uploadIdle)
+	}
+	switch {
 	case s.byID[u.ID] == nil:
-	case u.users == 0 && (idle >= s.life || backupWaits && idle >= uploadIdle):
+	case u.users == 0 && time.Since(u.usedAt) >= allowedIdle:
 		s.remove(u, nil)
 	default:
 		u.expiry.Reset(time.Second)

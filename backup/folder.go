@@ -40,8 +40,8 @@ type Folder struct {
 	Unscheduled bool
 	// AfterRestore sets Manifest.AfterRestore in new backups, and removes no backup to make space for them.
 	AfterRestore bool
-	// OlderInBucket tells a backup with AfterRestore that the bucket has all the older ones. It then
-	// need not leave so much space that they stay when mail arrives.
+	// OlderInBucket is set if the bucket has all the older backups. A backup with AfterRestore then
+	// requires less free space, because removing their local copies for mail loses nothing.
 	OlderInBucket bool
 	// Restoring is the file that the operator is trying to restore, or "". Advice about disk space spares it.
 	Restoring string

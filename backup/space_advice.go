@@ -18,12 +18,15 @@ import (
 // Explain appends [Reclaimer.Advice] to an error about disk space that lacks it. It returns any
 // other error unchanged.
 func (r *Reclaimer) Explain(err error) error {
-	explained, ok := errors.AsType[*spaceError](err)
-	switch {
-	case !isAboutSpace(err), ok && (explained.advised || error(explained) != err):
+	if !isAboutSpace(err) {
 		return err
-	case ok: // ExplainSpace does not know what is being restored
-		err = explained.err
+	}
+	if explained, ok := errors.AsType[*spaceError](err); ok {
+		isWrapped := error(explained) != err
+		if explained.advised || isWrapped {
+			return err
+		}
+		err = explained.err // ExplainSpace does not know what is being restored
 	}
 	return &spaceError{err: err, note: r.Advice(), advised: true}
 }

@@ -57,7 +57,8 @@ func (h *spaceHold) heldSize(now time.Time) int64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	age := now.Sub(h.began)
-	if age < 0 || age >= longestHold || (h.holders == 0 && !now.Before(h.until)) {
+	released := h.holders == 0 && !now.Before(h.until)
+	if released || age < 0 || age >= longestHold {
 		return 0
 	}
 	return h.size

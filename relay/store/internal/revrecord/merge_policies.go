@@ -21,7 +21,8 @@ func (m *Merger) mergePolicies() error {
 			unchanged := p.ChangedAt.Equal(was.ChangedAt) && p.Value == was.Value
 			// Nothing removes a token's revocation, so only an altered backup can claim a later removal.
 			revokes := p.Kind == store.PolicyTokenRevoked && p.Value != "" && !isTokenRevocation(was.Value)
-			if unchanged || p.ChangedAt.Before(was.ChangedAt) && !revokes {
+			superseded := p.ChangedAt.Before(was.ChangedAt) && !revokes
+			if unchanged || superseded {
 				continue
 			}
 			have[name] = p

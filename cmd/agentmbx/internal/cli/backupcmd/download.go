@@ -102,10 +102,11 @@ func Download(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.Dow
 		defer finish()
 		out := &progressWriter{to: w, show: show, total: m.Bytes}
 		err := downloadAll(ctx, svc, a, out)
+		began := out.done > 0 || errors.Is(err, errEndedEarly)
 		switch {
 		case out.err != nil:
 			return fmt.Errorf("save the backup on this machine: %w", out.err)
-		case err != nil && (out.done > 0 || errors.Is(err, errEndedEarly)):
+		case err != nil && began:
 			return explainUnfinished(ctx, svc, a.Name, err)
 		}
 		return err

@@ -116,7 +116,8 @@ func findObstacle(cmd *cobra.Command, args []string) string {
 
 // isLocalFileError reports whether a remote relay refused to check a file that is on this machine.
 func isLocalFileError(cmd *cobra.Command, args []string, err error) bool {
-	if name := commandName(cmd); name != "verify" && name != "drill" || cmd.Flags().Changed("upload") {
+	checksFile := slices.Contains([]string{"verify", "drill"}, commandName(cmd))
+	if !checksFile || cmd.Flags().Changed("upload") {
 		return false
 	}
 	if !slices.Contains([]errkind.Kind{errkind.KindUsage, errkind.KindRefused, errkind.KindNotFound}, errkind.Of(err)) {
