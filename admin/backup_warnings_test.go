@@ -14,25 +14,27 @@ import (
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
-// failingLog is a store whose relay log rejects the entries of backups while fail is set.
+// failingLog is a store whose relay log rejects the entries of backups with err, while fail is set.
 type failingLog struct {
 	admin.Store
 	fail *atomic.Bool
+	err  error
 }
 
 type failingLogTx struct {
 	store.Tx
 	store.PolicyReader
 	fail bool
+	err  error
 }
 
 func (s failingLog) Update(ctx context.Context, fn func(store.Tx) error) error {
-	return s.Store.Update(ctx, func(tx store.Tx) error { return fn(failingLogTx{tx, tx.(store.PolicyReader), s.fail.Load()}) })
+	return s.Store.Update(ctx, func(tx store.Tx) error { return fn(failingLogTx{tx, tx.(store.PolicyReader), s.fail.Load(), s.err}) })
 }
 
 func (tx failingLogTx) AppendLog(at time.Time, op string, entry []byte) error {
 	if tx.fail && op == "backup" {
-		return errors.New("the log is broken")
+		return tx.err
 	}
 	return tx.Tx.AppendLog(at, op, entry)
 }
@@ -44,7 +46,7 @@ func TestStatusReportsBackupWarnings(t *testing.T) {
 	var fail atomic.Bool
 	var options admin.Options
 	r := newRig(t, func(o *admin.Options) {
-		o.Store = failingLog{o.Store, &fail}
+		o.Store = failingLog{o.Store, &fail, errors.New("the log is broken")}
 		options = *o
 	})
 	want := func(step string, warned bool) {
@@ -86,6 +88,18 @@ func TestStatusReportsBackupWarnings(t *testing.T) {
 		})
 		want(detail, warned)
 	}
+}
+
+// An outage has its own condition, which ends with it.
+func TestOutageOfTheDatabaseLeavesNoBackupWarning(t *testing.T) {
+	t.Parallel()
+	var fail atomic.Bool
+	fail.Store(true)
+	r := newRig(t, func(o *admin.Options) {
+		o.Store = failingLog{o.Store, &fail, &store.UnavailableError{Reason: "it is restarting"}}
+	})
+	testkit.Contains(t, "the run", r.MustRunJob(admin.JobBackup, nil).Detail, "interrupted, so not recorded in the relay log")
+	testkit.Equal(t, "a warning remains", strings.Contains(r.problems(), "the last backup: "), false)
 }
 
 // editedRuns is a store that replaces the detail of the runs that LastRun returns.

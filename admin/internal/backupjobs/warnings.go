@@ -38,12 +38,13 @@ type lastBackupRecord struct {
 }
 
 // addWarning notes that a step after a good backup has failed, unless err is nil. A step
-// that a shutdown or a change of leader interrupted has not failed: the next backup repeats it.
+// that a shutdown, a change of leader or an outage of the database interrupted has not failed: the
+// next backup repeats it, and the outage has its own condition.
 func (o *Outcome) addWarning(ctx context.Context, what string, err error) {
 	if err == nil {
 		return
 	}
-	if errors.Is(ctx.Err(), context.Canceled) || errors.Is(err, store.ErrNotLeader) {
+	if errors.Is(ctx.Err(), context.Canceled) || errors.Is(err, store.ErrNotLeader) || errors.Is(err, store.ErrUnavailable) {
 		o.detail += "; interrupted, so " + what
 	} else {
 		o.detail += "; WARNING: " + what + ": " + err.Error()
