@@ -42,8 +42,10 @@ type CreateTokenAction struct {
 // RevokeTokenAction revokes a named admin token.
 type RevokeTokenAction struct {
 	Action
-	Name   string `json:"name"`
-	DryRun bool   `json:"dry_run,omitempty"`
+	Name string `json:"name"` // or the ID of one token, if none has that name
+	// Stolen also revokes the token's descendants and their open invites, and lists what they have done.
+	Stolen bool `json:"stolen,omitempty"`
+	DryRun bool `json:"dry_run,omitempty"`
 }
 
 // TokenResult is a named admin token after a change.
@@ -54,6 +56,16 @@ type TokenResult struct {
 	Created []string `json:"created_tokens,omitempty"`
 	Changed bool     `json:"changed"`
 	DryRun  bool     `json:"dry_run,omitempty"`
+
+	// The other fields describe a revocation, as those of [relay.RevokedToken] do.
+	Descendants []relay.TokenDescendant `json:"descendants,omitempty"`
+	Invites     []relay.Invite          `json:"invites,omitempty"`
+	Namesakes   []relay.AdminToken      `json:"namesakes,omitempty"`
+	EndsCaller  bool                    `json:"ends_caller,omitempty"`
+	// Stolen is set if the action was for a stolen token.
+	Stolen *TokenTheft `json:"stolen,omitempty"`
+	// Incomplete says why a list may be incomplete. The revocation is in effect anyway.
+	Incomplete string `json:"incomplete,omitempty"`
 }
 
 // Tokens implements TokenLister.
@@ -104,9 +116,18 @@ func (l *Local) RevokeToken(ctx context.Context, a RevokeTokenAction) (TokenResu
 	if err := a.validate(reasonOptional); err != nil {
 		return TokenResult{}, err
 	}
-	t, created, changed, err := l.o.Relay.RevokeAdminToken(ctx, strings.ToLower(a.Name), a.toRelayAction(a.DryRun))
+	t, err := l.o.Relay.RevokeTokenAccess(ctx, strings.ToLower(a.Name), a.Stolen, a.toRelayAction(a.DryRun))
 	if err != nil {
 		return TokenResult{}, translateError(err)
 	}
-	return TokenResult{AdminToken: t, Created: created, Changed: changed, DryRun: a.DryRun}, nil
+	r := TokenResult{AdminToken: t.AdminToken, Created: t.Created, Changed: t.Changed, DryRun: a.DryRun,
+		Descendants: t.Descendants, Invites: t.Invites, Namesakes: t.Namesakes, EndsCaller: t.EndsCaller}
+	listErr := t.InvitesErr
+	if a.Stolen {
+		r.Stolen, listErr = l.describeTheft(ctx, t)
+	}
+	if listErr != nil {
+		r.Incomplete = listErr.Error()
+	}
+	return r, nil
 }

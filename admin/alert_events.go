@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/jobs"
@@ -21,10 +22,11 @@ const (
 	alertEpoch       = "epoch-rotated"
 	alertDenyList    = "deny-list"
 	alertCrashed     = "crashed"
+	alertNewToken    = "token-created"
 )
 
 // AlertObserver is a [relay.Observer] that stores an alert when the epoch is rotated, an item
-// is found damaged or a deny list is applied.
+// is found damaged, a deny list is applied or an admin token is created remotely.
 type AlertObserver struct{}
 
 var _ relay.Observer = AlertObserver{}
@@ -54,8 +56,39 @@ func (AlertObserver) Observe(tx store.Tx, e relay.Effect) error {
 		}
 		return tx.AddAlert(store.Alert{At: e.At, Kind: alertDenyList, Subject: e.Actor,
 			Text: fmt.Sprintf("the accounts issuer's deny list was applied (%s): %s; see: agentmbx relay admin deny", how, display.PluralOf(e.Count, "entry is new", "entries are new"))})
+	case relay.TokenCreated:
+		return alertForToken(tx, e.At, e.Token)
 	}
 	return nil
+}
+
+// alertForToken reports a token that was created through the TCP listener. These alerts have no
+// subject, so the dispatcher collects all that follow one for an hour, and sends them together.
+func alertForToken(tx store.Tx, at time.Time, t relay.TokenGrant) error {
+	creator, isRemote := describeRemoteActor(t.CreatedBy)
+	if !isRemote || isShortLived(t) {
+		return nil
+	}
+	expiry := "never expires"
+	if !t.ExpiresAt.IsZero() {
+		expiry = "expires at " + display.Time(t.ExpiresAt)
+	}
+	return tx.AddAlert(store.Alert{At: at, Kind: alertNewToken,
+		Text: fmt.Sprintf("the admin token %s was created with %s; it has %s access, and %s; if you did not expect that, see docs/operate/admin.md#an-admin-laptop-was-stolen",
+			t.Name, creator, t.Permission(), expiry)})
+}
+
+// describeRemoteActor names the token and the address of an actor on the TCP listener. It omits the
+// rest, which the caller has chosen.
+func describeRemoteActor(actor string) (_ string, isRemote bool) {
+	token := "a configured token"
+	if rest, isNamed := strings.CutPrefix(actor, "token:"); isNamed {
+		token, actor, _ = strings.Cut(rest, " ")
+		token = "the token " + token
+	}
+	rest, isRemote := strings.CutPrefix(actor, "tcp:")
+	address, _, _ := strings.Cut(rest, " ")
+	return token + " from " + address, isRemote
 }
 
 // keyMismatch is a start that was refused because of a wrong key.

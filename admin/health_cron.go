@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/health"
-	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
@@ -18,8 +17,6 @@ import (
 // notified when they fail, so it goes by their past calls.
 
 const (
-	// tokenWarning is how long before and after its expiry a token in use has a notice.
-	tokenWarning = 14 * 24 * time.Hour
 	// longestRoutine covers a monthly job. A token that was used this recently is in use, and a
 	// relay without a rhythm of backups has a notice after this long.
 	longestRoutine = 35 * 24 * time.Hour
@@ -30,38 +27,6 @@ const (
 	// shortestRhythm separates a job that has just begun from an operator who repeats a command.
 	shortestRhythm = 30 * time.Minute
 )
-
-// checkTokens finds the admin tokens that are in use, and expire soon or have just expired.
-func (s *survey) checkTokens(r store.Reader) error {
-	if !s.thorough {
-		return nil
-	}
-	list, err := s.l.o.Relay.ExpiringAdminTokens(r, tokenWarning)
-	for _, t := range list {
-		if t.State == relay.TokenRevoked || s.l.o.Now().Sub(t.LastUsedAt) > longestRoutine {
-			continue
-		}
-		s.add(describeExpiring(t))
-	}
-	return err
-}
-
-func describeExpiring(t relay.AdminToken) health.Condition {
-	verb, flag := "expires", ""
-	if t.State == relay.TokenExpired {
-		verb = "expired"
-	}
-	if t.ReadOnly {
-		flag = " --" + t.Permission()
-	}
-	c := health.TokenExpiring.When(fmt.Sprintf("the admin token %s is in use, and %s at %s; run: agentmbx relay admin tokens create NEW_NAME%s --out NEW_FILE; "+
-		"move that file over the old token's, and then run: agentmbx relay admin tokens revoke %[1]s", t.Name, verb, display.Time(t.ExpiresAt), flag))
-	c.Subject = t.Name
-	// The notice of a short-lived token begins with its first use, so an alert would be no news.
-	// Both times come from one reading of the store's clock, so their difference is exact.
-	c.NoAlert = t.ExpiresAt.Sub(t.CreatedAt) <= tokenWarning
-	return c
-}
 
 // checkBackupRhythm finds that backups have stopped on a relay without a schedule.
 func (s *survey) checkBackupRhythm(r store.Reader) error {

@@ -74,7 +74,9 @@ func (g TokenGrant) Permission() string {
 }
 
 // ActorPrefix returns the start of the actor of every admin action that uses the token.
-func (g TokenGrant) ActorPrefix() string { return "token:" + g.Name + " " }
+func (g TokenGrant) ActorPrefix() string { return tokenActor + g.Name + " " }
+
+func (g TokenGrant) isNamedIn(actor string) bool { return strings.HasPrefix(actor, g.ActorPrefix()) }
 
 func subjectOfToken(secret string) string {
 	sum := sha256.Sum256([]byte(secret))
@@ -110,6 +112,7 @@ func (r *Relay) AdminTokens(v store.Reader) (list []AdminToken, err error) {
 	}); err != nil {
 		return nil, err
 	}
+	prefetchEach(v, list, func(t AdminToken) { _, _ = describeToken(v, t.subject, t.TokenGrant, now) })
 	for i, t := range list {
 		if list[i], err = describeToken(v, t.subject, t.TokenGrant, now); err != nil {
 			return nil, err
@@ -169,6 +172,9 @@ func (r *Relay) GrantAdminToken(ctx context.Context, secret string, grant TokenG
 		if err != nil {
 			return false, err
 		}
+		if err := tx.checkCreator(act.Actor); err != nil {
+			return false, err
+		}
 		if err := tx.reserveTokenName(grant.Name); err != nil {
 			return false, err
 		}
@@ -180,7 +186,10 @@ func (r *Relay) GrantAdminToken(ctx context.Context, secret string, grant TokenG
 		if created, err = describeToken(tx, subjectOfToken(secret), g, now); err != nil {
 			return false, err
 		}
-		return true, tx.setPolicy(store.PolicyAdminToken, created.subject, g)
+		if err := tx.setPolicy(store.PolicyAdminToken, created.subject, g); err != nil {
+			return false, err
+		}
+		return true, tx.emitEffect(Effect{Kind: TokenCreated, At: entry.at, Token: g})
 	})
 	return created, err
 }
@@ -211,40 +220,6 @@ func (tx *txn) reserveTokenName(name string) error {
 		return newError(Conflict, "FULL", fmt.Sprintf("%s active, which is the limit: revoke one first", display.PluralOf(active, "admin token is", "admin tokens are")))
 	}
 	return nil
-}
-
-// RevokeAdminToken revokes every token that has the name, and returns one of them. A merge
-// can leave several, and an expired one would work again if the clock went back. It also
-// returns the names of the active tokens that were created with them.
-func (r *Relay) RevokeAdminToken(ctx context.Context, name string, act Action) (revoked AdminToken, created []string, changed bool, err error) {
-	err = r.runAdminAction(ctx, "token-revoke", act, func(tx *txn, entry *actionEntry) (bool, error) {
-		list, err := r.AdminTokens(tx)
-		if err != nil {
-			return false, err
-		}
-		revoked, created, changed = AdminToken{}, nil, false
-		for _, t := range slices.Backward(list) {
-			if t.Name != name {
-				if t.State == TokenActive && strings.HasPrefix(t.CreatedBy, TokenGrant{Name: name}.ActorPrefix()) {
-					created = append(created, t.Name)
-				}
-				continue
-			}
-			if t.State != TokenRevoked {
-				t.State, t.RevokedAt, t.RevokedBy, changed = TokenRevoked, entry.at, act.Actor, true
-				if err := tx.setPolicy(store.PolicyTokenRevoked, t.subject, store.TokenRevocation{Actor: act.Actor, At: entry.at}); err != nil {
-					return false, err
-				}
-			}
-			revoked = t
-		}
-		if revoked.ID == "" { // name is not quoted, because it may be the token itself
-			return false, fmt.Errorf("token %w: give a name from agentmbx relay admin tokens", store.ErrNotFound)
-		}
-		entry.Change = revoked.TokenGrant
-		return changed, nil
-	})
-	return revoked, created, changed && err == nil, err
 }
 
 // VerifyAdminToken returns the named token for secret, in any state, or store.ErrNotFound.

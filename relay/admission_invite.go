@@ -96,23 +96,35 @@ func admittersOf(v store.Reader, keys []wire.PublicKey) (map[string]bool, error)
 		}
 		found[a.authorizedBy()], found[e.AuthorizedBy] = true, true
 	}
-	uses, err := v.Log("invite-use", 0, MaxInviteUses)
+	uses, err := readInviteLog(v, "invite-use")
+	for _, use := range uses {
+		if slices.Contains(keys, use.Host.Key) {
+			found[use.Actor] = true
+		}
+	}
+	return found, err
+}
+
+// loggedInvite is what the log says about the creation or a use of an invite.
+type loggedInvite struct {
+	At     time.Time   `json:"at"`
+	Actor  string      `json:"actor"`
+	Host   hostEntry   `json:"host"`
+	Invite inviteEntry `json:"change"`
+}
+
+func readInviteLog(v store.Reader, op string) ([]loggedInvite, error) {
+	entries, err := v.Log(op, 0, MaxInviteUses)
 	if err != nil {
 		return nil, err
 	}
-	for _, use := range uses {
-		var entry struct {
-			Host  hostEntry `json:"host"`
-			Actor string    `json:"actor"`
-		}
-		if err := json.Unmarshal(use.Receipt, &entry); err != nil {
-			return nil, fmt.Errorf("read log entry %d: %w", use.ID, err)
-		}
-		if slices.Contains(keys, entry.Host.Key) {
-			found[entry.Actor] = true
+	list := make([]loggedInvite, len(entries))
+	for i, entry := range entries {
+		if err := json.Unmarshal(entry.Receipt, &list[i]); err != nil {
+			return nil, fmt.Errorf("read log entry %d: %w", entry.ID, err)
 		}
 	}
-	return found, nil
+	return list, nil
 }
 
 // CreateInvite creates an invite for the given number of hosts. The token cannot be
@@ -126,6 +138,9 @@ func (r *Relay) CreateInvite(ctx context.Context, uses int, life time.Duration, 
 	}
 	secret := wire.NewInvite()
 	err = r.runAdminAction(ctx, "invite-create", act, func(tx *txn, entry *actionEntry) (bool, error) {
+		if err := tx.checkCreator(act.Actor); err != nil {
+			return false, err
+		}
 		if err := tx.pruneInvites(); err != nil {
 			return false, err
 		}

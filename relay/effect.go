@@ -30,6 +30,7 @@ const (
 	Listed       EffectKind = "listed"        // Host published its sender list
 	Swept        EffectKind = "swept"         // a sweep finished
 	EpochRotated EffectKind = "epoch-rotated" // Actor changed the epoch to Epoch for Reason
+	TokenCreated EffectKind = "token-created" // the admin token Token was created
 )
 
 // Effect describes one change that a transaction made. Item.Wire is always nil.
@@ -45,6 +46,7 @@ type Effect struct {
 
 	Actor, Reason string
 	Account       string
+	Token         TokenGrant
 }
 
 // Observer is notified of each [Effect] inside the transaction that causes it.

@@ -1,9 +1,11 @@
 package tui
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestTokensAreCreatedAndRevoked(t *testing.T) {
@@ -26,4 +28,23 @@ func TestTokensAreCreatedAndRevoked(t *testing.T) {
 	s.press("x").types("left").press("enter").types("ops").press("enter").sees("still work: oncall")
 	s.press("esc").sees("revoked").lacks("x revoke").press("l").sees("token:ops", "token-create")
 	s.command("tokens oncall").press("x").sees("optional").press("enter").types("oncall").press("enter").sees("revoked token oncall")
+}
+
+func TestStolenTokenIsRevokedWithItsDescendants(t *testing.T) {
+	t.Parallel()
+	r := newRealRelay(t)
+	for _, a := range []admin.CreateTokenAction{
+		{Action: admin.Action{Actor: "cli:root"}, Name: "laptop"},
+		{Action: admin.Action{Actor: "token:laptop tcp:192.0.2.7 cli:root"}, Name: "helper"},
+	} {
+		testkit.Must(r.local.CreateToken(t.Context(), a))
+	}
+	s := newDriver(t, r.local, func(o *Options) { o.Actor = "token:helper tcp:192.0.2.7 tui:root" }).command("tokens")
+	s.press("down")
+	if !strings.Contains(s.view(), "▸  laptop") { // both have the same time
+		s.press("up")
+	}
+	s.press("X").inOrder("Revoke stolen token laptop", "This ends the token that you are using", "This also revokes", "helper").fits()
+	s.press("enter").types("laptop").press("enter").sees("Also revoked", "helper")
+	s.press("esc").lacks("active")
 }

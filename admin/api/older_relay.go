@@ -27,6 +27,7 @@ type addedField struct {
 // addedFields lists the newest first, so that an error names a version that accepts the whole
 // request. The tests in .ci/compat find a missing entry.
 var addedFields = []addedField{
+	{"/v1/tokens/revoke", "stolen", "0.12.0", "revoking a token as stolen"},
 	{"/v1/restore/dry-run", "upload", "0.12.0", "restoring an uploaded file"},
 	{"/v1/tokens/create", "backups", "0.11.0", "tokens for backups"},
 	{downloadPath, "offset", "0.11.0", "resuming a download"},

@@ -43,6 +43,7 @@ var Kinds = []Kind{
 	{"restored", "the store was restored from a backup", false},
 	{"epoch-rotated", "the epoch or relay key changed", false},
 	{"authority-changed", "a private relay was opened, or its authority changed", false},
+	{"token-created", "an admin token for over 14 days was created from another machine", false},
 	{"enrolment-pending", "a host is waiting for approval", false},
 	{"deny-list", "the accounts issuer's deny list was applied", false},
 	{"quarantine-growing", "many held items or alerts need review", false},

@@ -3,7 +3,6 @@ package screens
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
@@ -33,6 +32,7 @@ func newTokens(filter string) kit.Screen {
 		Actions: []kit.Action[relay.AdminToken]{
 			{Key: keyCreate, NoRow: true, Dialog: createTokenDialog},
 			{Key: keyRevoke, Applies: isActive, Dialog: revokeTokenDialog},
+			{Key: widget.Bind("revoke as stolen", "X"), Rare: true, Dialog: revokeStolenTokenDialog},
 			{Key: widget.Bind("log", "l"), Run: func(_ kit.Env, t relay.AdminToken) kit.Effect {
 				return kit.Effect{Jump: "log actor:" + t.ActorPrefix()}
 			}},
@@ -70,14 +70,31 @@ func parseToken(f kit.Form) (a admin.CreateTokenAction, err error) {
 func revokeTokenDialog(e kit.Env, rows []relay.AdminToken) kit.Dialog {
 	name := rows[0].Name
 	return kit.Dialog{Title: "Revoke token " + name + "?", TakesAccess: true, ConfirmWord: name, Reason: kit.OptionalReason,
-		Lines: []string{"The relay refuses its next request and ends its open ones. If you are connected with this token, you lose access."},
-		Apply: func(ctx context.Context, a admin.Action, _ kit.Form) (kit.Result, error) {
-			r, err := e.Service.RevokeToken(ctx, admin.RevokeTokenAction{Action: a, Name: name})
-			done := kit.Result{Text: "revoked token " + name}
-			if len(r.Created) > 0 {
-				done.Lines = []string{"These tokens were created with it and still work: " + strings.Join(r.Created, ", ")}
+		Lines: []string{"The relay refuses its next request and ends its open ones. If you are connected with this token, you lose access.",
+			"The tokens and invites that were created with it keep working. To end those too, revoke it as stolen (X)."},
+		Apply: applyTokenRevocation(e, admin.RevokeTokenAction{Name: name}),
+	}
+}
+
+// revokeStolenTokenDialog selects the token by its ID, because a newer one may have its name.
+func revokeStolenTokenDialog(e kit.Env, rows []relay.AdminToken) kit.Dialog {
+	t := rows[0]
+	return kit.Dialog{Title: "Revoke stolen token " + t.Name + " and its descendants?", TakesAccess: true, ConfirmWord: t.Name, Reason: kit.OptionalReason,
+		Plan: func(ctx context.Context) (lines []string, _ error) {
+			r, err := e.Service.RevokeToken(ctx, admin.RevokeTokenAction{Action: admin.Action{Actor: e.Actor}, Name: t.ID, Stolen: true, DryRun: true})
+			if warning := describe.OwnTokenWarning(r); warning != "" {
+				lines = []string{warning, ""}
 			}
-			return done, err
+			return append(lines, describe.RevokedToken(r, t.ID)...), err
 		},
+		Apply: applyTokenRevocation(e, admin.RevokeTokenAction{Name: t.ID, Stolen: true}),
+	}
+}
+
+func applyTokenRevocation(e kit.Env, revoke admin.RevokeTokenAction) kit.Write {
+	return func(ctx context.Context, a admin.Action, _ kit.Form) (kit.Result, error) {
+		revoke.Action = a
+		r, err := e.Service.RevokeToken(ctx, revoke)
+		return kit.Result{Text: "revoked token " + r.Name, Lines: describe.RevokedToken(r, revoke.Name)}, err
 	}
 }

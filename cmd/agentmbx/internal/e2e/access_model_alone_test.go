@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -38,6 +39,16 @@ var loneRestrictions = []loneRestriction{
 		s.act(true, "tokens", "revoke", s.tokens[0].name)
 		s.model.add(fact{kind: factTokenRevoked, text: s.tokens[0].secret})
 	}},
+	{name: "stolen token", authority: approvalAuthority,
+		before: func(s *scenario, _ *hostKey) {
+			created, _ := s.act(true, "tokens", "create", "laptop")
+			laptop := decode[admin.TokenResult](s.t, created)
+			s.addToken(&modelToken{name: laptop.Name, id: laptop.ID, secret: laptop.Token})
+			s.giveOutAccess(s.tokens[1], "helper")
+			s.giveOutAccess(s.tokens[2], "monitor")
+		},
+		apply: func(s *scenario, _ *hostKey) { s.revokeStolenToken(s.tokens[1]) },
+	},
 	{name: "block after an unblock", authority: approvalAuthority,
 		before: func(s *scenario, _ *hostKey) {
 			s.block()

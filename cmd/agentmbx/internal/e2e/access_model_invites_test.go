@@ -116,7 +116,11 @@ func (s *scenario) checkEndedInvites() {
 	if s.model.authority() != approvalAuthority {
 		return
 	}
-	for _, invite := range s.invites {
+	invites := slices.Clone(s.invites)
+	for _, invite := range s.tokenInvites {
+		invites = append(invites, invite.modelInvite)
+	}
+	for _, invite := range invites {
 		if reason := s.model.inviteRefusal(invite); reason != "" && s.enrolKey(s.stranger.current(), invite.token) == nil {
 			s.t.Fatalf("a stranger can enrol with %s, although %s", invite, reason)
 		}

@@ -30,6 +30,8 @@ const (
 	revocationPassedOver = "a recovery passes over the machine that has a revocation"
 	rotatedSecond        = "a home rotates its key after another copy has"
 	inviteNamed          = "a stolen host's invite still has uses"
+	grandchildEnded      = "a token that descends from a stolen one through another is revoked"
+	stolenInviteEnded    = "an invite of a stolen token or its descendants is revoked"
 	changedDuringPlan    = "access changes between the plan of a restore and the restart"
 	rekeyedAtStart       = "a start replaces the relay key"
 	nameFreedByLeaving   = "a new host takes the name of one that has left"
@@ -47,6 +49,7 @@ const databaseEmptied = "a replica has a backup of an emptied database"
 //   - a revoked host can neither enrol, rotate, push nor pull, under any of its keys;
 //   - a private relay admits only the hosts that the operator let in;
 //   - a revoked admin token is refused, and every other one has exactly its access;
+//   - the revocation of a stolen token ends its descendants and their invites, and no others;
 //   - held and discarded mail is not delivered;
 //   - admitted hosts work, and their other mail is delivered;
 //   - a restore over the store keeps the queued mail, even if its sender stays away;
@@ -72,7 +75,7 @@ func TestAccessModel(t *testing.T) {
 		return
 	}
 	wantReached(t, runSeeds(t, quickSeeds), revokedByFormerKey, authorityRemembered, revocationMerged, revocationPassedOver, rotatedSecond, inviteNamed,
-		changedDuringPlan, rekeyedAtStart, nameFreedByLeaving, leaveReplayed, lostHostReplaced, accountFlooded)
+		changedDuringPlan, rekeyedAtStart, nameFreedByLeaving, leaveReplayed, lostHostReplaced, accountFlooded, grandchildEnded, stolenInviteEnded)
 }
 
 func wantReached(t *testing.T, reached []string, situations ...string) {
@@ -171,8 +174,10 @@ type scenario struct {
 	homes []*modelHome
 	proxy *homeProxy
 
-	tokens    []*modelToken
-	tokenRand *rand.Rand // tokens change beside the steps, without affecting their choice
+	tokens         []*modelToken
+	tokenInvites   []tokenInvite
+	tokensWereLost bool       // the store has lacked a token or its revocation
+	tokenRand      *rand.Rand // tokens change beside the steps, without affecting their choice
 }
 
 func newScenario(t *testing.T, seed int) *scenario {

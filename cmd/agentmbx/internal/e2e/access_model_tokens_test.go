@@ -14,28 +14,33 @@ import (
 
 // modelToken is a named admin token.
 type modelToken struct {
-	name, secret string
-	readOnly     bool
-	backups      bool // a read-only token may take backups
+	name, id, secret string
+	creator          *modelToken // nil if it was created on the relay's machine
+	readOnly         bool
+	backups          bool // a read-only token may take backups
 	// unconfirmed is set once the operator or a restore may have revoked the token.
 	unconfirmed bool
 }
+
+func (t *modelToken) String() string { return "the token " + t.name + " (" + t.id + ")" }
 
 func (t *modelToken) isIn(facts []*fact) bool {
 	return slices.ContainsFunc(facts, func(f *fact) bool { return f.text == t.secret })
 }
 
-// changeTokens sometimes creates or revokes a token. There are few names, so that they are reused.
+// changeTokens sometimes creates, uses or revokes a token. There are few names, so that they are reused.
 func (s *scenario) changeTokens() {
+	for _, kind := range []factKind{factToken, factTokenRevoked} {
+		s.tokensWereLost = s.tokensWereLost || len(s.model.known(kind)) < len(s.model.all(kind))
+	}
 	name := fmt.Sprint("operator", s.tokenRand.IntN(3))
-	switch n := s.tokenRand.IntN(6); {
+	switch n := s.tokenRand.IntN(9); {
 	case n < 2 || len(s.tokens) < 2:
 		s.logf("create the token %s", name)
 		backups := n == 0 && len(s.tokens)%2 == 0
 		if got, ok := s.act(len(s.tokens) == 0, "tokens", "create", name, fmt.Sprint("--read-only=", n == 0), fmt.Sprint("--backups=", backups)); ok {
-			t := &modelToken{name: name, secret: decode[admin.TokenResult](s.t, got).Token, readOnly: n == 0, backups: backups}
-			s.tokens = append(s.tokens, t)
-			s.model.add(fact{kind: factToken, text: t.secret})
+			created := decode[admin.TokenResult](s.t, got)
+			s.addToken(&modelToken{name: name, id: created.ID, secret: created.Token, readOnly: n == 0, backups: backups})
 		}
 	case n < 4:
 		s.logf("revoke the token %s", name)
@@ -47,7 +52,18 @@ func (s *scenario) changeTokens() {
 				s.model.add(fact{kind: factTokenRevoked, text: t.secret})
 			}
 		}
+	case n < 8:
+		for range 1 + s.tokenRand.IntN(3) {
+			s.useToken(fmt.Sprint("operator", s.tokenRand.IntN(8)))
+		}
+	default:
+		s.stealToken()
 	}
+}
+
+func (s *scenario) addToken(t *modelToken) {
+	s.tokens = append(s.tokens, t)
+	s.model.add(fact{kind: factToken, text: t.secret})
 }
 
 // restoreTokens is called before the facts of a backup are merged. Without the bucket, a restore

@@ -21,7 +21,9 @@ func (m *Merger) mergePolicies() error {
 			unchanged := p.ChangedAt.Equal(was.ChangedAt) && p.Value == was.Value
 			// Nothing removes a token's revocation, so only an altered backup can claim a later removal.
 			revokes := p.Kind == store.PolicyTokenRevoked && p.Value != "" && !isTokenRevocation(was.Value)
-			superseded := p.ChangedAt.Before(was.ChangedAt) && !revokes
+			// Nothing changes a token either. An altered backup could raise its access, or hide its descent.
+			correctsToken := m.IsRestore && p.Kind == store.PolicyAdminToken && p.Value != ""
+			superseded := p.ChangedAt.Before(was.ChangedAt) && !revokes && !correctsToken
 			if unchanged || superseded {
 				continue
 			}

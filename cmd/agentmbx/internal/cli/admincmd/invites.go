@@ -41,9 +41,9 @@ func listInvites(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (cmdutil.Pager, error) {
 		return cmdutil.List[relay.Invite]{
 			One: "invite", Many: "invites",
-			Heading: "ID\tSTATE\tUSES\tEXPIRES\tREASON",
+			Heading: "ID\tSTATE\tUSES\tEXPIRES\tREASON\tCREATED BY",
 			Cells: func(i relay.Invite) []string {
-				return []string{i.ID, i.State, fmt.Sprintf("%d/%d", i.Uses, i.MaxUses), cmdutil.TimeOrDash(i.ExpiresAt), cmp.Or(i.Reason, "-")}
+				return []string{i.ID, i.State, fmt.Sprintf("%d/%d", i.Uses, i.MaxUses), cmdutil.TimeOrDash(i.ExpiresAt), cmp.Or(i.Reason, "-"), i.Actor}
 			},
 			Page: func(p admin.Paging) (admin.Page[relay.Invite], error) { return svc.Invites(ctx, p) },
 		}, nil
@@ -94,7 +94,7 @@ MBX_RELAY_INVITE_LINKS, which agentmbx relay init sets.`,
 			advice = append(advice, "To get a link for agentmbx join instead, add --link.")
 		}
 		if !f.JSON {
-			fmt.Fprintf(e.Err, "created invite %s %s\n%s\n", cmdutil.Printable(r.Invite.ID), terms, strings.Join(advice, "\n"))
+			fmt.Fprintf(e.Err, "created invite %s %s\n%s\n", cmdutil.Printable(r.Invite.ID), terms, strings.Join(e.SuggestAll(advice), "\n"))
 		}
 		return cmdutil.Lines(r, secret), nil
 	})

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,7 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/input"
 )
 
 func newAdminTokens(e cmdutil.Streams) *cobra.Command {
@@ -108,44 +106,5 @@ use options such as --plain, or download an unencrypted backup of a relay that e
 		}
 		r.Token = ""
 		return cmdutil.Lines(r, text+" in "+*file, advice), nil
-	})
-}
-
-func newTokensRevoke(e cmdutil.Streams) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "revoke NAME",
-		Short: "Revoke a named admin token",
-		Long: `Revoke a token. Every replica refuses its next request and ends its open ones. To see
-what it was used for, run "agentmbx relay admin log --actor token:NAME".`,
-		Example: `  agentmbx relay admin tokens revoke oncall --reason "laptop lost" --yes`,
-		Args:    cmdutil.NArgs(1, 1, "the name of a token"),
-	}
-	f := cmdutil.BindAction(cmd, false)
-	run := func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
-		a := admin.RevokeTokenAction{Action: f.Action(), Name: input.Trim(args[0]), DryRun: true}
-		r, err := svc.RevokeToken(ctx, a)
-		what := fmt.Sprintf(" the token %s with %s access (last used: %s)", r.Name, r.Permission(), timeOrNever(r.LastUsedAt))
-		r.DryRun = f.DryRun
-		if err == nil && r.Changed && !f.DryRun {
-			if err := f.Confirm(e, "revoke"+what); err != nil {
-				return nil, err
-			}
-			a.DryRun = false
-			r, err = svc.RevokeToken(ctx, a)
-		}
-		lines := []string{f.Would("revoked", "revoke") + what}
-		if !r.Changed {
-			lines[0] = "the token " + r.Name + " is already revoked"
-		}
-		if len(r.Created) > 0 {
-			lines = append(lines, "These tokens were created with it, and work until you revoke them: "+strings.Join(r.Created, ", "))
-		}
-		return cmdutil.Lines(r, lines...), err
-	}
-	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
-		if runsWithoutBucket(ctx, svc) { // a caller that revokes its own token cannot ask afterwards
-			return run(ctx, svc, args)
-		}
-		return awaitingBucket(e, f, run)(ctx, svc, args)
 	})
 }
