@@ -35,6 +35,9 @@ func (dp *Dispatcher) attemptDelivery(ctx context.Context, timeUp func() bool, c
 		return "", nil, ignoreChanged(dp.commitTransition(ctx, transition{d, updated}))
 	}
 	m := Message{ID: d.ID, Kind: d.Kind, Subject: d.Subject, Text: d.Text, Relay: dp.options.Relay, Alerts: d.Alerts, At: d.CreatedAt}
+	if d.Parts == 0 { // the first attempt stores the final text, so that every later one has the same parts
+		m.Text = dp.withRelayNote(m.Text)
+	}
 	parts, sendErr := dp.splitMessage(ch, m, &d)
 	if sendErr != nil {
 		updated := dp.applyResult(d, sendErr, now)
@@ -45,7 +48,7 @@ func (dp *Dispatcher) attemptDelivery(ctx context.Context, timeUp func() bool, c
 
 	sent := d
 	sent.State, sent.StartedAt, sent.NextAt, sent.To = store.DeliverySending, now, time.Time{}, ch.To()
-	sent.Attempts, sent.Parts = d.Attempts+1, len(parts)
+	sent.Attempts, sent.Parts, sent.Text = d.Attempts+1, len(parts), m.Text
 	if err := dp.commitTransition(ctx, transition{d, sent}); errors.Is(err, errChanged) {
 		return "", nil, nil
 	} else if err != nil { // nothing was sent; if the commit took effect anyway, the next pass reverts it

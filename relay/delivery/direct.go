@@ -86,7 +86,7 @@ func (dp *Dispatcher) sendDirectTo(ctx context.Context, ch Channel, rule Rule, a
 
 // sendWhole sends the parts of an alert until one fails, and returns how many it tried.
 func (dp *Dispatcher) sendWhole(ctx context.Context, ch Channel, a store.Alert) (sent int, sendErr error) {
-	m := Message{ID: newID(), Kind: a.Kind, Subject: a.Subject, Text: a.Text, Relay: dp.options.Relay, Alerts: 1, At: a.At}
+	m := Message{ID: newID(), Kind: a.Kind, Subject: a.Subject, Text: dp.withRelayNote(a.Text), Relay: dp.options.Relay, Alerts: 1, At: a.At}
 	parts, sendErr := dp.splitMessage(ch, m, &store.Delivery{})
 	m.Parts = len(parts)
 	for ; sent < len(parts) && isConfirmed(sendErr); sent++ {
