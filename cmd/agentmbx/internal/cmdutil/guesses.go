@@ -26,12 +26,15 @@ var usualGuesses = map[string]string{
 // synonyms has the usual guesses for a subcommand that several groups have.
 var synonyms = map[string][]string{"create": {"add"}, "add": {"create"}, "new": {"add", "create"}}
 
-// explainedGuesses has the guesses for which no command can be suggested, because there is none or
-// its effect is permanent. A guess without a group applies in every group.
+// explainedGuesses has the guesses for which no command can be suggested, because there is none, its
+// effect is permanent or a similar name would mislead. A guess without a group applies in every group.
 var explainedGuesses = []struct{ groups, words, advice string }{
 	{"hosts enrolments", "remove rm delete", "see agentmbx relay admin hosts revoke -h to end a host's access, or agentmbx relay admin hosts forget -h to delete its record"},
 	{"config", "set unset edit", "edit agentmbx.yaml in the store's folder or set the setting's variable, then reload or restart the relay: see agentmbx relay config -h"},
 	{"alerts deliveries", "add create new", "a channel is a setting: see agentmbx relay admin alerts -h"},
+	{"agentmbx relay admin", "revoke", "see agentmbx relay admin hosts revoke -h to end a host's access, or agentmbx relay admin tokens revoke -h for an admin token"},
+	{"relay", "queue", "see agentmbx relay admin queues show -h for a host's queue"},
+	{"agentmbx", "retry", "see agentmbx resend -h to send failed mail again, or agentmbx relay quarantine retry -h for an item that this host could not accept"},
 	{"", "unpair", "see agentmbx peers remove -h to remove a paired host"},
 }
 
