@@ -65,8 +65,21 @@ func ResolveBackup(ctx context.Context, warnings io.Writer, s config.Settings, n
 				return "", err
 			}
 		}
-		return resolveBackupAs(ctx, warnings, s, name, key, lineage)
+		path, err := resolveBackupAs(ctx, warnings, s, name, key, lineage)
+		if errors.Is(err, admin.ErrNotFound) && hasNoRelay(s) {
+			err = fmt.Errorf("%w: %s: %w, no backup folder and no bucket; %s%s", admin.ErrNotFound, s.StoreDir, sqlite.ErrNoStore, config.ServiceHint(), storeLostHint)
+		}
+		return path, err
 	})
+}
+
+// hasNoRelay reports whether the settings lead to neither a store nor a place for its backups.
+func hasNoRelay(s config.Settings) bool {
+	if s.BackupURL != "" || Locate(s).MayExist() {
+		return false
+	}
+	_, err := safefile.Within(folderTimeout, func() (fs.FileInfo, error) { return os.Stat(s.BackupDir) })
+	return errors.Is(err, fs.ErrNotExist)
 }
 
 // MeansLatest reports whether name, which resolved to source, asks for the newest good backup

@@ -93,7 +93,7 @@ func (l folderLocation) ExplainStopped(context.Context, bool) error {
 		return fmt.Errorf("the store is locked by a process that does not respond on the admin socket: %s; wait if it is starting, or restart it if admin.sock was removed", h)
 	}
 	if exists, err := sqlite.Exists(dir); err == nil && !exists {
-		return fmt.Errorf("%w: %s has no store; %sif it was lost, see agentmbx relay restore -h; for a new relay, run: %s", api.ErrNotRunning, dir, config.ServiceHint(), l.s.CreateCommand())
+		return fmt.Errorf("%w: %s: %w; %sif it was lost, see agentmbx relay restore -h; for a new relay, run: %s", api.ErrNotRunning, dir, sqlite.ErrNoStore, config.ServiceHint(), l.s.CreateCommand())
 	}
 	return fmt.Errorf("%w: %s; start one with: %s", api.ErrNotRunning, dir, l.s.StartCommand())
 }

@@ -49,7 +49,7 @@ func AddSelection(cmd *cobra.Command, except ...*cobra.Command) {
 			if err := applySelection(cmd); err != nil {
 				return err
 			}
-			return runCommand()
+			return explainNoStore(cmd, runCommand())
 		}
 		if variable := fallbackVariable(cmd); variable != "" {
 			return runWithFallback(cmd, args, variable, runSelected, runCommand)
@@ -173,7 +173,8 @@ func selectCurrent(cmd *cobra.Command, all config.Contexts) (c config.Context, f
 		if dir+database == "" && config.SudoUserHasContext() {
 			err = errkind.Refused(errors.New("your current context does not apply under sudo: run the command without sudo, or give --store-dir"))
 		} else if dir+database == "" && len(all.List) > 0 {
-			PrintNote(cmd, "no context is selected, so this uses the store on this machine: see agentmbx relay context use -h")
+			cmdutil.Annotate(cmd, noContextSelected)
+			PrintNote(cmd, "no context is selected, so this uses the store on this machine: for another relay, add --context")
 		}
 		return c, "", err
 	}

@@ -50,7 +50,12 @@ If a setting is invalid, nothing changes and the exit code is 2.`,
 		}
 		res, err := reload(cmd.Context(), admin.Action{Actor: cmdutil.Actor()})
 		if api.Unsent(err) {
-			if s, _ := target.Settings.ReadLocation(); storage.Locate(s).Shared() {
+			s, _ := target.Settings.ReadLocation() // Client has reported its error
+			location := storage.Locate(s)
+			if !target.Remote() && !location.MayExist() {
+				return errkind.NotFound(location.ExplainStopped(cmd.Context(), true))
+			}
+			if location.Shared() {
 				return errkind.NotFound(errors.New("no replica is running on " + client.Location() + ": a reload applies to one replica, so run it on that replica's machine or with its --url"))
 			}
 			return errkind.NotFound(errors.New("no relay is running on " + client.Location() + ": changed settings apply at its next start"))
