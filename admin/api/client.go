@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"crypto/tls"
@@ -127,7 +128,7 @@ func (c *Client) fetchJSON(ctx, caller context.Context, method, path string, bod
 	case resp.StatusCode != http.StatusOK:
 		return isDefiniteFailure(resp.StatusCode, b), c.responseError(resp, b)
 	case json.Unmarshal(b, out) != nil:
-		return false, fmt.Errorf("%s is not a relay's admin API, or runs an incompatible version of agentmbx", c.location)
+		return false, c.badResultError(resp, b)
 	}
 	return true, nil
 }
@@ -162,7 +163,9 @@ func (c *Client) sendStream(ctx context.Context, method, path string, body io.Re
 	if c.token != "" {
 		req.Header.Set("Authorization", "Bearer "+c.token)
 	}
-	resp, err := c.http.Do(req)
+	client := c.http
+	client.Transport = redirectHostOnly{client.Transport}
+	resp, err := client.Do(req)
 	if err != nil && waiting.Load() && ctx.Err() == nil && !errors.As(err, new(*net.OpError)) {
 		return nil, io.ErrUnexpectedEOF
 	}
@@ -184,6 +187,12 @@ const unsignedRequest = "bad relay hop"
 func (c *Client) responseError(resp *http.Response, body []byte) error {
 	var failure errorResponse
 	if json.Unmarshal(body, &failure) != nil || failure.Error == "" {
+		failure = errorResponse{} // the body is not the relay's
+	}
+	if err := c.gatewayError(resp, failure); err != nil {
+		return err
+	}
+	if failure.Error == "" {
 		if resp.StatusCode > http.StatusNotImplemented {
 			return fmt.Errorf("the proxy at %s got no response from the relay, or does not forward to its admin API: it responded with %d %s", c.location, resp.StatusCode, http.StatusText(resp.StatusCode))
 		}
@@ -202,6 +211,9 @@ func (c *Client) responseError(resp *http.Response, body []byte) error {
 		return admin.ErrRevokedByRestore
 	}
 	if resp.StatusCode == http.StatusNotFound && failure.Code == "" {
+		if warning := URLWarning(c.base); warning != "" {
+			return fmt.Errorf("%s; in that case, %w", warning, errUnknownRoute)
+		}
 		return errUnknownRoute
 	}
 	return admin.ErrorOfKind(failure.Code, failure.Error)
@@ -260,7 +272,17 @@ func (c *Client) copyResponse(ctx context.Context, method, path string, body []b
 		}
 		return c.explainBadRequest(ctx, path, body, c.responseError(resp, b))
 	}
-	if _, err := io.Copy(w, resp.Body); err != nil {
+	content := bufio.NewReader(resp.Body)
+	if isHTML(resp) {
+		start, err := content.Peek(content.Size())
+		if isWebPage(resp, start) {
+			return c.badResultError(resp, start)
+		}
+		if err != nil && err != io.EOF {
+			return c.transportError(ctx, err)
+		}
+	}
+	if _, err := io.Copy(w, content); err != nil {
 		return c.transportError(ctx, err)
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"path"
 	"strings"
 	"time"
 
@@ -38,6 +39,16 @@ func CheckURL(rawURL string) error {
 		return errors.New("http:// would send the token unencrypted: use https://, or a tunnel to a local port")
 	}
 	return nil
+}
+
+// URLWarning returns a warning if a valid URL is probably wrong, or else "". It is no error, because
+// a proxy may serve the admin API under any path.
+func URLWarning(rawURL string) string {
+	u, err := url.Parse(rawURL)
+	if err != nil || !strings.EqualFold(path.Base(u.Path), "v1") {
+		return ""
+	}
+	return "the URL ends in /v1, which every request adds itself: remove it, unless a proxy requires it"
 }
 
 // RemoteWithRoots is like [Remote], but trusts only roots, unless that is nil.

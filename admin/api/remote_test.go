@@ -65,7 +65,7 @@ func TestRemoteIsNotAnAdminAPI(t *testing.T) {
 	}{
 		{"sends elsewhere", func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, other.URL, http.StatusTemporaryRedirect)
-		}, "not a relay's admin API: it responded with 307"},
+		}, "responded with 307, a redirect to " + other.Listener.Addr().String() + ":"},
 		{"is a web site", func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write([]byte("<html>")) }, "not a relay's admin API"},
 		{"fails", func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(http.StatusBadGateway) }, "502 Bad Gateway"},
 		{"hangs up", func(w http.ResponseWriter, r *http.Request) { panic(http.ErrAbortHandler) }, "closed the connection early"},
@@ -199,5 +199,22 @@ func TestMailPortIsRecognised(t *testing.T) {
 		if strings.Contains(err.Error(), "mail port") != tt.mailPort {
 			t.Errorf("%d %q: got %v; want mail port %v", tt.status, tt.code, err, tt.mailPort)
 		}
+	}
+}
+
+func TestURLThatEndsInV1(t *testing.T) {
+	t.Parallel()
+	for rawURL, warns := range map[string]bool{
+		"https://relay.example/v1": true, "https://relay.example/admin/V1/": true,
+		"https://relay.example": false, "https://v1": false, "https://relay.example/v1/admin": false, "": false,
+	} {
+		if got := URLWarning(rawURL); (got != "") != warns {
+			t.Errorf("%s: got %q; want a warning: %v", rawURL, got, warns)
+		}
+	}
+	_, address := startListener(t, nil)
+	_, err := remote(t, "http://"+address+"/v1", fullToken).Status(t.Context())
+	if !strings.HasPrefix(fmt.Sprint(err), "the URL ends in /v1") || admin.Kind(err) != "" {
+		t.Errorf("got %v; want an error without a kind that names /v1", err)
 	}
 }

@@ -95,7 +95,7 @@ func (c *Client) WriteUpload(ctx context.Context, p admin.UploadPart, content io
 	case resp.StatusCode != http.StatusOK:
 		return state, c.responseError(resp, b)
 	case json.Unmarshal(b, &state) != nil:
-		return state, fmt.Errorf("%s is not a relay's admin API, or runs an incompatible version of agentmbx", c.location)
+		return state, c.badResultError(resp, b)
 	}
 	return state, nil
 }

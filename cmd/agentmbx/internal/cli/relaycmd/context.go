@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -91,6 +92,9 @@ it with "relay context list --health".`,
 		}
 		all.List = append(all.List, c)
 		_, err = connect.NewClient(c)
+		if warning := api.URLWarning(c.URL); err == nil && warning != "" {
+			fmt.Fprintln(e.Err, "warning:", warning)
+		}
 		return fmt.Sprintf("%s %s (%s); select it with: agentmbx relay context use %[2]s", f.Would("added", "add"), name, c.Location()), err
 	})
 }
