@@ -115,7 +115,7 @@ func TestUnknownPaths(t *testing.T) {
 	r := newRig(t)
 	alpha := r.enrol("alpha")
 	for _, x := range []struct{ method, target string }{
-		{"GET", "/"}, {"GET", "/metrics"}, {"GET", "/v2/relay/deny"}, {"GET", "/v2/relay/items/"}, {"GET", "/v2/relay//items"}, {"GET", "/V2/relay/items"},
+		{"POST", "/"}, {"GET", "/metrics"}, {"GET", "/v2/relay/deny"}, {"GET", "/v2/relay/items/"}, {"GET", "/v2/relay//items"}, {"GET", "/V2/relay/items"},
 		{"GET", "/v2/relay/../relay/items"}, {"PUT", "/v2/relay/items"}, {"POST", "/v2/relay/info"}, {"GET", "/v1/relay/enrol"}, {"DELETE", "/v1/relay/messages"},
 		{"POST", "/healthz"}, {"GET", "/debug/pprof/"}, {"GET", "/debug/pprof/heap"}, {"GET", "/v2/relay/ack?x=1"}, {"get", "/v2/relay/info"}, {"GET", "/v1/nothing?x=1"},
 	} {
@@ -153,4 +153,12 @@ func TestResponseHeadersAndLog(t *testing.T) {
 	if other.header.Get("X-Request-Id") == id {
 		t.Error("two requests have one id")
 	}
+}
+
+func TestRootPathHasAHint(t *testing.T) {
+	r := newRig(t)
+	for _, target := range []string{"/", "/?from=browser"} {
+		r.do(r.request(nil, "GET", target, nil)).wantStatus(401).wantBody(`{"error":"bad relay hop","hint":"this is a relay's mail port: check its health at /readyz"}`)
+	}
+	r.call(r.enrol("alpha"), "GET", "/", nil).wantStatus(404).wantBody(`{"error":"not found","code":"NOT_FOUND"}`)
 }

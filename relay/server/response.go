@@ -80,6 +80,9 @@ func (c *call) sendError(status int, e *relay.Error) {
 	if e.ByIssuer { // not a reason, which older hosts would take for a refused token
 		b = append(b, `,"denied_by":"issuer"`...)
 	}
+	if status == http.StatusUnauthorized && c.r.Method == http.MethodGet && c.path == "/" { // as from a browser
+		b = append(b, `,"hint":"this is a relay's mail port: check its health at /readyz"`...)
+	}
 	if at := e.At; at != nil {
 		b = wire.AppendString(append(b, `,"epoch":`...), at.Epoch)
 		b = appendInt(append(b, `,"head_seq":`...), at.Head)
