@@ -105,7 +105,7 @@ var cliCommands = []struct {
 	{`railway logs --latest --deployment --lines (\d+)`, linked, (*platform).runLogs},
 	{`railway ssh -- (.+)`, linked, (*platform).runShell},
 	{`railway volume files --volume relay-volume (download|upload) (/\S+) (/\S+)( --overwrite)?`, linked, (*platform).runCopy},
-	{`railway domain admin\.relay\.example --port (\d+)`, linked, (*platform).runDomain},
+	{`railway domain relay-admin\.example\.com --port (\d+)`, linked, (*platform).runDomain},
 	{`railway ssh config --alias railway-relay`, linked, nil},
 	{`ssh -f -N -L (\d+):127.0.0.1:(\d+) railway-relay`, sshConfig, (*platform).runTunnel},
 	{`ssh -f -L (\d+):127.0.0.1:(\d+) railway-relay sleep \d+`, sshConfig, (*platform).runTunnel},

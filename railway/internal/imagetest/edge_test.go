@@ -32,7 +32,7 @@ const (
 	relayURL  = "https://relay.example"
 	issuerURL = "https://accounts.example"
 
-	adminDomain = "admin.relay.example"
+	adminDomain = "relay-admin.example.com"
 
 	certificateFile = "/etc/ssl/certs/ca-certificates.crt"
 )

@@ -345,17 +345,17 @@ func TestRailwayInitNotesSharedKeys(t *testing.T) {
 
 func TestRailwayInitAdminDomain(t *testing.T) {
 	t.Parallel()
-	const domain = "--admin-domain=admin.relay.example"
+	const domain = "--admin-domain=relay-admin.example.com"
 	f, existing := newLinkedFolder(t), []string{runningRelay + "}"}
 	f.init(existing, "--admin-cloudflare").want(t, 2, "requires --admin-domain")
-	f.init(existing, "--admin-domain=http://admin.relay.example:7375").want(t, 2, "use a domain name")
+	f.init(existing, "--admin-domain=http://relay-admin.example.com:7375").want(t, 2, "use a domain name")
 	f.init(existing, "--admin-domain=https://Relay.example/").want(t, 2, "the domain that hosts use")
 	f.init([]string{runningRelay + `, "PORT": "7375"}`}, domain).want(t, 3, "is the service's PORT")
 	f.init([]string{runningRelay + `, "MBX_ADMIN_TLS_CERT": "/data/admin.pem"}`}, domain).want(t, 3, "forwards plain HTTP")
 	testkit.Equal(t, "variables after the refusals", len(f.variables()), 0)
 
 	r := f.init(existing, domain, "--cloudflare")
-	wantSubstrings(t, r.out, "railway up --ci", "railway domain admin.relay.example --port 7375", "tokens create owner", "--url https://admin.relay.example")
+	wantSubstrings(t, r.out, "railway up --ci", "railway domain relay-admin.example.com --port 7375", "tokens create owner", "--url https://relay-admin.example.com")
 	f.wantVariables(map[string]string{"MBX_ADMIN_LISTEN": "0.0.0.0:7375", "MBX_ADMIN_TRUST_PROXY": "real-ip", "MBX_RELAY_PUBLIC_URL": "https://relay.example"})
 
 	f.init([]string{runningRelay + `, "MBX_ADMIN_LISTEN": "127.0.0.1:9000"}`}, domain, "--admin-cloudflare").want(t, 0, "--port 9000")

@@ -29,7 +29,7 @@ type AdminDomain struct {
 func ParseDomain(text string) (string, error) {
 	name := strings.TrimSuffix(strings.TrimPrefix(strings.ToLower(text), "https://"), "/")
 	if !regexp.MustCompile(`^([a-z0-9][a-z0-9-]*\.)+[a-z][a-z0-9-]*$`).MatchString(name) {
-		return "", errors.New("use a domain name without a port or path, such as admin.relay.example")
+		return "", errors.New("use a domain name without a port or path, such as relay-admin.example.com")
 	}
 	return name, nil
 }

@@ -59,7 +59,7 @@ and asks first on a terminal. See docs/deploy/railway.md.`,
     --s3-endpoint https://s3.example.com --alert slack --alert-url-file slack-url.txt
   agentmbx relay init --railway --public-url https://relay.example --cloudflare \
     --issuer https://accounts.example --alert slack --heartbeat
-  agentmbx relay init --railway --admin-domain admin.relay.example`,
+  agentmbx relay init --railway --admin-domain relay-admin.example.com`,
 	}
 	q := newQuestions(e, cmd)
 	dryRun := cmd.Flags().Bool("dry-run", false, "check the settings, but test no service and save nothing")
