@@ -52,11 +52,26 @@ func VariableWarnings() (warnings []string) {
 		if !strings.HasPrefix(typed, "MBX_") || hasPrefix(name, checkedPrefixes) {
 			continue
 		}
-		if meant, near := suggestName(typed, settings); near {
+		meant, near := suggestName(typed, settings)
+		if variable := variableOfKey(typed); variable != "" {
+			meant, near = variable, true
+		}
+		if near {
 			warnings = append(warnings, fmt.Sprintf("%s is not a known setting and is ignored: did you mean %s?", input.QuoteKey(name), meant))
 		}
 	}
 	return warnings
+}
+
+// variableOfKey returns the variable of the setting whose key typed spells, as MBX_S3_REGION spells
+// s3.region, or "".
+func variableOfKey(typed string) string {
+	for _, st := range declaredSettings() {
+		if st.Key != "" && strings.EqualFold(strings.ReplaceAll(st.Key, ".", "_"), bareName(typed)) {
+			return st.Env[0]
+		}
+	}
+	return ""
 }
 
 func settingVariables(table []Setting) (names []string) {
@@ -93,18 +108,32 @@ func hasPrefix(name string, prefixes []string) bool {
 // suggestName returns the known name that typed most likely means, and whether it resembles typed.
 func suggestName(typed string, known []string) (meant string, near bool) {
 	similar := slices.DeleteFunc(slices.Clone(known), func(name string) bool { return !resembles(typed, name) })
-	if len(similar) == 0 {
-		return closestName(typed, known), false
+	if len(similar) > 0 {
+		return closestName(typed, similar), true
 	}
-	return closestName(typed, similar), true
+	longer := slices.DeleteFunc(slices.Clone(known), func(name string) bool { return !hasWordsOf(name, typed) })
+	if len(longer) > 0 {
+		return slices.MinFunc(longer, func(a, b string) int { return len(a) - len(b) }), true
+	}
+	return closestName(typed, known), false
+}
+
+// bareName returns a variable's name without MBX_ and RELAY_.
+func bareName(name string) string {
+	return strings.TrimPrefix(strings.TrimPrefix(name, "MBX_"), "RELAY_")
+}
+
+// hasWordsOf reports whether known has every word of typed, as MBX_BACKUP_KEEP_DAILY has those of MBX_KEEP_DAILY.
+func hasWordsOf(known, typed string) bool {
+	words := strings.Split(known, "_")
+	return !slices.ContainsFunc(strings.Split(bareName(typed), "_"), func(word string) bool { return !slices.Contains(words, word) })
 }
 
 // resembles reports whether two names differ only by RELAY_ and up to two adjacent
 // characters. Short names must be closer, or MBX_BIN would resemble MBX_RELAY_BIND.
 func resembles(typed, known string) bool {
-	bare := func(name string) string { return strings.TrimPrefix(strings.TrimPrefix(name, "MBX_"), "RELAY_") }
 	difference := func(a, b string) int { return max(len(a), len(b)) - commonAffixLen(a, b) }
-	return min(difference(typed, known), difference(bare(typed), bare(known))) <= min(2, len(bare(typed))/4)
+	return min(difference(typed, known), difference(bareName(typed), bareName(known))) <= min(2, len(bareName(typed))/4)
 }
 
 // closestName returns the known name that shares the longest prefix and suffix with name.

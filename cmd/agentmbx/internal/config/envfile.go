@@ -180,9 +180,9 @@ func (r *Reader) readStoreEnv(storeDir string) (map[string]entry, []error) {
 // adviceForVariable says what to do with a variable that is not a setting in the store's folder.
 func adviceForVariable(name string, known []string) string {
 	meant, near := suggestName(strings.ToUpper(name), known)
-	isMisspelt := hasPrefix(name, checkedPrefixes) && !slices.Contains(knownVariables(declaredSettings()), name)
+	mayBeMeant := near || hasPrefix(name, checkedPrefixes)
 	switch {
-	case near || isMisspelt:
+	case mayBeMeant && !slices.Contains(knownVariables(declaredSettings()), name):
 		return "did you mean " + meant + "?"
 	case name == declaredSettings()[0].Env[0]:
 		return "the file is in the store's folder, so remove the line"

@@ -86,7 +86,7 @@ func (s *Settings) Table() []Setting {
 			doc: "when to take a backup, in UTC by default"},
 		{Key: "backup.keep", Env: []string{"MBX_BACKUP_KEEP"}, value: integer(&s.BackupKeep, 1, 1000), def: "7", reloadable: true, agreed: true,
 			doc: "number of scheduled backups to keep, and of unscheduled ones"},
-		{Key: "backup.keep_daily", Env: []string{"MBX_BACKUP_KEEP_DAILY"}, value: integer(&s.BackupKeepDaily, 0, 1000), def: "0", reloadable: true, agreed: true,
+		{Key: "backup.keep_daily", Env: []string{"MBX_BACKUP_KEEP_DAILY"}, value: dayCount(&s.BackupKeepDaily, 1000), def: "0", reloadable: true, agreed: true,
 			doc: "also keep the last backup of each of this many days, in the schedule's time zone"},
 		{Key: "backup.age_recipient", Env: []string{"MBX_BACKUP_AGE_RECIPIENT"}, value: recipients(&s.AgeRecipient), protects: true, agreed: true,
 			doc: "encrypt backups to these recipients (default those of the age identity, unless unencrypted backups are allowed)"},

@@ -205,6 +205,11 @@ func integer[T int | int64](to *T, low, high T) value {
 	return bounded(to, low, high, ", a whole number", input.Int)
 }
 
+// dayCount takes neither a unit nor "off", which earlier releases would refuse after a rollback.
+func dayCount(to *int, high int) value {
+	return bounded(to, 0, high, ", a number of days without a unit, such as 7, or 0 to turn it off", input.Int)
+}
+
 // size is a byte size that is stored rounded to the nearest unit.
 func size[T int | int64](to *T, low, high T, unit int64, name string) value {
 	return bounded(to, low, high, " "+name+", or a size such as 1.5MiB", func(s string) (int64, error) {
