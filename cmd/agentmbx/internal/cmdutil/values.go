@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
 
 // BadValue returns the usage error for a flag, argument or variable with a bad value.
@@ -50,6 +51,22 @@ func WarnOfShortAge(cmd *cobra.Command, flag string, age time.Duration) {
 	if warning := ShortAgeWarning(flag, age); warning != "" {
 		cmd.PrintErrln("agentmbx: warning:", warning)
 	}
+}
+
+// minutesOrMonths matches the durations that are more usual as months. It omits 30m and 90m, which are not.
+var minutesOrMonths = lazyregexp.New(`^(?:in )?([1-9]|1\d|2[0-4]|36|48) ?m$`)
+
+// WarnOfMinutes adds a check that warns if one of the flags, which say when something ends, has a
+// value such as 12m. That was probably meant as months.
+func WarnOfMinutes(cmd *cobra.Command, flags ...string) {
+	Check(cmd, func([]string) error {
+		for _, name := range flags {
+			if m := minutesOrMonths().FindStringSubmatch(input.Trim(cmd.Flag(name).Value.String())); m != nil {
+				cmd.PrintErrf("agentmbx: warning: --%s is only %sm: m means minutes, so write %[2]smo for months, or %[2]smin to avoid this warning\n", name, m[1])
+			}
+		}
+		return nil
+	})
 }
 
 // PastTime parses the value of a flag with [input.Past]. An empty value is the zero time.

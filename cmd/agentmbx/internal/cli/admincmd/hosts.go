@@ -168,6 +168,7 @@ func bindEndTime(cmd *cobra.Command, noun string) *time.Time {
 		}
 		return nil
 	})
+	cmdutil.WarnOfMinutes(cmd, "for", "until")
 	return end
 }
 
