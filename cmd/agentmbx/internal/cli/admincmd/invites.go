@@ -76,6 +76,7 @@ MBX_RELAY_INVITE_LINKS, which agentmbx relay init sets.`,
 		a.Action, a.DryRun = f.Action(), f.DryRun
 		return cmdutil.BadFlag(err)
 	})
+	cmdutil.WarnOfMinutes(cmd, "expires")
 	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
 		warnUnlessApproval(ctx, e, svc)
 		r, err := svc.CreateInvite(ctx, a)

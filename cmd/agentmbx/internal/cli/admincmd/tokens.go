@@ -80,6 +80,7 @@ use options such as --plain, or download an unencrypted backup of a relay that e
 		a.Action, a.ReadOnly, a.Backups, a.DryRun = f.Action(), *readOnly, *backups, f.DryRun
 		return cmdutil.BadFlag(err)
 	})
+	cmdutil.WarnOfMinutes(cmd, "expires")
 	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, _ []string) (*cmdutil.Result, error) {
 		toFile := *file != "" && *file != "-"
 		if toFile {
