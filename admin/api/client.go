@@ -60,7 +60,7 @@ func At(dir string) *Client {
 			MaxResponseHeaderBytes: outbound.MaxHeaderBytes,
 			// Dial for every call, because a restarted relay may use a different socket.
 			DisableKeepAlives: true,
-			DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return dialSocket(ctx, dir) },
+			DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return countTraffic(dialSocket(ctx, dir)) },
 		},
 	}}
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"net/http"
-	"time"
 )
 
 const metricsPath = "/metrics"
@@ -14,7 +13,7 @@ func (h *handler) serveMetrics(w http.ResponseWriter, r *http.Request) {
 		writeJSON(w, http.StatusNotFound, errorResponse{Error: "metrics are off: set MBX_METRICS to admin or open", Code: "NOT_FOUND"})
 		return
 	}
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(h.timeouts.response))
+	h.setResponseDeadline(w)
 	h.metrics.ServeHTTP(w, r)
 }
 

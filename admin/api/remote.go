@@ -73,7 +73,7 @@ func RemoteWithRoots(rawURL, token string, roots *x509.CertPool) (*Client, error
 				if err != nil && ctx.Err() == nil {
 					err = &unreachableError{fmt.Sprintf("cannot reach the relay at %s: %v", base, err)}
 				}
-				return c, err
+				return countTraffic(c, err)
 			},
 		}),
 	}}, nil

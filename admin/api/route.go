@@ -19,6 +19,7 @@ type route[Q, A any] struct {
 	path      string
 	bodyLimit int64
 	noTimeout bool // the client waits for as long as the call takes
+	secret    bool // the response may contain a secret
 	serve     func(admin.API, context.Context, Q) (A, error)
 
 	checkRemote func(Q) error // refuses what a write may ask only on the socket; may be nil
@@ -27,6 +28,7 @@ type route[Q, A any] struct {
 // endpoint is the server's side of a route of any type.
 type endpoint interface {
 	callName() string
+	hasSecret() bool
 	// handleRequest decodes a request, prefixes its actor with from, and calls s. from is ""
 	// only on the socket.
 	handleRequest(w http.ResponseWriter, r *http.Request, s admin.API, from string) (any, error)
@@ -69,6 +71,13 @@ func (rt *route[Q, A]) withoutTimeout() *route[Q, A] {
 	return rt
 }
 
+// withSecret declares that the response may contain a secret. It is then never compressed, because
+// its size would reveal how much of the secret other text in the response repeats.
+func (rt *route[Q, A]) withSecret() *route[Q, A] {
+	rt.secret = true
+	return rt
+}
+
 func (rt *route[Q, A]) withRemoteCheck(check func(Q) error) *route[Q, A] {
 	rt.checkRemote = check
 	return rt
@@ -80,6 +89,7 @@ func withoutArgs[A any](read func(admin.APIReader, context.Context) (A, error)) 
 }
 
 func (rt *route[Q, A]) callName() string { return rt.call }
+func (rt *route[Q, A]) hasSecret() bool  { return rt.secret }
 
 func (rt *route[Q, A]) handleRequest(w http.ResponseWriter, r *http.Request, s admin.API, from string) (any, error) {
 	var q Q

@@ -49,7 +49,7 @@ var (
 	stats       = readRoute("Stats", "/v1/stats", admin.APIReader.Stats)
 	replicas    = readRoute("Replicas", "/v1/replicas", withoutArgs(admin.APIReader.Replicas))
 	log         = readRoute("Log", "/v1/log", admin.APIReader.Log)
-	diagnostics = writeRoute("Diagnostics", "/v1/diagnostics", admin.APIWriter.Diagnostics)
+	diagnostics = writeRoute("Diagnostics", "/v1/diagnostics", admin.APIWriter.Diagnostics).withSecret()
 )
 
 // The relay as a whole.
@@ -114,8 +114,8 @@ var (
 	approve      = writeRoute("Approve", "/v1/enrolments/approve", admin.APIWriter.Approve).withBodyLimit(maxItemsBody)
 	reject       = writeRoute("Reject", "/v1/enrolments/reject", admin.APIWriter.Reject)
 	invites      = readRoute("Invites", "/v1/invites", admin.APIReader.Invites)
-	createInvite = writeRoute("CreateInvite", "/v1/invites/create", admin.APIWriter.CreateInvite)
-	revokeInvite = writeRoute("RevokeInvite", "/v1/invites/revoke", admin.APIWriter.RevokeInvite)
+	createInvite = writeRoute("CreateInvite", "/v1/invites/create", admin.APIWriter.CreateInvite).withSecret()
+	revokeInvite = writeRoute("RevokeInvite", "/v1/invites/revoke", admin.APIWriter.RevokeInvite).withSecret()
 )
 
 // Revocations and denials.
@@ -144,8 +144,8 @@ var (
 // Admin tokens.
 var (
 	listTokens  = readRoute("Tokens", "/v1/tokens", admin.APIReader.Tokens)
-	createToken = writeRoute("CreateToken", "/v1/tokens/create", admin.APIWriter.CreateToken)
-	revokeToken = writeRoute("RevokeToken", "/v1/tokens/revoke", admin.APIWriter.RevokeToken)
+	createToken = writeRoute("CreateToken", "/v1/tokens/create", admin.APIWriter.CreateToken).withSecret()
+	revokeToken = writeRoute("RevokeToken", "/v1/tokens/revoke", admin.APIWriter.RevokeToken).withSecret()
 )
 
 // Alert deliveries.

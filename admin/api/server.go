@@ -102,7 +102,11 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err == nil || isRelayFailure(r, err) {
 		h.reportOutcome(rt.callName(), err)
 	}
-	h.writeResult(w, v, err)
+	if err != nil || rt.hasSecret() {
+		h.writeResult(w, v, err)
+		return
+	}
+	h.writeCompressible(w, r, v)
 }
 
 func (h *handler) reportOutcome(call string, err error) {
@@ -185,8 +189,12 @@ func (h *handler) writeResult(w http.ResponseWriter, v any, err error) {
 		}
 		v = failure
 	}
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(h.timeouts.response))
+	h.setResponseDeadline(w)
 	writeJSON(w, status, v)
+}
+
+func (h *handler) setResponseDeadline(w http.ResponseWriter) {
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(h.timeouts.response))
 }
 
 func statusOf(err error, code string) int {
@@ -211,6 +219,12 @@ func encodeJSON(v any) ([]byte, error) {
 }
 
 func writeJSON(w http.ResponseWriter, status int, v any) {
+	status, doc := encodeResponse(status, v)
+	writeDocument(w, status, doc)
+}
+
+// encodeResponse returns status and the JSON of v, or those of an error if v cannot be sent.
+func encodeResponse(status int, v any) (int, []byte) {
 	doc, err := encodeJSON(v)
 	if err != nil {
 		doc, status = []byte(`{"error":"cannot encode the response as JSON"}`), http.StatusInternalServerError
@@ -218,6 +232,10 @@ func writeJSON(w http.ResponseWriter, status int, v any) {
 	if len(doc) > maxResponse {
 		doc, status = []byte(`{"error":"the response is too large: use a lower limit","code":"BAD_REQUEST"}`), http.StatusBadRequest
 	}
+	return status, doc
+}
+
+func writeDocument(w http.ResponseWriter, status int, doc []byte) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
