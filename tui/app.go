@@ -45,12 +45,14 @@ type app struct {
 	showingDetails bool // of the first result
 	top            int  // first visible line of the help or the result
 	paused         bool
+	pace           pace
 
 	disconnected      bool
 	disconnectedAt    time.Time
 	status            admin.Status
 	hasStatus         bool // a status has been received
 	statusInFlight    bool
+	overviewHasStatus bool // the load of the overview replaces the latest status request
 	statusRequestedAt time.Time
 	statusRequestErr  error // error from the last status request
 
@@ -122,6 +124,7 @@ func (m app) env() kit.Env {
 		Service: m.service, Actor: o.Actor, StoreDir: o.StoreDir, RelayName: o.relayName(), RelayLabel: m.relayLabel(), Theme: m.theme,
 		Now: m.now, Width: m.w, Height: max(0, m.h-frameLines),
 		Status: m.status, StaleReason: m.staleReason(), Disconnected: m.disconnected, ReadOnly: m.isReadOnly(),
+		Paused: m.paused, Slowed: m.isSlowed(),
 	}
 	savedContext := ""
 	if _, saved := kit.FindByID(o.Contexts, o.Context, contextName); saved {
@@ -176,7 +179,7 @@ func (m app) handleMsg(msg tea.Msg) (app, tea.Cmd) {
 	case tickMsg:
 		return m.handleTick(msg)
 	case tea.KeyMsg:
-		return m.handleKeyBurst(msg)
+		return m.finishMeasuring().handleKeyBurst(msg) // what a key loads is no part of a refresh
 	case reloadMsg:
 		return m.loadTab(m.current)
 	case loadMsg:

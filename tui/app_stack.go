@@ -28,6 +28,10 @@ func (m app) goBack() (app, tea.Cmd, bool) {
 // isStacked reports whether the current screen was opened over a numbered tab.
 func (m app) isStacked() bool { return m.current >= len(tabNames) }
 
+const overviewTab = 0
+
+func (m app) isOnOverview() bool { return m.current == overviewTab }
+
 // showTab switches to a numbered tab, closes the stacked screens and loads the tab.
 func (m app) showTab(i int) (app, tea.Cmd) {
 	m.tabs, m.current, m.baseTab, m.showingHelp = m.tabs[:len(tabNames)], i, i, false

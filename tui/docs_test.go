@@ -56,6 +56,15 @@ agentmbx relay admin --once                         print the seven tabs as text
 - Control characters in untrusted text are displayed as '\x1b' or '\u202e'.
 - 'y' copies with OSC 52, which your terminal may block.
 
+## Refreshes and traffic
+
+Each refresh reads the status, with its alarms, and the rows near those on screen or marked. Other rows are
+read when you scroll to them or mark them, so a long list's count can lag. 'r' rereads every loaded row.
+
+A screen whose refresh takes more than 14 KB, such as a long sorted list, is refreshed less often, and the
+header shows its age. Alarms, 'r' and the refresh after a change never wait.
+See the [measured traffic](benchmarks.md#an-idle-tui).
+
 ## Filter a list
 
 '/' filters a list as you type, by any ID, fingerprint or name. 'enter' keeps the filter, and

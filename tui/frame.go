@@ -125,7 +125,11 @@ func (m app) statusLines() []string {
 	if m.isTyping() || len(m.results) > 0 {
 		return []string{""}
 	}
-	return []string{m.theme.Faint(widget.FitRight("press : for more screens and search", m.w-1))}
+	hint := "press : for more screens and search"
+	if m.isSlowed() && !m.paused {
+		hint = "refreshed less often to save traffic; r refreshes now"
+	}
+	return []string{m.theme.Faint(widget.FitRight(hint, m.w-1))}
 }
 
 // resultLines draws the first result. It has no border, so that the value can be selected.

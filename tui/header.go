@@ -15,7 +15,7 @@ func (m app) headerLine() string {
 	label := m.relayLabel()
 	name, end := widget.Sanitise(label), strings.Join(m.statusBadges(), " · ")
 	if at := m.tabs[m.current].loadedAt; !at.IsZero() {
-		if longer := end + m.theme.Faint(" · updated "+m.env().Ago(at)); widget.Width(name+longer)+4 <= m.w {
+		if longer := end + m.theme.Faint(" · updated "+m.env().Ago(at)); widget.Width(name+longer)+4 <= m.w || m.isSlowed() {
 			end = longer
 		}
 	}

@@ -65,6 +65,9 @@ type Options struct {
 	// Suggest adds the flags that select a relay to the commands that text suggests. context is
 	// one of Contexts, or "" for the relay that the TUI started with. It may be nil.
 	Suggest func(text, context string) string
+	// Traffic returns the bytes exchanged with relays so far. If it is set, a screen that causes
+	// much traffic is refreshed less often.
+	Traffic func() int64
 
 	screens         []screens.Entry // nil means screens.Others()
 	copyToClipboard func(s string)
@@ -103,6 +106,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.Unsent == nil {
 		o.Unsent = func(error) bool { return false }
+	}
+	if o.Traffic == nil {
+		o.Traffic = func() int64 { return 0 }
 	}
 	if o.StartCommand == nil {
 		o.StartCommand = func(storeDir string) string { return "agentmbx relay serve --store-dir " + input.ShellQuote(storeDir) }

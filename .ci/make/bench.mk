@@ -74,10 +74,11 @@ bench-bucket: build bench-release ## compare pushes and 1,000 hosts with the rel
 
 bench-desk: bench-admin # the released name of this target
 
-bench-admin: ## measure admin lists with a million items, holding a message to many hosts, and the TUI's response to a key
+bench-admin: ## measure admin lists with a million items, holding a message to many hosts, the TUI's response to a key, and its idle traffic
 	$(GO) test -run '^$$' -bench HoldBroadcast -benchtime 1x ./relay
 	$(GO) test -run '^$$' -bench AdminLists -benchtime 100x -timeout 30m ./admin
 	$(GO) test -run '^$$' -bench 'View|KeyPress' ./tui
+	$(GO) test -run '^$$' -bench IdleTraffic -benchtime 1x -timeout 30m ./tui
 
 bench-trace: ## measure a trace among a million dedup rows, and what tracing costs a push
 	$(GO) test -run '^$$' -bench Trace -benchtime 20x -timeout 30m ./admin

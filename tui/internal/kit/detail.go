@@ -63,6 +63,12 @@ type detailMsg[T any] struct {
 
 func (m detailMsg[T]) ResponseErr() error { return m.err }
 
+// LoadedValue returns the value in msg, if that is the response to a successful load of a Detail[T].
+func LoadedValue[T any](msg tea.Msg) (_ T, ok bool) {
+	m, ok := msg.(detailMsg[T])
+	return m.value, ok && m.err == nil && !m.removed
+}
+
 // NewDetail returns a screen for one value.
 func NewDetail[T any](spec DetailSpec[T]) Detail[T] {
 	m := Detail[T]{spec: &spec, Mode: cmp.Or(spec.Modes...)}

@@ -42,7 +42,7 @@ type ListSpec[T any] struct {
 	// Below, if set, is loaded with the rows, and drawn under them in a window that is high enough.
 	Below Screen
 	// Version, if set, is a cheap check for a list whose refresh is costly. It must change
-	// whenever the rows do.
+	// whenever the rows do. Only the first page is then reread, so later rows must not change.
 	Version func(context.Context, Env) (string, error)
 
 	// Enter opens the screen that Open returns, or else shows the row's Facts with the list's
@@ -145,16 +145,17 @@ func (m List[T]) fetch(e Env) Fetch[T] {
 func (m List[T]) Load(e Env) tea.Cmd {
 	return Request(func(ctx context.Context) (msg listMsg[T], err error) {
 		msg.generation, msg.version = m.list.generation, m.version
-		isNextPage := m.list.loaded && !m.list.isComplete()
+		beginsRefresh := m.list.refreshing && m.list.resume == ""
+		isNextPage := m.list.loaded && !m.list.isComplete() && !beginsRefresh
 		if m.spec.Version != nil && !isNextPage {
 			if msg.version, err = m.spec.Version(ctx, e); err != nil {
 				return msg, err
 			}
-			if msg.unchanged = m.list.loaded && msg.version == m.version; msg.unchanged {
+			if msg.unchanged = m.list.isComplete() && msg.version == m.version; msg.unchanged {
 				return msg, nil
 			}
 		}
-		msg.pageMsg = m.list.load(ctx, m.fetch(e))
+		msg.pageMsg = m.list.load(ctx, m.fetch(e), m.focus(e))
 		isBeingTyped := m.list.filter.open && m.list.filter.appliedText() != ""
 		if isBeingTyped && !m.list.loaded && IsFilterError(msg.err) {
 			msg.err, msg.incomplete = nil, true
@@ -177,29 +178,32 @@ func (m List[T]) Update(e Env, msg tea.Msg) (_ Screen, effect Effect) {
 	switch msg := msg.(type) {
 	case tea.KeyMsg:
 		m, effect = m.handleKey(e, msg)
-		return m.loadPreview(e, effect)
+		return m.loadPreview(e, m.refreshVisible(e, effect))
 	case listMsg[T]:
 		if !msg.unchanged {
 			m, effect = m.applyLoad(msg)
 		}
-		return m.loadPreview(e, effect)
+		return m.loadPreview(e, m.refreshVisible(e, effect))
 	case previewMsg:
 		m.preview = m.preview.with(msg)
 		return m.loadPreview(e, effect)
 	case tea.WindowSizeMsg:
-		return m.loadPreview(e, effect)
+		return m.loadPreview(e, m.refreshVisible(e, effect))
 	case RefreshMsg:
-		m.version = ""
+		m.version, m.list.pager = "", m.list.rereadAll()
 	case ConfirmedMsg:
 		m.list, m.bulkWrite = m.list.clearMarks(), len(m.list.marks) > 0
 	case DoneMsg:
 		m.list.created = msg.Created
 		hidesNewRow := msg.Created != "" && m.list.filter.Text != "" && !m.list.filter.open
-		if hidesNewRow {
+		switch { // the app reloads after a DoneMsg
+		case hidesNewRow:
 			m.list.filter = filter{}
-		}
-		if hidesNewRow || m.bulkWrite && len(m.list.rows) > maxRefreshRows { // a refresh would not reach all changed rows
-			m.list, _ = m.list.restart() // the app reloads after a DoneMsg
+			m.list, _ = m.list.restart()
+		case m.bulkWrite, msg.Created != "": // the changed rows may be anywhere
+			m.list.pager = m.list.rereadAll()
+		default:
+			m.list.pager = m.list.outdate()
 		}
 		m.bulkWrite = false
 	}
@@ -250,6 +254,9 @@ func (m List[T]) handleKey(e Env, msg tea.KeyMsg) (_ List[T], effect Effect) {
 	case m.spec.KindOf != nil && key.Matches(msg, keyOnlyKind):
 		return m.toggleKind(), Effect{Reload: true}
 	case key.Matches(msg, KeyMark, KeyMarkRange, KeyMarkAll) && m.canMark(e):
+		if e.Slowed && !key.Matches(msg, KeyMark) { // old rows would leave out new ones
+			m.list.pager = m.list.outdate()
+		}
 		m.list, effect = m.list.handleMarkKey(msg, page)
 		return m, effect
 	}
@@ -289,19 +296,12 @@ func (m List[T]) actions() []Action[T] {
 // detailOf returns a screen with the facts of a row. It refreshes them by finding the row in the list.
 func (m List[T]) detailOf(row T) Screen {
 	id := m.spec.ID(row)
+	at := slices.Index(m.list.ids, id)
+	from, after := m.list.cursorBefore(at)
+	nearby := admin.Paging{After: after, Limit: min(at-from+refreshSlack, admin.MaxPage)}
 	return NewDetail(DetailSpec[T]{
 		Title: "details", Initial: &row, Removable: true, Actions: m.spec.Actions,
-		Fetch: func(ctx context.Context, e Env, _ string) (T, error) {
-			for paging := (admin.Paging{Limit: admin.MaxPage}); ; {
-				page, err := m.fetch(e)(ctx, paging)
-				if v, ok := FindByID(page.Items, id, m.spec.ID); ok || err != nil {
-					return v, err
-				}
-				if paging.After = page.Next; page.Next == "" || ctx.Err() != nil {
-					return row, cmp.Or(ctx.Err(), admin.ErrNotFound)
-				}
-			}
-		},
+		Fetch: func(ctx context.Context, e Env, _ string) (T, error) { return m.findRow(ctx, e, id, nearby) },
 		Lines: func(e Env, d Detail[T]) []string {
 			facts := m.spec.Facts(e, d.Value)
 			if d.Removed {
@@ -310,6 +310,23 @@ func (m List[T]) detailOf(row T) Screen {
 			return e.DrawFacts(facts)
 		},
 	})
+}
+
+// findRow looks for a row in the page where it was, and then in the whole list.
+func (m List[T]) findRow(ctx context.Context, e Env, id string, nearby admin.Paging) (none T, _ error) {
+	page, err := m.fetch(e)(ctx, nearby)
+	if v, ok := FindByID(page.Items, id, m.spec.ID); ok || err != nil {
+		return v, err
+	}
+	for paging := (admin.Paging{Limit: admin.MaxPage}); ; {
+		page, err := m.fetch(e)(ctx, paging)
+		if v, ok := FindByID(page.Items, id, m.spec.ID); ok || err != nil {
+			return v, err
+		}
+		if paging.After = page.Next; page.Next == "" || ctx.Err() != nil {
+			return none, cmp.Or(ctx.Err(), admin.ErrNotFound)
+		}
+	}
 }
 
 func (m List[T]) Keys(e Env) []key.Binding {

@@ -18,7 +18,7 @@ func (l listRows[T]) handleMarkKey(msg tea.KeyMsg, page int) (listRows[T], Effec
 	case at < 0:
 		return l, Effect{}
 	case key.Matches(msg, KeyMarkRange):
-		return l.markRange(at), Effect{}
+		return l.markFreshRange()
 	default:
 		l, effect, _ := l.toggleMark(at).handleKey(tea.KeyMsg{Type: tea.KeyDown}, page)
 		return l, effect
@@ -42,13 +42,28 @@ func (l listRows[T]) toggleMark(at int) listRows[T] {
 	return l
 }
 
-// markRange marks from the row that was marked last, if it is listed, to row at.
-func (l listRows[T]) markRange(at int) listRows[T] {
+// markFreshRange marks the selected range, after a refresh if any of it is stale.
+func (l listRows[T]) markFreshRange() (listRows[T], Effect) {
+	marked := l.selectedRange()
+	if !l.fresh.contains(marked) {
+		l.atEnd = markRange
+		return l, Effect{Reload: true}
+	}
+	l.atEnd = noEndAction
+	return l.addMarks(marked.first, marked.end), Effect{}
+}
+
+// selectedRange returns the rows from the one that was marked last, if it is listed, to the selected one.
+func (l listRows[T]) selectedRange() span {
+	at := l.table.SelectedIndex()
+	if at < 0 {
+		return span{}
+	}
 	from := slices.IndexFunc(l.table.Rows, func(r widget.Row) bool { return l.isMarked(r.ID) && l.markIndex[r.ID] == len(l.marks)-1 })
 	if from < 0 {
 		from = at
 	}
-	return l.addMarks(min(from, at), max(from, at)+1)
+	return span{min(from, at), max(from, at) + 1}
 }
 
 // addMarks marks the rows from position from up to, but without, end.

@@ -69,6 +69,9 @@ func (m List[T]) loadPreview(e Env, effect Effect) (Screen, Effect) {
 	}
 	m.preview.loading, m.preview.stale = true, false
 	id, screen := m.spec.ID(row), m.spec.Open(row)
+	if m.preview.isOf(id) && RefreshesInPart(m.preview.screen) {
+		screen = m.preview.screen
+	}
 	effect.Cmd = tea.Batch(effect.Cmd, Request(
 		func(ctx context.Context) (Screen, error) { return LoadNow(ctx, area, screen) },
 		func(loaded Screen, err error) tea.Msg { return previewMsg{companion{loaded, err}, id} }))

@@ -62,11 +62,19 @@ const (
 	noEndAction endAction = iota
 	selectLast
 	markAll
+	markRange // needs only the rows of the range
 )
+
+// isMarking reports whether rows are being read in order to mark them.
+func (l listRows[T]) isMarking() bool { return l.atEnd == markAll || l.atEnd == markRange }
 
 // loadToEnd loads the remaining rows and then performs the action.
 func (l listRows[T]) loadToEnd(action endAction) (listRows[T], Effect) {
 	l.pager, l.atEnd = l.requestAll(), action
+	if action == markAll && !l.fresh.contains(span{0, len(l.rows)}) {
+		l.pager = l.rereadAll()
+		return l, Effect{Reload: true}
+	}
 	if l.needsMore() {
 		return l, Effect{Reload: true}
 	}
@@ -78,10 +86,17 @@ func (l listRows[T]) reachEnd() (_ listRows[T], effect Effect) {
 	switch {
 	case l.atEnd == noEndAction || !l.loaded || l.needsMore():
 		return l, Effect{}
+	case l.atEnd == markRange:
+		return l.markFreshRange()
+	case l.atEnd == markAll && !l.fresh.contains(span{0, len(l.rows)}):
+		return l.loadToEnd(markAll)
 	case l.atEnd == markAll:
 		l = l.clearMarks().addMarks(0, len(l.rows))
 	case len(l.rows) > 0:
 		l.table.Selected = l.table.Rows[len(l.rows)-1].ID
+		if l.order == nil && len(l.rows) > PageSize { // a refresh finds the cursor of the last rows now, not while idle
+			l.pager = l.outdate()
+		}
 	}
 	if l.table.HasMore {
 		effect.Err = fmt.Errorf("stopped at the limit of %s rows: filter with / to reach the rest", display.Count(MaxRows))
@@ -104,7 +119,7 @@ func (l listRows[T]) handleKey(msg tea.KeyMsg, page int) (next listRows[T], effe
 		l, effect = l.editFilter(msg)
 		return l, effect, true
 	}
-	if l.atEnd == markAll { // an action must not apply to a part of what the operator marked
+	if l.isMarking() { // an action must not apply to a part of what the operator marked
 		return l, Effect{}, true
 	}
 	l.atEnd = noEndAction
@@ -131,8 +146,9 @@ func (l listRows[T]) goBack() (next listRows[T], closed bool) {
 	if l.filter.open {
 		return l.cancelEdit(), true
 	}
+	wasMarking := l.isMarking()
 	l.atEnd = noEndAction
-	if stopped, ok := l.stopSearch(); ok {
+	if stopped, ok := l.stopSearch(); ok || wasMarking {
 		l.pager = stopped
 		return l, true
 	}
@@ -187,5 +203,9 @@ func (l listRows[T]) note() string {
 	if l.edit.incomplete {
 		return "the filter is incomplete, so it does not apply yet"
 	}
-	return cmp.Or(Join(" · ", marked, l.progressText()), filtered)
+	progress := l.progressText()
+	if progress == "" && l.isMarking() {
+		progress = "reading the rows to mark (esc stops)"
+	}
+	return cmp.Or(Join(" · ", marked, progress), filtered)
 }

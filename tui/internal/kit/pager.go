@@ -8,14 +8,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
-// A list loads PageSize rows at a time, up to MaxRows. A refresh rereads the first
-// maxRefreshRows rows in at most maxRefreshCalls calls. Later rows can become stale, and an
-// action on one that no longer exists reports that.
+// A list loads PageSize rows at a time, up to MaxRows.
 const (
-	PageSize        = 100
-	MaxRows         = 20_000 // twice the default quota of a queue
-	maxRefreshRows  = admin.MaxPage
-	maxRefreshCalls = 2
+	PageSize = 100
+	MaxRows  = 20_000 // twice the default quota of a queue
 )
 
 // pager accumulates the pages of a list. If a search returns too few rows, the pager keeps
@@ -41,6 +37,13 @@ type loadedRows[T any] struct {
 	scanned int64    // number of rows that the relay scanned
 	loaded  bool     // a load has succeeded
 
+	cursors       map[string]string // by the ID of the row that each follows
+	fresh         span              // the rows that were read in or since the last refresh
+	refreshing    bool              // the refresh continues after fresh, at resume
+	refreshingAll bool              // it covers all rows, not only those in focus
+	resume        string
+	hasGap        bool // fresh ends with a new row, so the old rows after it may belong before it
+
 	scan   admin.Page[T] // of a sorted list: the rows read so far that may be among the first MaxRows
 	capped bool          // a sorted list has more than MaxRows rows
 }
@@ -54,32 +57,41 @@ type pageMsg[T any] struct {
 
 func newPager[T any](id func(T) string) pager[T] { return pager[T]{id: id, wanted: PageSize} }
 
-// load fetches more rows if they are needed, and otherwise refreshes the loaded rows. It also
+// load fetches more rows if they are needed, and otherwise refreshes the rows in focus. It also
 // merges and sorts them, because doing that in an update would delay the keys of a long list.
-func (p pager[T]) load(ctx context.Context, f Fetch[T]) pageMsg[T] {
-	refresh := p.isComplete()
-	after, want, calls := p.next, min(admin.MaxPage, p.wanted-len(p.rows)), 1
-	if p.order != nil {
-		after, want = p.scan.Next, admin.MaxPage
-	} else if refresh {
-		after, want, calls = "", max(PageSize, min(len(p.rows), maxRefreshRows)), maxRefreshCalls
-	}
-	page, err := FetchRows(ctx, f, after, want, calls)
+func (p pager[T]) load(ctx context.Context, f Fetch[T], near focus) pageMsg[T] {
+	var err error
 	switch {
-	case err != nil:
-		return pageMsg[T]{generation: p.generation, err: err}
 	case p.order != nil:
-		p = p.withSortedPage(page)
-	case refresh:
-		p = p.withRefresh(page)
+		p, err = p.loadSortedPage(ctx, f)
+	case p.refreshing, p.isComplete():
+		p, err = p.refresh(ctx, f, near)
+		if err == nil && !p.refreshing && p.needsMore() { // replace removed rows without showing a search
+			p, err = p.loadNextPage(ctx, f)
+		}
 	default:
-		p.rows = p.concatUnique(p.rows, page.Items)
-		p.next, p.scanned = page.Next, p.scanned+page.Looked
+		p, err = p.loadNextPage(ctx, f)
 	}
-	if p.scan.Next == "" {
-		p.ids, p.loaded = Map(p.rows, p.id), true
+	return pageMsg[T]{generation: p.generation, result: p.loadedRows, err: err}
+}
+
+// loadNextPage appends a page to the rows.
+func (p pager[T]) loadNextPage(ctx context.Context, f Fetch[T]) (pager[T], error) {
+	page, err := f(ctx, admin.Paging{After: p.next, Limit: min(admin.MaxPage, p.wanted-len(p.rows))})
+	if err != nil {
+		return p, err
 	}
-	return pageMsg[T]{generation: p.generation, result: p.loadedRows}
+	before := len(p.rows)
+	p.rows = p.concatUnique(p.rows, page.Items)
+	p.ids, p.loaded = Map(p.rows, p.id), true
+	p.next, p.scanned = page.Next, p.scanned+page.Looked
+	if p.fresh.end == before {
+		p.fresh.end = len(p.rows)
+	}
+	if len(p.rows) > before {
+		p = p.withCursor(len(p.rows), page.Next)
+	}
+	return p, nil
 }
 
 // restart discards the rows and invalidates any load in flight.
@@ -120,7 +132,9 @@ func (p pager[T]) stopSearch() (pager[T], bool) {
 func (p pager[T]) needsMore() bool { return !p.stopped && p.next != "" && len(p.rows) < p.wanted }
 
 // isComplete reports whether the wanted rows are loaded, so that the next load is a refresh.
-func (p pager[T]) isComplete() bool { return p.loaded && !p.needsMore() && p.scan.Next == "" }
+func (p pager[T]) isComplete() bool {
+	return p.loaded && !p.needsMore() && !p.refreshing && p.scan.Next == ""
+}
 
 // applyPage applies a response. again reports whether another load is needed.
 func (p pager[T]) applyPage(m pageMsg[T]) (taken pager[T], again bool) {
@@ -134,8 +148,12 @@ func (p pager[T]) applyPage(m pageMsg[T]) (taken pager[T], again bool) {
 	return p, !p.isComplete()
 }
 
-// withSortedPage adds a page to the scan of a sorted list.
-func (p pager[T]) withSortedPage(page admin.Page[T]) pager[T] {
+// loadSortedPage adds a page to the scan of a sorted list.
+func (p pager[T]) loadSortedPage(ctx context.Context, f Fetch[T]) (pager[T], error) {
+	page, err := f(ctx, admin.Paging{After: p.scan.Next, Limit: admin.MaxPage})
+	if err != nil {
+		return p, err
+	}
 	rows := slices.Concat(p.scan.Items, page.Items)
 	if page.Next == "" || len(rows) > 2*MaxRows {
 		slices.SortStableFunc(rows, p.order)
@@ -144,33 +162,9 @@ func (p pager[T]) withSortedPage(page admin.Page[T]) pager[T] {
 	p.scan = admin.Page[T]{Items: rows, Next: page.Next, Looked: p.scan.Looked + int64(len(page.Items))}
 	if page.Next == "" {
 		p.rows, p.capped, p.scan = rows, p.scan.Looked > MaxRows, admin.Page[T]{}
+		p.ids, p.loaded, p.fresh = Map(p.rows, p.id), true, span{0, len(p.rows)}
 	}
-	return p
-}
-
-// withRefresh replaces the leading rows with the reread rows in page and keeps the rest. If
-// page does not overlap the old rows, there may be a gap, so it discards them all.
-func (p pager[T]) withRefresh(page admin.Page[T]) pager[T] {
-	at := make(map[string]int, len(p.rows))
-	for i, id := range p.ids {
-		at[id] = i
-	}
-	// Rows may have come or gone since they were loaded, so positions in page and p.rows differ.
-	// Find the last row of page that p.rows also has: the old rows continue after it.
-	lastKept, known := -1, len(page.Items) == 0
-	for i := len(page.Items) - 1; i >= 0 && !known; i-- {
-		var index int
-		if index, known = at[p.id(page.Items[i])]; known {
-			lastKept = index
-		}
-	}
-	coversOldRows := len(page.Items) >= len(p.rows) && page.Looked >= p.scanned
-	if page.Next == "" || !known || coversOldRows {
-		p.rows, p.next, p.scanned = page.Items, page.Next, page.Looked
-		return p
-	}
-	p.rows = p.concatUnique(page.Items, p.rows[lastKept+1:])
-	return p
+	return p, nil
 }
 
 // concatUnique returns a new slice of a followed by b, without duplicates and cut to MaxRows.

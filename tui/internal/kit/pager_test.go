@@ -43,11 +43,22 @@ func (s *sparseSource) fetch(_ context.Context, p admin.Paging) (page admin.Page
 	return page, nil
 }
 
+var firstPage = focus{span: span{0, PageSize}}
+
 func newStringPager() pager[string] { return newPager(func(s string) string { return s }) }
 
 func (s *sparseSource) loadOnce(t *testing.T, p pager[string]) (pager[string], bool) {
 	t.Helper()
-	return p.applyPage(p.load(t.Context(), s.fetch))
+	return p.applyPage(p.load(t.Context(), s.fetch, firstPage))
+}
+
+// loadAll loads until the pager asks for no more.
+func (s *sparseSource) loadAll(t *testing.T, p pager[string]) pager[string] {
+	t.Helper()
+	for again := true; again; {
+		p, again = s.loadOnce(t, p)
+	}
+	return p
 }
 
 // A search with few matches continues automatically to the end and reports its progress.
@@ -68,10 +79,15 @@ func TestSearchContinuesAcrossPages(t *testing.T) {
 	if want := []string{"row 0", "row 30", "row 60", "row 90"}; !slices.Equal(l.rows, want) || turns != 10 || l.scanned != 95 || l.progressText() != "" {
 		t.Errorf("got %v after %d loads, %d rows scanned, %q; want %v after 10, 95 scanned", l.rows, turns, l.scanned, l.progressText(), want)
 	}
-	// A refresh makes at most maxRefreshCalls calls and keeps every row.
+	// A refresh repeats the search, because all of its rows are in focus, and keeps them meanwhile.
 	s.calls = 0
-	if l, again = s.loadOnce(t, l); again || len(l.rows) != 4 || s.calls != maxRefreshCalls {
-		t.Errorf("refreshed: got %v, again %v, %d calls; want the four rows with %d calls", l.rows, again, s.calls, maxRefreshCalls)
+	for again = true; again; {
+		if l, again = s.loadOnce(t, l); len(l.rows) != 4 || l.progressText() != "" {
+			t.Fatalf("refreshing: got %v, %q; want the four rows", l.rows, l.progressText())
+		}
+	}
+	if s.calls != 10 {
+		t.Errorf("refreshed: got %d calls; want one for each page", s.calls)
 	}
 }
 
@@ -80,7 +96,7 @@ func TestSearchContinuesAcrossPages(t *testing.T) {
 func TestSearchStops(t *testing.T) {
 	s := &sparseSource{n: 1000, every: 30}
 	l, _ := s.loadOnce(t, newStringPager())
-	inFlight := l.load(t.Context(), s.fetch)
+	inFlight := l.load(t.Context(), s.fetch, firstPage)
 	l, stopped := l.stopSearch()
 	if !stopped || !strings.Contains(l.progressText(), "stopped after 10 rows") {
 		t.Fatalf("got %v, %q; want it stopped", stopped, l.progressText())
@@ -103,15 +119,14 @@ func TestSearchStops(t *testing.T) {
 func TestStaleResponsesAreDropped(t *testing.T) {
 	s := &sparseSource{n: 500, every: 1}
 	l := newStringPager()
-	old := l.load(t.Context(), s.fetch)
+	old := l.load(t.Context(), s.fetch, firstPage)
 	l = l.restart()
 	if got, again := l.applyPage(old); again || got.loaded || len(got.rows) > 0 {
 		t.Errorf("got %v; want the response dropped", got.rows)
 	}
 }
 
-// Pages are loaded on request. A refresh keeps the row count but rereads at most
-// maxRefreshRows rows.
+// Pages are loaded on request. A refresh keeps the row count but rereads only those in focus.
 func TestPagesAndRefresh(t *testing.T) {
 	s := &sparseSource{n: 9, every: 1}
 	big := func(_ context.Context, p admin.Paging) (page admin.Page[string], err error) {
@@ -129,7 +144,7 @@ func TestPagesAndRefresh(t *testing.T) {
 	l := newStringPager()
 	turn := func() {
 		var again bool
-		if l, again = l.applyPage(l.load(t.Context(), big)); again {
+		if l, again = l.applyPage(l.load(t.Context(), big, firstPage)); again {
 			t.Error("the pager loaded another page without a request")
 		}
 	}
@@ -155,20 +170,18 @@ func TestPagesAndRefresh(t *testing.T) {
 func TestRefreshKeepsLaterRows(t *testing.T) {
 	s := &sparseSource{n: 60, every: 5}
 	l := newStringPager()
-	for again := true; again; {
-		l, again = s.loadOnce(t, l)
-	}
+	l = s.loadAll(t, l)
 	s.drop, s.head = map[string]bool{"row 5": true}, []string{"new"}
 	want := []string{"new", "row 0", "row 10", "row 15"}
 	for i := 20; i < 60; i += 5 {
 		want = append(want, fmt.Sprint("row ", i))
 	}
-	if l, _ = s.loadOnce(t, l); !slices.Equal(l.rows, want) {
+	if l = s.loadAll(t, l); !slices.Equal(l.rows, want) {
 		t.Errorf("got %v; want %v", l.rows, want)
 	}
 	// Replace almost all of the rows.
 	s.every, s.head, s.n = 100, []string{"a", "b"}, 1000
-	if l, _ = s.loadOnce(t, l); l.rows[0] != "a" || l.rows[1] != "b" {
+	if l = s.loadAll(t, l); l.rows[0] != "a" || l.rows[1] != "b" {
 		t.Errorf("got %v; want the new rows first", l.rows)
 	}
 }

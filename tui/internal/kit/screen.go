@@ -55,6 +55,10 @@ type Env struct {
 	StaleReason  string       // why Status may be out of date, or ""
 	Disconnected bool
 	ReadOnly     bool
+
+	Paused         bool // the operator has stopped the refreshes
+	Slowed         bool // the screen is refreshed less often than usual, so its data may be old
+	IsTimedRefresh bool // the timer started this load, so it may reuse data that changes slowly
 }
 
 // Role is the purpose for which a screen is drawn.

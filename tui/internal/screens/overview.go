@@ -4,7 +4,8 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
+
+	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
@@ -21,22 +22,21 @@ const summaryMode, detailsMode = "summary", "details"
 // relay has a fault, so it is shown even if the history cannot be read.
 type overviewData struct {
 	admin.Overview
-	lastHour   relay.StatsReport
-	statsErr   error
-	backupRuns []jobs.Run // newest first
-	runsErr    error
+	overviewHistory
 }
 
-// backupMarks is how many runs of the backup job the overview shows.
-const backupMarks = 7
-
-func fetchOverview(ctx context.Context, e kit.Env, _ string) (v overviewData, err error) {
+func (c *historyCache) fetchOverview(ctx context.Context, e kit.Env, _ string) (v overviewData, err error) {
 	if v.Overview, err = e.Service.Overview(ctx); err != nil {
 		return v, err
 	}
-	v.lastHour, v.statsErr = e.Service.Stats(ctx, admin.StatsFilter{LastSeconds: int64(time.Hour.Seconds()), StepSeconds: 60})
-	v.backupRuns, v.runsErr = e.Service.Runs(ctx, admin.RunFilter{Job: admin.JobBackup, Limit: backupMarks})
+	v.overviewHistory = c.load(ctx, e, v.Status)
 	return v, nil
+}
+
+// OverviewStatus returns the relay's status, if msg is the response to a successful load of the overview.
+func OverviewStatus(msg tea.Msg) (admin.Status, bool) {
+	v, ok := kit.LoadedValue[overviewData](msg)
+	return v.Status, ok
 }
 
 // newOverview shows what needs the operator, whether mail is moving, and whether the relay could
@@ -45,7 +45,7 @@ func newOverview() kit.Screen {
 	copier := kit.Copy(func(v overviewData) string { return v.Fingerprint })
 	copier.Key.SetHelp("y", "copy the relay key")
 	return kit.NewDetail(kit.DetailSpec[overviewData]{
-		Title: "Overview", Modes: []string{summaryMode, detailsMode}, Fetch: fetchOverview, Actions: []kit.Action[overviewData]{copier},
+		Title: "Overview", Modes: []string{summaryMode, detailsMode}, Fetch: new(historyCache).fetchOverview, Actions: []kit.Action[overviewData]{copier},
 		Unframed: func(mode string) bool { return mode == summaryMode },
 		Links: func(e kit.Env, d kit.Detail[overviewData]) []kit.Link {
 			if d.Mode == detailsMode {

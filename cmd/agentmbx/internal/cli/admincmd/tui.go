@@ -34,7 +34,7 @@ func (o tuiOptions) forService(e cmdutil.Streams, svc admin.Service) tui.Options
 		svc = admin.ReadOnly(svc)
 	}
 	return tui.Options{Service: svc, Actor: "tui:" + strings.TrimPrefix(cmdutil.Actor(), "cli:"), ReadOnly: o.readOnly, Refresh: o.refresh,
-		Gone: func(err error) bool { return errors.Is(err, api.ErrNotRunning) }, Unsent: api.Unsent, Suggest: e.Target.ApplyContext}
+		Gone: func(err error) bool { return errors.Is(err, api.ErrNotRunning) }, Unsent: api.Unsent, Traffic: api.Traffic, Suggest: e.Target.ApplyContext}
 }
 
 // printSnapshot prints every screen once.
