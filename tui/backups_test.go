@@ -48,18 +48,35 @@ func TestBackupIsOneRow(t *testing.T) {
 	s := newDriver(t, f)
 	s.resize(80, 30)
 	s.press("5").sees("Backups (7)").inOrder("Drills (2)", "passed", "1.42s", "bucket", "FAILED", "local", "same items")
-	testkit.Equal(t, "the rows", strings.Join(s.rowsOf(".db"), "\n"), strings.Join([]string{
-		"12h00m verified local+bucket passed " + backupNamed(70),
-		"! 1d12h BAD COPY local+bucket FAILED " + backupNamed(69),
-		"2d12h verified bucket no " + strings.Replace(backupNamed(68), "000068", "000075", 1),
-		"3d12h verified local+bucket no " + backupNamed(67),
-		"4d12h verified local+bucket no " + backupNamed(66),
-		"5d12h verified local+bucket no " + backupNamed(65),
-		"6d12h verified bucket no " + strings.Replace(backupNamed(64), "000064", "000071", 1),
+	testkit.Equal(t, "the rows", strings.Join(s.rowsOf(" MiB "), "\n"), strings.Join([]string{
+		"12h00m verified local+bucket passed 41 MiB 12,345 39 …000070",
+		"! 1d12h BAD COPY local+bucket FAILED 41 MiB 12,345 39 …000069",
+		"2d12h verified bucket no 41 MiB 12,345 39 …000075",
+		"3d12h verified local+bucket no 41 MiB 12,345 39 …000067",
+		"4d12h verified local+bucket no 41 MiB 12,345 39 …000066",
+		"5d12h verified local+bucket no 41 MiB 12,345 39 …000065",
+		"6d12h verified bucket no 41 MiB 12,345 39 …000071",
 	}, "\n"))
 	s.press("j").sees("bucket: it has changed").press("enter").sees("BAD COPY: bucket: it has changed", "off-site", "restore "+f.backups[1].Path).press("esc")
-	s.command("backups 000077").sees("Backups (1)", backupNamed(70))
+	s.command("backups 000077").sees("Backups (1)", "…000070")
 	s.press("o", "j", "enter").sees("FAIL  same items")
+}
+
+// Whatever else a row has to show, it keeps its counts and the number in its file name.
+func TestBackupsKeepTheirCounts(t *testing.T) {
+	t.Parallel()
+	f := newServiceWithBucket()
+	for i := range f.backups {
+		b := &f.backups[i]
+		b.Path += ".age"
+		b.Receipt.Items, b.Receipt.Enrolments, b.Receipt.AfterRestore = 1_234_567, 10_000, true
+	}
+	f.backups[7].Verified, f.backups[7].Problem = false, strings.Repeat("it has changed ", 9)
+	s := newDriver(t, f).press("5")
+	for _, size := range append([][2]int{{80, 24}, {100, 30}, {140, 40}}, supportedSizes...) {
+		s.resize(size[0], size[1])
+		s.inOrder("ITEMS", "HOSTS", "FILE", "1,234,567", "10,000", "000070", "1,234,567", "10,000", "000069")
+	}
 }
 
 func TestBucketThatCannotBeListed(t *testing.T) {

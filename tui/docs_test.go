@@ -47,8 +47,8 @@ agentmbx relay admin --once                         print the seven tabs as text
 - 'enter' opens the selected row and 'esc' returns. Switching tabs closes what you opened.
 - The frame of a list shows its count, filter and order. From 130 columns, or from 100×34, a
   preview shows what 'enter' would open.
-- Names come first in a narrow window. Columns that do not fit, or that are empty in every
-  row, are left out; open a row to see all of its values.
+- A narrow window keeps host names and shortens file names. Columns that do not fit, or that are
+  empty in every row, are left out; open a row to see all of its values.
 - '--once' needs no terminal. If no relay is running, it opens the store directly.
 - Colours come from the terminal palette, and 'NO_COLOR' turns them off. A locale without
   UTF-8 selects ASCII. A terminal that reports no size gets 'COLUMNS' and 'LINES', or 80×24.

@@ -120,7 +120,7 @@ func TestJourneyBackupAndDrill(t *testing.T) {
 	b[len(b)/2] ^= 1
 	testkit.NoError(t, os.WriteFile(files[0], b, 0o600))
 	r.resize(80, 24)
-	r.press("v", "y").sees("NOT a good backup").press("esc").sees("INVALID", filepath.Base(files[0]), "failed a check at 2026-03-04")
+	r.press("v", "y").sees("NOT a good backup").press("esc").sees("INVALID", "…150607Z-000001", "failed a check at 2026-03-04")
 	r.press("t").sees("INVALID", "Do not restore this file").lacks("agentmbx relay restore")
 	r.showTab(atOverview).sees("2 ALARMS", "! the backup "+filepath.Base(files[0]), "agentmbx relay backup", "none yet")
 	r.showTab(atLog).sees("run-job", "cli:test", "job=verify · relay-2026").press("enter").sees(`"job": "verify"`, `"file": "`)
@@ -176,5 +176,5 @@ func TestNewBackupIsSelected(t *testing.T) {
 	t.Parallel()
 	r := newRealRelay(t)
 	r.press("5", "b", "y").advance(time.Hour).press("/").types("000001").press("enter", "b", "y")
-	r.inOrder("▸", "000002.db", "000001.db").press("j").advance(0).inOrder("000002.db", "▸", "000001.db")
+	r.inOrder("▸", "000002", "000001").press("j").advance(0).inOrder("000002", "▸", "000001")
 }

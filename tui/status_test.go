@@ -157,7 +157,7 @@ func TestInvalidBackupIsFlagged(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
 	f.backups[0].Verified, f.backups[0].Problem = false, "failed a check at 2026-03-04T15:06:07Z: sha256: another"
-	s := newDriver(t, f).showTab(atBackups).sees("INVALID", backupNamed(70), "failed a check at 2026-03-04T15:06:07Z: sha256")
+	s := newDriver(t, f).showTab(atBackups).sees("INVALID", "…030607Z-000070", "failed a check at 2026-03-04T15:06:07Z: sha256")
 	s.press("t").sees("INVALID: failed a check").lacks("agentmbx relay restore")
 }
 

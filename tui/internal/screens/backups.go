@@ -25,12 +25,12 @@ func newBackups() kit.Screen {
 		Columns: []widget.Column{
 			{Title: "AGE", AlignRight: true},
 			{Title: "STATUS", Tone: stateTone},
-			{Title: "COPIES"},
-			{Title: "DRILL", Tone: stateTone},
-			{Title: "BYTES", AlignRight: true, Drop: 1},
-			{Title: "ITEMS", AlignRight: true, Drop: 2},
-			{Title: "HOSTS", AlignRight: true, Drop: 3},
-			{Title: "FILE", KeepEnd: true},
+			{Title: "COPIES", Drop: 1},
+			{Title: "DRILL", Tone: stateTone, Drop: 2},
+			{Title: "BYTES", AlignRight: true, Drop: 3},
+			{Title: "ITEMS", AlignRight: true},
+			{Title: "HOSTS", AlignRight: true},
+			{Title: "FILE", IsFile: true},
 			{Title: "PROBLEM", IsText: true, Drop: 4},
 		},
 		Fetch: func(e kit.Env, _ kit.Query) kit.Fetch[backupRow] {

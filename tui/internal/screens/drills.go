@@ -80,7 +80,7 @@ func newDrills(history *drillHistory) kit.Screen {
 			{Title: "RESTORE TOOK", AlignRight: true},
 			{Title: "LOSS (RPO)", AlignRight: true},
 			{Title: "COPY"},
-			{Title: "FILE", KeepEnd: true, Drop: 2},
+			{Title: "FILE", IsFile: true, Drop: 2},
 			{Title: "FAULT", IsText: true, Min: 16, Drop: 1},
 		},
 		ID:  func(d drillRow) string { return d.id },

@@ -16,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
@@ -37,7 +38,14 @@ func newJobs() kit.Screen {
 
 var keyRunNow = key.NewBinding(key.WithKeys("n", "x"), key.WithHelp("n", "run now")) // x is kept for compatibility
 
-var jobColumns = []widget.Column{{Title: "JOB"}, {Title: "SCHEDULE", Drop: 1}, {Title: "NEXT RUN"}, {Title: "OUTCOME", Tone: stateTone}, {Title: "LAST RUN"}, {Title: "DETAIL", IsText: true, Min: 16}}
+var jobColumns = []widget.Column{{Title: "JOB"}, {Title: "SCHEDULE", Drop: 1}, {Title: "NEXT RUN"}, {Title: "OUTCOME", Tone: stateTone}, {Title: "LAST RUN"}, {Title: "DETAIL", IsText: true, Min: 16, Abridge: abridgeDetail}}
+
+var leadingBackupName = lazyregexp.New(`^relay-\d{8}T\d{6}Z-(\d+)\.db(\.age)?:`)
+
+// abridgeDetail shortens the backup's name that starts a run's detail, so that what follows is visible.
+func abridgeDetail(detail string) string {
+	return leadingBackupName().ReplaceAllString(detail, "…$1:")
+}
 
 func jobRow(e kit.Env, j jobs.State) widget.Row {
 	facts := e.RowDescriber().Job(j, true)
@@ -129,7 +137,7 @@ func newRuns(job string) kit.Screen {
 	}
 	return kit.NewList(kit.ListSpec[jobs.Run]{
 		Title: job, Caption: "recent runs of " + job + ", newest first", Empty: "no runs yet", WrapLast: true, ID: runID, Actions: actions, Follows: true,
-		Columns: []widget.Column{{Title: "STARTED"}, {Title: "TOOK", AlignRight: true, Drop: 1}, {Title: "OUTCOME", Tone: stateTone}, {Title: "BY", Drop: 2, IsActor: true}, {Title: "DETAIL", IsText: true}},
+		Columns: []widget.Column{{Title: "STARTED"}, {Title: "TOOK", AlignRight: true, Drop: 1}, {Title: "OUTCOME", Tone: stateTone}, {Title: "BY", Drop: 2, IsActor: true}, {Title: "DETAIL", IsText: true, Abridge: abridgeDetail}},
 		Row: func(_ kit.Env, r jobs.Run) widget.Row {
 			took, detail := kit.ShortDuration(r.FinishedAt.Sub(r.StartedAt)), r.Detail
 			if r.Outcome == "" {

@@ -7,6 +7,7 @@ const (
 	minName     = 18 // a name that shares the row with other names, or that can be dropped
 	minText     = 24 // free text
 	minActor    = 12
+	minFile     = 13
 	maxFixed    = 36 // any other column, so that one odd value cannot take the row
 	minNarrowed = 10 // no column is narrowed below this
 )
@@ -57,7 +58,7 @@ func (t Table) layout(panelWidth int) []placed {
 			}
 		}
 	}
-	widen(func(c placed) bool { return c.IsName })
+	widen(func(c placed) bool { return c.IsName || c.IsFile })
 	widen(func(c placed) bool { return c.IsText && c.width < w/2 })
 	widen(func(c placed) bool { return !c.IsText })
 	widen(func(placed) bool { return true })
@@ -118,6 +119,8 @@ func (t Table) measure(w int) (columns []placed) {
 			limit = max(minText, w/4)
 		case c.IsActor:
 			limit = minActor
+		case c.IsFile:
+			limit = minFile
 		}
 		columns[i].width = min(c.need, max(limit, len(c.Title)))
 	}
@@ -143,7 +146,7 @@ func toNarrow(columns []placed) int {
 	for _, fixed := range []bool{false, true} {
 		at := -1
 		for i, c := range columns {
-			isFixed := !c.IsName && !c.IsText && !c.IsActor
+			isFixed := !c.IsName && !c.IsText && !c.IsActor && !c.IsFile
 			canShrink := !c.AlignRight && isFixed == fixed && c.width > max(minNarrowed, len(c.Title))
 			if canShrink && (at < 0 || c.width > columns[at].width) {
 				at = i

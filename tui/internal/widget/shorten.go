@@ -97,6 +97,27 @@ func elide(runes []rune, keep []bool) string {
 	return b.String()
 }
 
+// shortenFile fits a file name into w cells. It drops the extensions and then leading parts, because a
+// backup's name ends with its time and number. If the rest fits another name too, it uses [Shorten].
+func shortenFile(name string, others []string, w int) string {
+	short := truncateLeft(fileStem(name), w)
+	const numberDigits = 6
+	wholeParts := short[strings.IndexAny(short, "-T")+1:] // T separates a date from its time
+	if strings.HasPrefix(short, "…") && len(wholeParts) >= numberDigits {
+		short = "…" + strings.TrimPrefix(wholeParts, "…")
+	}
+	isConfusable := func(other string) bool {
+		return other != name && strings.HasSuffix(Sanitise(fileStem(other)), strings.TrimPrefix(short, "…"))
+	}
+	if slices.ContainsFunc(others, isConfusable) {
+		return Shorten(name, others, w)
+	}
+	return short
+}
+
+// fileStem returns the name of a backup without its extensions.
+func fileStem(name string) string { return strings.TrimSuffix(strings.TrimSuffix(name, ".age"), ".db") }
+
 // shortenActor fits an actor such as "token:oncall tcp:192.0.2.7 cli:root" into w cells. It
 // keeps the first word, which the relay has verified; the client only claims the last.
 func shortenActor(actor string, w int) string {

@@ -17,11 +17,12 @@ type Column struct {
 	IsName     bool // holds names: long ones are shortened so that they stay distinct
 	IsText     bool // holds free text, which takes the cells that names leave
 	IsActor    bool // holds actors: long ones keep their verified name
-	KeepEnd    bool // truncate on the left, because values differ at the end
+	IsFile     bool // holds file names: they are shortened before other columns are dropped, and stay distinct
 	Drop       int  // the highest Drop is hidden first in a narrow window; 0 shrinks instead
 	Min        int  // replaces the width that it asks for before other columns are dropped
 
-	Tone func(text string) Tone // colours the cells of ordinary rows; may be nil
+	Tone    func(text string) Tone   // colours the cells of ordinary rows; may be nil
+	Abridge func(text string) string // returns a shorter form of a text that does not fit; may be nil
 }
 
 // Row is one row of a table. The selection refers to its ID, not its position.
@@ -231,8 +232,10 @@ func (t Table) fitCell(c placed, text string) string {
 		text = Shorten(text, t.cellsOf(c.index), c.width)
 	case c.IsActor:
 		text = shortenActor(text, c.width)
-	case c.KeepEnd:
-		text = truncateLeft(text, c.width)
+	case c.IsFile && Width(Sanitise(text)) > c.width:
+		text = shortenFile(text, t.cellsOf(c.index), c.width)
+	case c.Abridge != nil && Width(Sanitise(text)) > c.width:
+		text = c.Abridge(text)
 	}
 	return Fit(text, c.width)
 }

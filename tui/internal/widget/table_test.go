@@ -89,5 +89,26 @@ func TestLayout(t *testing.T) {
 	}
 }
 
+func TestFileNamesStayDistinct(t *testing.T) {
+	t.Parallel()
+	names := []string{
+		"relay-20260304T175507Z-000001.db", "relay-20260304T185507Z-000002.db.age", "relay-20260305T175507Z-000001.db",
+		"relay-20260304T175507Z-3f0c7f2e.db", "monday-before-the-migration.db", "friday-before-the-migration.db", "friday-before-the-migration.db.age",
+	}
+	for w := minNarrowed; w < 40; w++ {
+		seen := map[string]bool{}
+		for _, name := range names {
+			short := shortenFile(name, names, w)
+			if seen[short] || Width(short) > w {
+				t.Errorf("%s in %d cells: got %q; want a distinct name that fits", name, w, short)
+			}
+			seen[short] = true
+		}
+	}
+	if got, want := shortenFile(names[1], names, 20), "…185507Z-000002"; got != want {
+		t.Errorf("got %q; want %q", got, want)
+	}
+}
+
 // keyNamed returns a message that matches the bindings for the named key.
 func keyNamed(name string) tea.KeyMsg { return tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune(name)} }

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -25,7 +26,7 @@ func TestRemoteRestoreByKeyboard(t *testing.T) {
 	m := newTmux(t, 80, 24, []string{"LC_ALL=C.UTF-8"}, testkit.Program(t), "relay", "admin", "--url", adminURL, "--token-file", tokenFile, "--refresh", "300ms")
 	m.awaitText("Needs you", "2 queued")
 	m.keys("5")
-	m.awaitText("Backups (1)", "local+bucket", filepath.Base(manifest.File))
+	m.awaitText("Backups (1)", "local+bucket", "HOSTS", fmt.Sprintf("%06d", manifest.N))
 	m.keys("d", "y")
 	m.awaitText("checked only the hash of the off-site copy")
 	m.keys("Escape")
