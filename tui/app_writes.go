@@ -36,7 +36,7 @@ func (m dialogLinesMsg) ResponseErr() error { return m.err }
 // showDialog opens a dialog over the current screen.
 func (m app) showDialog(d kit.Dialog) (app, tea.Cmd) {
 	m.lastID++
-	open := openDialog{d, m.lastID, m.tabs[m.current].id}
+	open := openDialog{d.WithInitialFocus(), m.lastID, m.tabs[m.current].id}
 	m.dialog = &open
 	return m, m.routeToTab(open.tab, d.LoadLines(func(lines []string, err error) tea.Msg { return dialogLinesMsg{open.id, lines, err} }))
 }

@@ -99,7 +99,7 @@ newest first. Give any of the four filters. 'enter' opens a trace, and '/' chang
    An alarm about a full queue opens them directly. The largest sender is first.
 2. Press 'B' to block the sender and hold its mail in every queue, or 'X' to block it and
    discard the mail. 'h' only holds, and 'b' only blocks.
-3. Check the plan. Press 'enter' for the reason "flood", and confirm. The block lasts 24 hours
+3. Check the plan, and confirm. The reason is "flood" unless you change it. The block lasts 24 hours
    unless you change its duration. The row then shows 'blocked', and the alarm ends.
 4. Later, release ('l') or discard ('x') the held mail in Quarantine (4).
 
@@ -165,7 +165,7 @@ func docs(t *testing.T, relay showcase) string {
 	listKeys := append(widget.MovementKeys(), kit.KeyOpen, kit.KeyFilter, kit.KeyCopy, kit.KeyMark, kit.KeyMarkAll, kit.KeyMarkRange)
 	b.WriteString("\n## Keys\n\nEverywhere:\n\n" + keyLines(globalKeys))
 	b.WriteString("\nIn lists and texts:\n\n" + keyLines(listKeys))
-	b.WriteString("\nIn a dialog, `enter` moves to the next field, `y` or the typed name confirms, and `esc`\ncancels. Text fields accept the arrow keys, `home`, `end`, `ctrl+w`, `ctrl+u` and `ctrl+k`.\n\n## Screens\n")
+	b.WriteString("\nIn a dialog, `enter` moves to the next field and `↑` back, `y` or the typed name confirms, and `esc`\ncancels. Text fields accept the arrow keys, `home`, `end`, `ctrl+w`, `ctrl+u` and `ctrl+k`.\n\n## Screens\n")
 	for _, v := range docsViews {
 		s := relay.open(t, 80, 24, v.keys)
 		fmt.Fprintf(&b, "\n### %s\n\n", v.title)

@@ -113,7 +113,7 @@ func TestRowsMoveUnderDialog(t *testing.T) {
 
 	// The selection stays on its row when a row is inserted above it.
 	f = newFullService()
-	s = newDriver(t, f).showTab(atHosts).press("j", "x").sees("To confirm, type reviewer")
+	s = newDriver(t, f).showTab(atHosts).press("j", "x", "tab").sees("To confirm, type reviewer").press("up")
 	f.mu.Lock()
 	f.enrolments = append([]admin.Enrolment{{Host: hostNamed(900, "aaa"), EnrolledAt: clock}}, f.enrolments...)
 	f.mu.Unlock()

@@ -59,7 +59,7 @@ func (s *scriptedRestore) Restart(_ string, done func(backup.RestoreReceipt, err
 // restart, and lets the TUI see its outcome.
 func (s *scriptedRestore) confirm() (finish func(backup.RestoreReceipt, error)) {
 	s.t.Helper()
-	write, outcome := s.types("bad deploy").press("enter").types("relay.example.org").pressLate("enter"), make(chan tea.Msg)
+	write, outcome := s.press("up").types("bad deploy").press("enter").types("relay.example.org").pressLate("enter"), make(chan tea.Msg)
 	go func() { outcome <- write() }()
 	done := testkit.Receive(s.t, "the restart", s.restarted)
 	return func(r backup.RestoreReceipt, err error) {
@@ -72,10 +72,10 @@ func TestRestore(t *testing.T) {
 	t.Parallel()
 	s := newScriptedRestore(t)
 	plan := s.pressLate("R")
-	s.press("enter").types("relay.example.org").press("enter").sees("there is no plan yet").press("ctrl+u", "up").runCmd(plan)
+	s.types("relay.example.org").press("enter").sees("there is no plan yet").press("ctrl+u").runCmd(plan)
 	s.inOrder("to the backup of", "at least 7 left out", "! the bucket was not reached", "type relay.example.org", "on relay relay.example.org").fits()
 	s.lacks("the-backup.db").press("ctrl+o").inOrder("the bucket was not reached", "the-backup.db").lacks("nothing was changed").press("ctrl+o")
-	s.press("enter").types("restore").press("enter").sees("type relay.example.org to confirm").press("ctrl+u", "up")
+	s.types("restore").press("enter").sees("type relay.example.org to confirm").press("ctrl+u")
 	if a := <-s.planned; a.Force || a.DryRun || len(s.restarted) > 0 {
 		t.Fatalf("got %+v and %d restarts; want a plain plan that still waits", a, len(s.restarted))
 	}

@@ -122,6 +122,16 @@ func (d Dialog) FocusOnReason() Dialog {
 	return d
 }
 
+// WithInitialFocus returns d as it opens. If only ConfirmWord has to be typed, the cursor starts
+// there. It never skips a reason for the y/n prompt, which a y in that reason would confirm.
+func (d Dialog) WithInitialFocus() Dialog {
+	needsReason := d.Reason.Required && d.Reason.Default == ""
+	if d.ConfirmWord != "" && d.focus == len(d.Fields) && !needsReason {
+		d.focus = len(d.prompts())
+	}
+	return d
+}
+
 // LoadLines returns the command that runs the dialog's Plan or More, or nil if it has neither.
 func (d Dialog) LoadLines(toMsg func([]string, error) tea.Msg) tea.Cmd {
 	fetch := d.Plan

@@ -21,6 +21,8 @@ func TestDialog(t *testing.T) {
 	word := func(d *Dialog) { d.ConfirmWord = "studio" }
 	reason := func(d *Dialog) { d.Reason = RequiredReason }
 	both := func(d *Dialog) { d.Reason, d.ConfirmWord = RequiredReason, "studio" }
+	optional := func(d *Dialog) { d.Reason = OptionalReason }
+	wordAndOptional := func(d *Dialog) { d.Reason, d.ConfirmWord = OptionalReason, "studio" }
 	must := func(d *Dialog) { d.Fields = []Field{{Label: "until", Required: true}} }
 	for _, tt := range []struct {
 		name string
@@ -45,6 +47,10 @@ func TestDialog(t *testing.T) {
 		{"a reason, then no", reason, press("o", "enter", "enter"), Cancelled},
 		{"reason and word", both, append(press("o", "tab"), append([]tea.KeyMsg{paste("studio")}, press("enter")...)...), Confirmed},
 		{"word without reason", both, append(press("tab"), append([]tea.KeyMsg{paste("studio")}, press("enter")...)...), StillOpen},
+		{"a word, without the optional reason", wordAndOptional, press("studio", "enter"), Confirmed},
+		{"stray keys for a word", wordAndOptional, press("enter", "enter", "y", "enter", "enter"), StillOpen},
+		{"a y in the optional reason", optional, press("m", "y"), StillOpen},
+		{"the word as the required reason", both, press("studio", "enter", "enter"), StillOpen},
 		{"required field empty", must, press("enter", "y"), StillOpen},
 		{"required field filled in", must, press("1", "h", "enter", "y"), Confirmed},
 	} {
@@ -52,11 +58,45 @@ func TestDialog(t *testing.T) {
 		if tt.make != nil {
 			tt.make(&d)
 		}
+		d = d.WithInitialFocus()
 		for _, k := range tt.keys {
 			d, verdict = d.Update(Env{}, k)
 		}
 		if verdict != tt.want {
 			t.Errorf("%s: got verdict %d; want %d", tt.name, verdict, tt.want)
+		}
+	}
+}
+
+// A dialog asks for its confirmation only while the cursor is there.
+func TestCursorIsWhereThePromptAsks(t *testing.T) {
+	t.Parallel()
+	fields, usualReason := []Field{{Label: "until", Value: "24h"}}, RequiredReason
+	usualReason.Default = "flood"
+	for _, tt := range []struct {
+		dialog Dialog
+		want   string
+	}{
+		{Dialog{}, "▸ Continue? y/N"},
+		{Dialog{Reason: OptionalReason}, "reason: ▏"},
+		{Dialog{Reason: usualReason}, "reason: ▏"},
+		{Dialog{ConfirmWord: "studio"}, "confirm: ▏"},
+		{Dialog{ConfirmWord: "studio", Reason: OptionalReason}, "confirm: ▏"},
+		{Dialog{ConfirmWord: "studio", Reason: RequiredReason}, "reason: ▏"},
+		{Dialog{ConfirmWord: "studio", Reason: OptionalReason, Fields: fields}, "until: 24h▏"},
+		{Dialog{ConfirmWord: "studio", Reason: usualReason, Fields: fields}.FocusOnReason(), "confirm: ▏"},
+	} {
+		d, e := tt.dialog.WithInitialFocus(), Env{Width: 80, Height: 20}
+		if view := d.View(e); !strings.Contains(view, tt.want) {
+			t.Errorf("got\n%s\nwant the cursor at %q", view, tt.want)
+		}
+		for range len(d.prompts()) + 1 {
+			view := d.View(e)
+			asks := strings.Contains(view, "y/N") || strings.Contains(view, "studio")
+			if takes := strings.Contains(view, "▸") || strings.Contains(view, "confirm: ▏"); asks != takes {
+				t.Errorf("got\n%s\nwant the request to confirm and the cursor together", view)
+			}
+			d, _ = d.Update(e, keyNamed("tab"))
 		}
 	}
 }

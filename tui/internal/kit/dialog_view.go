@@ -82,6 +82,9 @@ func (d Dialog) layout(e Env) (text, form []string, height int) {
 	return text, form, max(0, h-len(form))
 }
 
+// fieldsFirst replaces the request to confirm while the cursor is in a field, which would get the answer.
+const fieldsFirst = "Press enter after each field, then confirm."
+
 // formLines returns the input lines and the confirmation, and the index of the focused line.
 func (d Dialog) formLines(e Env, w int) (lines []string, focus int) {
 	ask := func(i int, label, value, hint string) {
@@ -111,13 +114,17 @@ func (d Dialog) formLines(e Env, w int) (lines []string, focus int) {
 	}
 	n := len(prompts)
 	if d.ConfirmWord == "" {
-		s := "Continue? y/N"
+		s := fieldsFirst
 		if d.focus == n {
-			s, focus = e.Theme.Strong("▸ "+s), len(lines)
+			s, focus = e.Theme.Strong("▸ Continue? y/N"), len(lines)
 		}
 		return append(lines, widget.TruncateStyled(s, w)), focus
 	}
-	for _, l := range widget.Wrap(cmp.Or(d.Caution, "This cannot be undone.")+" To confirm, type "+d.ConfirmWord, w, 4) {
+	request := fieldsFirst
+	if d.focus == n {
+		request = "To confirm, type " + d.ConfirmWord
+	}
+	for _, l := range widget.Wrap(cmp.Or(d.Caution, "This cannot be undone.")+" "+request, w, 4) {
 		lines = append(lines, e.Theme.Alarm(l))
 	}
 	ask(n, "confirm: ", d.typedWord, "")
@@ -127,13 +134,17 @@ func (d Dialog) formLines(e Env, w int) (lines []string, focus int) {
 // Keys returns the dialog's keys for the footer.
 func (d Dialog) Keys() []key.Binding {
 	next := widget.Bind("next field", "enter")
-	switch last := d.focus == len(d.prompts()); {
+	last := d.focus == len(d.prompts())
+	switch {
 	case last && d.ConfirmWord == "":
 		next = widget.Bind("confirm", "y")
 	case last:
 		next = widget.Bind("confirm", "enter")
 	}
 	keys := []key.Binding{next, widget.Bind("cancel", "esc")}
+	if last && d.Reason.Label != "" {
+		keys = append(keys, widget.Bind(d.Reason.Label, "up"))
+	}
 	if d.hasSummary() {
 		keys = append(keys, KeyDetails)
 	}

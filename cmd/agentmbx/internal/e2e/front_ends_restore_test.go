@@ -40,6 +40,7 @@ func (restoringJob) compare(t *testing.T, w *twinRelays) {
 		m.awaitText("enrolled-later will enrol again")
 		m.keys("C-o")
 		awaitFacts(t, m, func() []string { return restoreCounts(printed.errw) })
+		m.keys("Up")
 		m.keys("-l", "deploy\r"+w.tui.url+"\r")
 		awaitFacts(t, m, func() []string { return []string{"✓ restored", "To go back", "--restart --store-dir " + w.tui.dir} })
 		m.keys("C-o")

@@ -172,7 +172,7 @@ func TestKeyboardIn80x23(t *testing.T) {
 	m.awaitText("[3 Hosts]", "filter: build", "west-01", "west-02")
 	m.resize(60, 16)
 	m.keys("Space", "Space", "b")
-	m.awaitText("Block 2 hosts?", "duration: 24h", "reason:", "y/N")
+	m.awaitText("Block 2 hosts?", "duration: 24h", "reason:", "then confirm")
 	m.keys("Enter", "noisy", "Enter", "y")
 	m.awaitText("blocked 2 of 2 hosts")
 	m.keys(":", "q", "Enter")
