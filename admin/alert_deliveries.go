@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -64,6 +65,11 @@ type Delivery struct {
 	Parts     int       `json:"parts"`     // number of parts; 0 before the first attempt
 	Confirmed []int     `json:"confirmed"` // the parts that the platform confirmed, numbered from 1
 	Error     string    `json:"error,omitempty"`
+}
+
+// IsAbout reports whether d is the alert of c. Several conditions may share one.
+func (d Delivery) IsAbout(c Condition) bool {
+	return health.Condition{Kind: health.Lookup(c.ID), Subject: c.Subject}.HasAlert(d.Kind, d.Subject)
 }
 
 // DeliveryFilter selects alert deliveries, newest first.

@@ -34,7 +34,7 @@ func (m app) handleKeyBurst(msg tea.KeyMsg) (app, tea.Cmd) {
 // or the next action.
 func (m app) handleKey(msg tea.KeyMsg) (app, tea.Cmd) {
 	typing := m.isTyping()
-	leavesScreen := !typing && key.Matches(msg, keyNext, keyPrev, keyTab, keyPending, keyQuit)
+	leavesScreen := !typing && key.Matches(msg, keyNext, keyPrev, keyTab, keyPending, keyAlarms, keyQuit)
 	if !m.statusIsError || key.Matches(msg, keyBack) || leavesScreen {
 		m = m.setStatus("", nil)
 	}
@@ -71,7 +71,7 @@ func (m app) routeKey(msg tea.KeyMsg) (app, tea.Cmd) {
 		return m.handleDialogKey(msg)
 	case m.command.open:
 		return m.handleCommandKey(msg)
-	case m.showingHelp && !key.Matches(msg, keyNext, keyPrev, keyTab, keyPending, keyCommand):
+	case m.showingHelp && !key.Matches(msg, keyNext, keyPrev, keyTab, keyPending, keyAlarms, keyCommand):
 		m.showingHelp = !key.Matches(msg, keyHelp, keyBack, keyQuit, kit.KeyOpen)
 		m.top, _ = widget.Scroll(m.top, msg, len(m.helpLines()), m.env().Inside().Height)
 		return m, nil
@@ -108,6 +108,8 @@ func (m app) handleGlobalKey(msg tea.KeyMsg) (app, tea.Cmd) {
 		return m.showTab(int(msg.Runes[0] - '1'))
 	case key.Matches(msg, keyPending):
 		return m.runCommandLine("pending")
+	case key.Matches(msg, keyAlarms):
+		return m.runCommandLine("conditions")
 	case key.Matches(msg, keyRefresh):
 		m, _ = m.sendToTab(m.current, kit.RefreshMsg{}) // it has no effect
 		return m.loadTab(m.current)

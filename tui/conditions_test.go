@@ -16,7 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
-// withCondition is a relay whose overview reports one more condition.
+// withCondition is a relay that reports one condition.
 type withCondition struct {
 	*admin.Local
 	condition admin.Condition
@@ -26,6 +26,16 @@ func (s withCondition) Overview(ctx context.Context) (admin.Overview, error) {
 	v, err := s.Local.Overview(ctx)
 	v.Problems, v.Conditions = []string{s.condition.Text}, []admin.Condition{s.condition}
 	return v, err
+}
+
+func (s withCondition) Status(ctx context.Context) (admin.Status, error) {
+	st, err := s.Local.Status(ctx)
+	st.Conditions = []admin.Condition{s.condition}
+	return st, err
+}
+
+func (s withCondition) Conditions(context.Context) ([]admin.Condition, error) {
+	return []admin.Condition{s.condition}, nil
 }
 
 // Every condition opens a screen that loads, and one q returns to the overview.

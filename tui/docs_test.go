@@ -56,10 +56,16 @@ agentmbx relay admin --once                         print the seven tabs as text
 - Control characters in untrusted text are displayed as '\x1b' or '\u202e'.
 - 'y' copies with OSC 52, which your terminal may block.
 
+## Act on an alarm
+
+'enter' on an alarm opens the screen that helps, or else its next step. '!' lists the alarms and
+notices from any screen, and 'a' there acknowledges one. On an alert or a log entry, 'n' does what 'enter'
+does on its alarm. Expiring mail opens its queue, and a damaged store opens the [restore](#restore-a-backup).
+
 ## Refreshes and traffic
 
 Each refresh reads the status, with its alarms, and the rows near those on screen or marked. Other rows are
-read when you scroll to them or mark them, so a long list's count can lag. 'r' rereads every loaded row.
+read when you scroll to them or mark them, so the count of a long list can lag. 'r' rereads every loaded row.
 
 A screen whose refresh takes more than 14 KB, such as a long sorted list, is refreshed less often, and the
 header shows its age. Alarms, 'r' and the refresh after a change never wait.
@@ -116,7 +122,7 @@ The list also has the [replaced stores](../operate/restore.md#replaced-stores). 
 restore, press 'R' on the newest row whose status is 'replaced'.
 
 If the backup is encrypted and the relay has no age identity, the TUI first asks for your
-identity file or key. If the store is damaged, the plan says so, and the restore is forced.
+identity file or key. If the store is damaged, 'enter' on its alarm plans a forced restore of the latest good backup.
 Replicas cannot restore while they run; 't' shows their steps.
 See also [Restore a relay](../operate/restore.md).
 

@@ -13,6 +13,7 @@ var (
 	keyNext      = widget.Bind("next tab", "tab")
 	keyPrev      = widget.Bind("previous tab", "shift+tab")
 	keyPending   = widget.Bind("hosts that wait", "w")
+	keyAlarms    = widget.Bind("alarms and notices", "!")
 	keyRefresh   = widget.Bind("refresh now", "r")
 	keyPause     = widget.Bind("pause or resume", "p")
 	keyHelp      = widget.Bind("help", "?")
@@ -20,5 +21,5 @@ var (
 	keyQuit      = widget.Bind("back, or quit", "q")
 	keyForceQuit = widget.Bind("quit immediately", "ctrl+c")
 
-	globalKeys = []key.Binding{keyCommand, keyTab, keyNext, keyPrev, keyPending, keyRefresh, keyPause, keyHelp, keyBack, keyQuit, keyForceQuit}
+	globalKeys = []key.Binding{keyCommand, keyTab, keyNext, keyPrev, keyPending, keyAlarms, keyRefresh, keyPause, keyHelp, keyBack, keyQuit, keyForceQuit}
 )

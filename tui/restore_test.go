@@ -171,8 +171,18 @@ type damagedRelay struct{ *admin.Local }
 
 func (r damagedRelay) Status(ctx context.Context) (admin.Status, error) {
 	st, err := r.Local.Status(ctx)
-	st.Conditions = []admin.Condition{{ID: "store-damaged"}}
+	st.Conditions = []admin.Condition{{ID: "store-damaged", Severity: admin.SeverityCritical, Text: "the database is damaged"}}
+	st.Problems = admin.ProblemsOf(st.Conditions)
 	return st, err
+}
+
+func (r damagedRelay) Conditions(ctx context.Context) ([]admin.Condition, error) {
+	st, err := r.Status(ctx)
+	return st.Conditions, err
+}
+
+func (damagedRelay) Overview(context.Context) (admin.Overview, error) {
+	return admin.Overview{}, errors.New("the database is malformed")
 }
 
 func (damagedRelay) Log(context.Context, admin.LogFilter) ([]admin.LogEntry, error) {

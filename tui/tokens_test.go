@@ -25,7 +25,7 @@ func TestTokensAreCreatedAndRevoked(t *testing.T) {
 	create(holder, "oncall", "", "7d").press("esc").inOrder("▸  oncall", "read-only", "active", "in 7d00h", "token:ops").fits()
 	newDriver(t, admin.ReadOnly(r.local)).command("tokens").sees("oncall").press("x").lacks("Revoke")
 
-	s.press("x").press("up").types("left").press("enter").types("ops").press("enter").sees("still work: oncall")
+	s.press("x", "up").types("left").press("enter").types("ops").press("enter").sees("still work: oncall")
 	s.press("esc").sees("revoked").lacks("x revoke").press("l").sees("token:ops", "token-create")
 	s.command("tokens oncall").press("x").sees("optional").press("enter").types("oncall").press("enter").sees("revoked token oncall")
 }

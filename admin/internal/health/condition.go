@@ -182,6 +182,13 @@ func (c Condition) alertSubject() string {
 	return cmp.Or(c.AlertSubject, c.Subject)
 }
 
+// HasAlert reports whether an alert with this kind and subject is about the condition. One
+// without a subject may cover several of its kind.
+func (c Condition) HasAlert(kind, subject string) bool {
+	coversSubject := subject == "" || subject == c.alertSubject()
+	return kind == c.Alert && coversSubject
+}
+
 func (c Condition) alert(at time.Time) store.Alert {
 	return store.Alert{At: at, Kind: c.Alert, Subject: c.alertSubject(), Text: c.Message()}
 }

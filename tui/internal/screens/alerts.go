@@ -84,7 +84,7 @@ func alertLines(e kit.Env, d kit.Detail[admin.Delivery]) []string {
 	return lines
 }
 
-// alertActions resolves alerts. One that was never sent cannot be marked as delivered.
+// alertActions follows and resolves alerts. One that was never sent cannot be marked as delivered.
 func alertActions() []kit.Action[admin.Delivery] {
 	isOpen := func(d admin.Delivery) bool {
 		return d.State == store.DeliveryReview || d.State == store.DeliveryFailed || d.State == store.DeliveryPending
@@ -94,6 +94,7 @@ func alertActions() []kit.Action[admin.Delivery] {
 		return isOpen(d) && !neverSent
 	}
 	return []kit.Action[admin.Delivery]{
+		alertNextStep(),
 		{Key: widget.Bind("mark delivered", "a"), Many: true, Applies: mayHaveArrived, WhyNot: whyNotResolve, Dialog: confirmAlertsDialog},
 		{Key: keyResend, Many: true, Applies: isOpen, WhyNot: whyNotResolve, Dialog: resendAlertsDialog},
 		{Key: keyDiscard, Many: true, Applies: isOpen, WhyNot: whyNotResolve, Dialog: discardAlertsDialog},

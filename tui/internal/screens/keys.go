@@ -16,4 +16,7 @@ var (
 	keySort    = widget.Bind("sort", "s")
 	keyState   = widget.Bind("state", "o")
 	keySenders = widget.Bind("by sender", "o")
+
+	keyNextStep    = widget.Bind("next step", "n")
+	keyAcknowledge = widget.Bind("acknowledge", "a")
 )

@@ -3,6 +3,7 @@ package screens
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"strconv"
 	"strings"
@@ -20,6 +21,7 @@ type logRow struct {
 	id              int64
 	at              time.Time
 	op, by, summary string
+	began           *admin.Condition // the ID, subject and replica of the condition that began; may be nil
 }
 
 // maxLogText limits the bytes of a row's actor and summary.
@@ -28,8 +30,17 @@ const maxLogText = 1000
 func newLogRow(entry admin.LogEntry) logRow {
 	by, summary := entry.Summary()
 	cut := func(text string) string { return strings.Clone(wire.TruncateUTF16(text, maxLogText)) }
-	return logRow{entry.ID, entry.At, entry.Op, cut(by), cut(summary)}
+	row := logRow{id: entry.ID, at: entry.At, op: entry.Op, by: cut(by), summary: cut(summary)}
+	var c admin.Condition
+	if entry.Op == "condition-begin" && json.Unmarshal(entry.Receipt, &c) == nil { // a malformed entry has no next step
+		row.began = &admin.Condition{ID: c.ID, Subject: c.Subject, Replica: c.Replica}
+	}
+	return row
 }
+
+func (r logRow) hasNextStep() bool { return r.began != nil }
+
+func (r logRow) openNextStep(e kit.Env) kit.Effect { return openActive(e, r.began.SameAs) }
 
 // key identifies an entry even after a restore has renumbered the log.
 func (r logRow) key() string { return fmt.Sprint(r.id, " ", r.at.UnixMilli(), " ", r.op) }
@@ -49,7 +60,10 @@ func newLog() kit.Screen {
 			}), newLogRow)
 		},
 		Version: func(ctx context.Context, e kit.Env) (string, error) { return newestLogEntry(ctx, e.Service, "") },
-		Actions: []kit.Action[logRow]{{Key: kit.KeyCopy, Rare: true, Run: copyLogEntry}},
+		Actions: []kit.Action[logRow]{
+			{Key: keyNextStep, Applies: logRow.hasNextStep, Run: func(e kit.Env, r logRow) kit.Effect { return r.openNextStep(e) }},
+			{Key: kit.KeyCopy, Rare: true, Run: copyLogEntry},
+		},
 	}, "")
 }
 
@@ -108,7 +122,11 @@ func copyLogEntry(e kit.Env, r logRow) kit.Effect {
 // newLogEntry shows one log entry in full.
 func newLogEntry(r logRow) kit.Screen {
 	return kit.NewDetail(kit.DetailSpec[admin.LogEntry]{
-		Title: fmt.Sprint("entry ", r.id), Actions: []kit.Action[admin.LogEntry]{kit.Copy(entryJSON)},
+		Title: fmt.Sprint("entry ", r.id),
+		Actions: []kit.Action[admin.LogEntry]{
+			{Key: keyNextStep, Applies: func(admin.LogEntry) bool { return r.hasNextStep() }, Run: func(e kit.Env, _ admin.LogEntry) kit.Effect { return r.openNextStep(e) }},
+			kit.Copy(entryJSON),
+		},
 		Fetch: func(ctx context.Context, e kit.Env, _ string) (admin.LogEntry, error) { return r.entry(ctx, e) },
 		Lines: func(e kit.Env, d kit.Detail[admin.LogEntry]) []string {
 			head := []string{fmt.Sprintf("%s  %s  entry %d", display.Time(r.at), r.op, r.id), r.summary, ""}

@@ -23,11 +23,12 @@ const summaryMode, detailsMode = "summary", "details"
 type overviewData struct {
 	admin.Overview
 	overviewHistory
+	readErr error // why there is only the Status, which a damaged store still has
 }
 
 func (c *historyCache) fetchOverview(ctx context.Context, e kit.Env, _ string) (v overviewData, err error) {
 	if v.Overview, err = e.Service.Overview(ctx); err != nil {
-		return v, err
+		return fetchDamagedOverview(ctx, e, err)
 	}
 	v.overviewHistory = c.load(ctx, e, v.Status)
 	return v, nil
@@ -37,6 +38,18 @@ func (c *historyCache) fetchOverview(ctx context.Context, e kit.Env, _ string) (
 func OverviewStatus(msg tea.Msg) (admin.Status, bool) {
 	v, ok := kit.LoadedValue[overviewData](msg)
 	return v.Status, ok
+}
+
+// fetchDamagedOverview returns the status alone if a damaged store explains readErr, so that its alarm is shown.
+func fetchDamagedOverview(ctx context.Context, e kit.Env, readErr error) (overviewData, error) {
+	if e.Role == kit.Snapshot {
+		return overviewData{}, readErr
+	}
+	st, err := e.Service.Status(ctx)
+	if err != nil || !isStoreDamaged(st) {
+		return overviewData{}, readErr
+	}
+	return overviewData{Overview: admin.Overview{Status: st}, readErr: readErr}, nil
 }
 
 // newOverview shows what needs the operator, whether mail is moving, and whether the relay could
@@ -61,6 +74,8 @@ func newOverview() kit.Screen {
 				return m.snapshotLines()
 			case d.Mode == detailsMode:
 				return e.DrawFacts(m.facts(true))
+			case d.Value.readErr != nil:
+				return m.drawOnlyNeeds()
 			}
 			return m.drawPanels()
 		},
@@ -122,6 +137,13 @@ func (m overview) drawPanels() []string {
 	return slices.Concat(lines, m.drawQueues(queues), m.drawTable(m.Panel("Jobs"), active, m.Width, rest-queues, ""))
 }
 
+// drawOnlyNeeds replaces the other panels, whose figures are missing, with the reason.
+func (m overview) drawOnlyNeeds() []string {
+	lines, panel := m.drawNeeds(m.Height-minTableHeight), m.Panel("Mail and queues")
+	text := widget.WrapLines([]string{"Cannot load: " + m.data.readErr.Error()}, m.Inside().Width)
+	return append(lines, panel.Draw(panel.Padded(text), m.Width, m.Height-len(lines))...)
+}
+
 // leftWidth returns the width of the left one of two panels.
 func (m overview) leftWidth() int {
 	if m.Width < wideOverview {
@@ -167,6 +189,9 @@ func (m overview) jobTable(list []jobs.State) widget.Table {
 func (m overview) facts(details bool) describe.Facts {
 	v, d := m.data.Overview, m.Describer()
 	facts := kit.Map(v.Problems, func(text string) describe.Fact { return alarmIf(true, "PROBLEM", text) })
+	if m.data.readErr != nil {
+		return append(facts, alarmIf(true, "cannot load", m.data.readErr.Error()))
+	}
 	facts = slices.Concat(facts, d.Status(v.Status, true), d.Refusals(v))
 	if v.Backend == admin.BackendPostgreSQL { // the totals are only those of the process that responded
 		facts = append(facts, fact("traffic", "see :stats and :replicas"))

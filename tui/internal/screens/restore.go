@@ -36,13 +36,27 @@ func restoreAction() kit.Action[backupRow] {
 	}
 }
 
-// firstRestoreDialog asks for an identity if the relay lacks one, and otherwise makes the plan.
 func firstRestoreDialog(e kit.Env, rows []backupRow) kit.Dialog {
-	b, setup := rows[0].preferred(placeLocal), e.Status.Setup
-	if rows[0].needsIdentity(e) && setup != nil && setup.RestoresByRestart && !setup.AgeIdentity {
+	return beginRestore(e, rows[0].preferred(placeLocal), rows[0].needsIdentity(e))
+}
+
+// beginRestore asks for an identity if the relay lacks one, and otherwise makes the plan.
+func beginRestore(e kit.Env, b backup.Entry, needsIdentity bool) kit.Dialog {
+	if setup := e.Status.Setup; needsIdentity && setup != nil && setup.RestoresByRestart && !setup.AgeIdentity {
 		return identityDialog(e, b)
 	}
 	return restoreDialog(e, b, "")
+}
+
+func backupTitle(b backup.Entry) string {
+	if b.Path == admin.LatestBackup {
+		return "the latest backup"
+	}
+	return filepath.Base(b.Path)
+}
+
+func isStoreDamaged(st admin.Status) bool {
+	return slices.ContainsFunc(st.Conditions, func(c admin.Condition) bool { return c.ID == "store-damaged" })
 }
 
 const identityFileLabel, identityKeyLabel = "identity file", "or paste the key"
@@ -58,7 +72,7 @@ func identityDialog(e kit.Env, b backup.Entry) kit.Dialog {
 		return !b.Receipt.Encrypted && f.Value(identityFileLabel)+f.Value(identityKeyLabel) == ""
 	}
 	return kit.Dialog{
-		Title:  "Check " + filepath.Base(b.Path) + "?",
+		Title:  "Check " + backupTitle(b) + "?",
 		Lines:  []string{why + " Yours is sent to the relay, which neither stores nor logs it. You confirm the restore in the next step."},
 		Fields: []kit.Field{{Label: identityFileLabel, Hint: "on this machine"}, {Label: identityKeyLabel, Hint: "AGE-SECRET-KEY-1…", Secret: true}},
 		Validate: func(f kit.Form) error {
@@ -114,7 +128,7 @@ func restoreDialog(e kit.Env, b backup.Entry, identity string) kit.Dialog {
 		word = typeable(e.RelayLabel, word)
 	}
 	return kit.Dialog{
-		Title: "Restore " + filepath.Base(b.Path), Reason: kit.OptionalReason, Task: r.task, Plan: r.plan, Summary: r.planSummary, Apply: r.apply,
+		Title: "Restore " + backupTitle(b), Reason: kit.OptionalReason, Task: r.task, Plan: r.plan, Summary: r.planSummary, Apply: r.apply,
 		Caution: "The relay restarts, even if you quit.", ConfirmWord: word,
 	}
 }
@@ -129,7 +143,7 @@ func (r *restore) plan(ctx context.Context) ([]string, error) {
 	if st.Setup == nil || !st.Setup.RestoresByRestart {
 		return nil, errors.New("this relay cannot restore while it runs: on the backup's row, t shows the steps")
 	}
-	r.action.Force = slices.ContainsFunc(st.Conditions, func(c admin.Condition) bool { return c.ID == "store-damaged" })
+	r.action.Force = isStoreDamaged(st)
 	r.planned, err = workflow.PlanRestore(ctx, r.Service, r.action, r.task.Report)
 	if errors.Is(err, admin.ErrUnhealthy) {
 		err = fmt.Errorf("the backup failed a check: %w", err)

@@ -86,6 +86,11 @@ func opens[T any](key key.Binding, open func() kit.Screen) kit.Action[T] {
 	return kit.Action[T]{Key: key, NoRow: true, Run: func(kit.Env, T) kit.Effect { return kit.Effect{Open: open()} }}
 }
 
+// asks returns the action of a key that opens a dialog, whichever row is selected.
+func asks[T any](key key.Binding, dialog func(kit.Env) kit.Dialog) kit.Action[T] {
+	return kit.Action[T]{Key: key, NoRow: true, Dialog: func(e kit.Env, _ []T) kit.Dialog { return dialog(e) }}
+}
+
 // stoppedAfter adds to the error of a change how many rows it had changed before.
 func stoppedAfter(err error, done, total int) error {
 	if err == nil || done == 0 {

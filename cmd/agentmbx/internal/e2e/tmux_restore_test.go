@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -66,5 +67,59 @@ func TestRemoteRestoreByKeyboard(t *testing.T) {
 	r.wantKeptOut(r.alpha)
 	if log := r.run("log", "--json").out + r.Output.String(); strings.Contains(log, r.identity.String()) {
 		t.Error("a log has the identity")
+	}
+}
+
+// An operator restores a damaged store from its alarm, through the admin API's TCP listener at 80×24.
+// The newest backup is damaged too. With -v, the test prints the screens.
+func TestDamagedStoreIsRestoredFromItsAlarm(t *testing.T) {
+	for name, tt := range map[string]struct{ table, overview string }{
+		"the overview works":      {"dedup", "Recovery"},
+		"the overview is damaged": {"last_seen", "Cannot load: "},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p, dir, _, beta := serveWithBackup(t)
+			run, readOnlyToken := relayCommandIn(t, dir), filepath.Join(t.TempDir(), "token")
+			writeFile(t, readOnlyToken, run("admin", "tokens", "create", "viewer", "--read-only").out)
+			good := decode[backup.Manifest](t, run("backup", "--json"))
+			newest := decode[backup.Manifest](t, run("backup", "--json"))
+			p.Stop()
+			eraseTables(t, newest.File, "dedup")
+			eraseTables(t, filepath.Join(dir, "relay.db"), tt.table)
+			fullToken, hash := newToken(t)
+			address := "127.0.0.1:" + quietPort(t)
+			p = serve(t, dir, "MBX_ADMIN_LISTEN="+address, "MBX_ADMIN_TOKEN_SHA256="+hash)
+			if run("backup").code == 0 { // it reads every page, so the relay finds the damage
+				t.Fatal("the damaged store was backed up")
+			}
+
+			openAlarm := func(token string) *tmux {
+				m := newTmux(t, 80, 24, []string{"LC_ALL=C.UTF-8"}, testkit.Program(t), "relay", "admin", "--url", "http://"+address, "--token-file", token, "--refresh", "300ms")
+				m.awaitText("▸ ! the database is damaged", "enter opens the next step", tt.overview)
+				t.Logf("the alarm:\n%s", m.screen(false))
+				m.keys("Enter")
+				return m
+			}
+			m := openAlarm(readOnlyToken)
+			m.awaitText("read-only: a restore requires full access")
+			t.Logf("the refusal:\n%s", m.screen(false))
+
+			m = openAlarm(fullToken)
+			m.awaitText("to the backup of", "this restore is forced", "To confirm, type restore", "confirm: ▏")
+			t.Logf("the dialog:\n%s", m.screen(false))
+			m.keys("restore", "Enter")
+			m.awaitText("the relay is serving again", "ALARM")
+			t.Logf("the result:\n%s", m.screen(false))
+			m.keys("Escape")
+			m.await("the overview without the alarm", func(s string) bool {
+				return strings.Contains(s, "2 queued") && !strings.Contains(s, "the database is damaged")
+			})
+			t.Logf("afterwards:\n%s", m.screen(false))
+
+			wantPull(t, beta, p, 2)
+			run("log", "--op", "restore", "--json").want(t, 0, filepath.Base(good.File))
+			run("backup").want(t, 0, "")
+		})
 	}
 }

@@ -1,0 +1,197 @@
+package screens
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/delivery"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/tui/internal/kit"
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
+)
+
+// This file leads from a condition or an alert to where the operator can act on it.
+
+// openSubject opens the screen on which the operator can act on a condition, or its description
+// if no screen helps.
+func openSubject(e kit.Env, c admin.Condition) kit.Effect {
+	if target, ok := targetOf(e, c); ok {
+		return target
+	}
+	return kit.Effect{Open: newCondition(c), Named: true}
+}
+
+func hasTarget(c admin.Condition) bool {
+	_, ok := targetOf(kit.Env{}, c)
+	return ok
+}
+
+func targetOf(e kit.Env, c admin.Condition) (_ kit.Effect, ok bool) {
+	open := func(s kit.Screen, hint string) (kit.Effect, bool) {
+		if e.ReadOnly { // the hints name keys that write
+			hint = ""
+		}
+		return kit.Effect{Open: s, Named: true, Hint: hint}, true
+	}
+	switch c.ID {
+	case "queue-full":
+		return openFullQueue(e), true
+	case "mail-expiring":
+		return openExpiringMail(e, c), true
+	case "store-damaged":
+		return openLatestRestore(e), true
+	case "backup-failed", "backup-incomplete", "drill-failed", "sweep-failed", "sweep-held":
+		job, _, _ := strings.Cut(c.ID, "-")
+		return open(newRuns(job), "enter shows a run; fix the cause, then n runs the "+job+" again")
+	case "job-failing":
+		return open(newRuns(c.Subject), "enter shows a run; fix the cause, then n runs the job again")
+	case "backup-overdue", "backups-stopped", "backup-missing", "backup-recipient-changed", "bucket-backup-missing":
+		return open(newBackups(), "b takes a backup now")
+	case "backup-bad", "bucket-backup-damaged":
+		return open(newBackups(), "v verifies a backup again; b takes another")
+	case "drill-overdue":
+		return open(newBackups(), "d runs a drill now")
+	case "admin-token-expiring":
+		return open(newTokens(""), "create a new token for its holder, then revoke this one")
+	case "maintenance":
+		return open(newMaintenance(""), "m turns maintenance mode off")
+	case "enrolment-pending":
+		return open(kit.NewList(pendingSpec(relay.StatePending), ""), "a approves a host; x rejects it")
+	case "enrolment-review":
+		return open(kit.NewList(pendingSpec(relay.StateUnreviewed), ""), "a approves a host; to revoke it, use Hosts (3)")
+	case "alert-channel-failing":
+		return open(newAlerts(c.Subject), "repair the channel, then t tests it")
+	case "alerts-unresolved", "alerts-to-review":
+		return open(newQuarantine(kindAlert), "a marks an alert as delivered; s resends it")
+	case "evidence-poison":
+		return open(newQuarantine(kindEvent), "fix the cause, then s resends an event")
+	case "quarantine-growing":
+		return open(newQuarantine(""), "A marks all; l releases and x discards held items")
+	case "purge-stuck":
+		return open(newAccounts(""), c.Next)
+	case "no-leader", "replica-mismatch", "replica-not-reporting", "clock-skew", "clock-wrong":
+		return open(newReplicas(""), c.Next)
+	}
+	return kit.Effect{}, false
+}
+
+// openFullQueue opens the senders of the fullest queue, or the quotas if only an account is full.
+func openFullQueue(e kit.Env) kit.Effect {
+	return kit.Later(func(ctx context.Context) (kit.Effect, error) {
+		list, err := fetchQuotas(ctx, e.Service, "")
+		list = slices.DeleteFunc(list, func(u relay.QuotaUsage) bool { return !u.NearlyFull() || !hasQueue(u) })
+		if len(list) == 0 {
+			return kit.Effect{Jump: "quotas"}, err
+		}
+		return openSenders(e, slices.MaxFunc(list, func(a, b relay.QuotaUsage) int { return a.Percent - b.Percent })), err
+	})
+}
+
+// openLatestRestore opens the restore of a damaged store. If that cannot start from here, it says
+// why, and opens what helps instead.
+func openLatestRestore(e kit.Env) kit.Effect {
+	return kit.Later(func(ctx context.Context) (kit.Effect, error) {
+		st, err := e.Service.Status(ctx)
+		switch {
+		case err != nil:
+			return kit.Effect{}, err
+		case !isStoreDamaged(st):
+			return kit.Effect{Hint: conditionEnded}, nil
+		case e.ReadOnly, st.ReadOnly:
+			return kit.Effect{Hint: "read-only: a restore requires full access; connect with a full token, and without --read-only"}, nil
+		}
+		current := e
+		current.Status = st
+		list, err := e.Service.Backups(ctx)
+		if err != nil {
+			return kit.Effect{}, err
+		}
+		latest, err := admin.FindBackup(list, admin.LatestBackup)
+		switch {
+		case errors.Is(err, admin.ErrNotFound): // it advises a backup, which a damaged store cannot give
+			return kit.Effect{Open: newBackups(), Named: true, Hint: noBackupHint(e)}, nil
+		case err != nil:
+			return kit.Effect{Open: newBackups(), Named: true, Hint: err.Error()}, nil
+		case st.Setup == nil || !st.Setup.RestoresByRestart:
+			return kit.Effect{Open: newBackup(groupBackups(append(admin.OtherCopies(list, latest), latest), nil)[0]), Named: true}, nil
+		}
+		latest.Path = admin.LatestBackup // only this name lets the relay go on to an older backup, if this one is damaged
+		return kit.Effect{Dialog: new(beginRestore(current, latest, latest.Receipt.Encrypted)), Hint: "to choose another backup, press esc and open Backups (5)"}, nil
+	})
+}
+
+func noBackupHint(e kit.Env) string {
+	hint := "the relay has no verified backup; if you have a copy, run agentmbx relay restore FILE --restart --force"
+	if e.StoreDir == "" {
+		hint += " --upload"
+	}
+	return hint
+}
+
+// openExpiringMail opens the queue of the host that c names or, if it names several, the list of queues.
+func openExpiringMail(e kit.Env, c admin.Condition) kit.Effect {
+	isNamed := func(q admin.Queue) bool { return strings.Contains(c.Cause, q.Target.Fingerprint) }
+	acknowledge := func(e kit.Env) kit.Dialog { return acknowledgeDialog(e, c.ID) }
+	hint := "bring the host online to collect its mail"
+	if !e.ReadOnly {
+		hint += "; a lets the mail expire"
+	}
+	return kit.Later(func(ctx context.Context) (kit.Effect, error) {
+		page, err := e.Service.Queues(ctx, admin.QueueFilter{Paging: admin.Paging{Limit: kit.PageSize}, Sort: store.ByOldest})
+		if named := slices.DeleteFunc(page.Items, func(q admin.Queue) bool { return !isNamed(q) }); len(named) == 1 {
+			items := itemsSpec(hostName(named[0].Target), named[0].Target, admin.Host{})
+			items.Columns[slices.IndexFunc(items.Columns, func(c widget.Column) bool { return c.Title == "EXPIRES" })].Drop = 0
+			items.Actions = append(items.Actions, asks[admin.Item](keyAcknowledge, acknowledge))
+			return kit.Effect{Open: kit.NewList(items, ""), Named: true, Hint: hint}, err
+		}
+		queues := queuesSpec(store.ByOldest)
+		queues.Title, queues.Caption, queues.Views = "Expiring", "queues by oldest item; ! marks those in the notice", nil
+		queues.Row = func(e kit.Env, q admin.Queue) widget.Row {
+			return widget.Row{Alarm: isNamed(q), Cells: queueRow(e, q).Cells}
+		}
+		queues.Actions = append(queues.Actions, asks[admin.Queue](keyAcknowledge, acknowledge))
+		return kit.Effect{Open: kit.NewList(queues, ""), Named: true, Hint: hint}, err
+	})
+}
+
+const conditionEnded = "this is no longer active; ! lists what is"
+
+// openActive opens the next step of the active condition that a past record is about. If several
+// match, it lists them.
+func openActive(e kit.Env, matches func(admin.Condition) bool) kit.Effect {
+	active := slices.DeleteFunc(slices.Clone(e.Status.Conditions), func(c admin.Condition) bool { return !matches(c) })
+	switch len(active) {
+	case 0:
+		return kit.Effect{Hint: conditionEnded}
+	case 1:
+		return openSubject(e, active[0])
+	}
+	return kit.Effect{Jump: "conditions"}
+}
+
+// eventTargets has the command line for each kind of alert that reports an event, not a condition.
+var eventTargets = map[string]string{
+	"authority-changed": "config authority",
+	"crashed":           "log kind:crash",
+	"deny-list":         "deny",
+	"epoch-rotated":     "log",
+	"item-damaged":      "quarantine kind:held",
+	"key-mismatch":      "config key",
+	"restored":          "log kind:restore",
+}
+
+// alertNextStep opens what an alert is about.
+func alertNextStep() kit.Action[admin.Delivery] {
+	return kit.Action[admin.Delivery]{Key: keyNextStep,
+		Applies: func(d admin.Delivery) bool { return d.Kind != delivery.KindTest && d.Kind != delivery.KindResolved },
+		Run: func(e kit.Env, d admin.Delivery) kit.Effect {
+			if line, isEvent := eventTargets[d.Kind]; isEvent {
+				return kit.Effect{Jump: line}
+			}
+			return openActive(e, d.IsAbout)
+		}}
+}
