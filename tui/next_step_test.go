@@ -73,14 +73,17 @@ func TestEveryConditionHasATargetOrANextStep(t *testing.T) {
 		default:
 			routes = append(routes, "! d n")
 		}
+		if strings.Contains(d.next, "conditions acknowledge") {
+			s.press("!", "a").sees("Acknowledge " + id + "?").press("esc")
+		}
+		if testing.Short() && id != "maintenance" {
+			continue
+		}
 		if d.alertKind != "none" {
 			routes = append(routes, "4 n", "4 enter n", "4 e n")
 		}
 		for _, keys := range routes {
 			testkit.Equal(t, "the screen of "+id+" after "+keys, s.press("1").press(strings.Fields(keys)...).title(), opened)
-		}
-		if strings.Contains(d.next, "conditions acknowledge") {
-			s.press("!", "a").sees("Acknowledge " + id + "?")
 		}
 	}
 }
