@@ -29,7 +29,7 @@ var servesOrHolds = regexp.MustCompile(`\nrelay key |cannot start`)
 //
 //test:smoke
 func TestLostVolumeEndToEnd(t *testing.T) {
-	r := newBucketRelay(t)
+	r := newBucketRelay(t, "MBX_BACKUP_WAITING_MAIL=off") // so that the sender must resend the newer mail
 	r.serve()
 	home, work, stolen := newHome(t, "home"), newHome(t, "work"), newHome(t, "stolen")
 	pairHomes(t, home, work)
@@ -121,7 +121,7 @@ func TestLostVolumeBeforeTheFirstBackup(t *testing.T) {
 }
 
 func TestRestoreFallsBackPastDamagedBackups(t *testing.T) {
-	r := newBucketRelay(t)
+	r := newBucketRelay(t, "MBX_BACKUP_WAITING_MAIL=off") // so that the mail shows which backup was restored
 	r.serveHosts()
 	var keys []string
 	for range 4 {
