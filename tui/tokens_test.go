@@ -1,8 +1,8 @@
 package tui
 
 import (
-	"strings"
 	"testing"
+	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -38,13 +38,10 @@ func TestStolenTokenIsRevokedWithItsDescendants(t *testing.T) {
 		{Action: admin.Action{Actor: "token:laptop tcp:192.0.2.7 cli:root"}, Name: "helper"},
 	} {
 		testkit.Must(r.local.CreateToken(t.Context(), a))
+		r.advance(time.Second)
 	}
 	s := newDriver(t, r.local, func(o *Options) { o.Actor = "token:helper tcp:192.0.2.7 tui:root" }).command("tokens")
-	s.press("down")
-	if !strings.Contains(s.view(), "▸  laptop") { // both have the same time
-		s.press("up")
-	}
-	s.press("X").inOrder("Revoke stolen token laptop", "This ends the token that you are using", "This also revokes", "helper").fits()
-	s.press("enter").types("laptop").press("enter").sees("Also revoked", "helper")
+	s.press("down", "X").inOrder("Revoke stolen token laptop", "This ends the token that you are using", "This also revokes", "helper").fits()
+	s.types("laptop").press("enter").sees("Also revoked", "helper")
 	s.press("esc").lacks("active")
 }

@@ -21,7 +21,7 @@ var hyphenated = regexp.MustCompile(`^[a-z]+(-[a-z]+)+$`)
 
 // otherWords have that form, but are not the IDs of conditions.
 var otherWords = []string{"condition-begin", "off-site", "pre-upgrade", "read-only", "set-up",
-	"authority-changed", "deny-list", "epoch-rotated", "item-damaged", "key-mismatch"} // alerts about events
+	"authority-changed", "deny-list", "epoch-rotated", "item-damaged", "key-mismatch", "token-created"} // alerts about events
 
 // The TUI and package describe name conditions by ID, and a wrong ID would never match.
 func TestNamedConditionsAreDeclared(t *testing.T) {

@@ -182,6 +182,7 @@ var eventTargets = map[string]string{
 	"item-damaged":      "quarantine kind:held",
 	"key-mismatch":      "config key",
 	"restored":          "log kind:restore",
+	"token-created":     "tokens",
 }
 
 // alertNextStep opens what an alert is about.
