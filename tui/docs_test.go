@@ -64,10 +64,10 @@ does on its alarm. Expiring mail opens its queue, and a damaged store opens the 
 
 ## Refreshes and traffic
 
-Each refresh reads the status, with its alarms, and the rows near those on screen or marked. Other rows are
+Each refresh reads the status, with its alarms, and the whole of a short list. In a list of over 100 rows, it reads those near the ones on screen or marked. Others are
 read when you scroll to them or mark them, so the count of a long list can lag. 'r' rereads every loaded row.
 
-A screen whose refresh takes more than 14 KB, such as a long sorted list, is refreshed less often, and the
+Over TCP, a screen whose refresh takes more than 14 KB, such as a long sorted list, is refreshed less often, and the
 header shows its age. Alarms, 'r' and the refresh after a change never wait.
 See the [measured traffic](benchmarks.md#an-idle-tui).
 

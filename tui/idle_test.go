@@ -220,7 +220,9 @@ func TestRowsAreFreshWhenTheyScrollIntoView(t *testing.T) {
 	s.press("g").sees("host-00001-new").lacks("host-00002")
 
 	f.remove("host-01498")
-	s.press("p", "G").sees("host-01498").press("p").idle(DefaultRefresh).lacks("host-01498")
+	s.press("p", "G").lacks("host-01498")
+	f.remove("host-00003")
+	s.press("g").sees("host-00003").press("p").idle(DefaultRefresh).lacks("host-00003")
 }
 
 func TestMarksIncludeRowsThatChangedOutOfView(t *testing.T) {
@@ -257,5 +259,19 @@ func TestPreviewedListRefreshesOnlyItsFirstRows(t *testing.T) {
 	*f.requested = 0
 	if s.idle(DefaultRefresh); *f.requested == 0 || *f.requested > kit.PageSize/2 {
 		t.Errorf("got a request for %d items; want about a window's", *f.requested)
+	}
+}
+
+func TestEndOfAListIncludesRowsThatArrivedOutOfView(t *testing.T) {
+	t.Parallel()
+	for _, hosts := range []int{25, 60, 100, 250} {
+		for key, want := range map[string]string{"G": "▸  later-39", "A": fmt.Sprint(hosts+40, " marked")} {
+			f := newKeyedHosts(hosts)
+			s := newDriver(t, f).press("3", "G", "g")
+			for i := range 40 {
+				f.add(fmt.Sprintf("later-%02d", i))
+			}
+			s.idle(3 * DefaultRefresh).press(key).sees(want)
+		}
 	}
 }

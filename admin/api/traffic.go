@@ -7,8 +7,8 @@ import (
 
 var traffic atomic.Int64
 
-// Traffic returns how many bytes the Clients of this process have sent and received so far,
-// including HTTP headers and TLS.
+// Traffic returns how many bytes the remote Clients of this process have sent and received so far,
+// including HTTP headers and TLS. The admin socket costs nothing, and does not count.
 func Traffic() int64 { return traffic.Load() }
 
 // countTraffic wraps the result of a dial, so that Traffic includes the connection.

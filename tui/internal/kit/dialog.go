@@ -125,8 +125,7 @@ func (d Dialog) FocusOnReason() Dialog {
 // WithInitialFocus returns d as it opens. If only ConfirmWord has to be typed, the cursor starts
 // there. It never skips a reason for the y/n prompt, which a y in that reason would confirm.
 func (d Dialog) WithInitialFocus() Dialog {
-	needsReason := d.Reason.Required && d.Reason.Default == ""
-	if d.ConfirmWord != "" && d.focus == len(d.Fields) && !needsReason {
+	if d.ConfirmWord != "" && d.focus == len(d.Fields) && !d.Reason.Required {
 		d.focus = len(d.prompts())
 	}
 	return d

@@ -84,7 +84,8 @@ func TestCursorIsWhereThePromptAsks(t *testing.T) {
 		{Dialog{ConfirmWord: "studio", Reason: OptionalReason}, "confirm: ▏"},
 		{Dialog{ConfirmWord: "studio", Reason: RequiredReason}, "reason: ▏"},
 		{Dialog{ConfirmWord: "studio", Reason: OptionalReason, Fields: fields}, "until: 24h▏"},
-		{Dialog{ConfirmWord: "studio", Reason: usualReason, Fields: fields}.FocusOnReason(), "confirm: ▏"},
+		{Dialog{ConfirmWord: "studio", Reason: usualReason, Fields: fields}.FocusOnReason(), "reason: ▏"},
+		{Dialog{ConfirmWord: "studio", Reason: OptionalReason, Fields: fields}.FocusOnReason(), "confirm: ▏"},
 	} {
 		d, e := tt.dialog.WithInitialFocus(), Env{Width: 80, Height: 20}
 		if view := d.View(e); !strings.Contains(view, tt.want) {

@@ -12,13 +12,16 @@ func (m List[T]) visible(e Env) span {
 }
 
 // focus returns the rows to refresh: the visible ones, and a quarter as many on each side.
-// It extends to the marked rows, because actions depend on their state.
+// It extends to the marked rows, because actions depend on their state. A short list is reread whole.
 func (m List[T]) focus(e Env) (near focus) {
 	if m.spec.Version != nil {
 		return focus{span: span{0, PageSize}}
 	}
 	visible, margin := m.visible(e), m.pageRows(e)/4+1
 	near.span = span{max(0, visible.first-margin), visible.end + margin}
+	if m.list.isShort() {
+		near.span = span{0, PageSize + 1} // also the rows that were added at its end
+	}
 	if e.Role == Interactive {
 		near.selected = m.list.table.Selected
 	}

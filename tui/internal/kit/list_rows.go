@@ -61,6 +61,7 @@ type endAction int
 const (
 	noEndAction endAction = iota
 	selectLast
+	selectLastAgain // once the last rows have been reread
 	markAll
 	markRange // needs only the rows of the range
 )
@@ -94,14 +95,17 @@ func (l listRows[T]) reachEnd() (_ listRows[T], effect Effect) {
 		l = l.clearMarks().addMarks(0, len(l.rows))
 	case len(l.rows) > 0:
 		l.table.Selected = l.table.Rows[len(l.rows)-1].ID
-		if l.order == nil && len(l.rows) > PageSize { // a refresh finds the cursor of the last rows now, not while idle
-			l.pager = l.outdate()
-		}
 	}
 	if l.table.HasMore {
 		effect.Err = fmt.Errorf("stopped at the limit of %s rows: filter with / to reach the rest", display.Count(MaxRows))
 	}
-	l.atEnd = noEndAction
+	switch {
+	case l.atEnd == selectLast && l.order == nil && !l.isShort():
+		// The list may have grown since its end was read. The refresh also finds the cursor of the last rows.
+		l.pager, l.atEnd, effect.Reload = l.outdate(), selectLastAgain, true
+	case l.atEnd != selectLastAgain || l.fresh.containsRow(len(l.rows)-1):
+		l.atEnd = noEndAction
+	}
 	return l, effect
 }
 

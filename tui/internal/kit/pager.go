@@ -131,6 +131,9 @@ func (p pager[T]) stopSearch() (pager[T], bool) {
 // needsMore reports whether another page should be fetched to reach the wanted row count.
 func (p pager[T]) needsMore() bool { return !p.stopped && p.next != "" && len(p.rows) < p.wanted }
 
+// isShort reports whether the whole list fits in one page.
+func (p pager[T]) isShort() bool { return p.next == "" && len(p.rows) <= PageSize }
+
 // isComplete reports whether the wanted rows are loaded, so that the next load is a refresh.
 func (p pager[T]) isComplete() bool {
 	return p.loaded && !p.needsMore() && !p.refreshing && p.scan.Next == ""
