@@ -60,7 +60,7 @@ func At(dir string) *Client {
 			MaxResponseHeaderBytes: outbound.MaxHeaderBytes,
 			// Dial for every call, because a restarted relay may use a different socket.
 			DisableKeepAlives: true,
-			DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return countTraffic(dialSocket(ctx, dir)) },
+			DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return dialSocket(ctx, dir) },
 		},
 	}}
 }
@@ -138,7 +138,11 @@ func readResponse(resp *http.Response) ([]byte, error) {
 	if resp.StatusCode != http.StatusOK {
 		return io.ReadAll(io.LimitReader(resp.Body, maxSmallResponse))
 	}
-	return io.ReadAll(io.LimitReader(resp.Body, maxResponse+1))
+	body, err := decompressUnlabelled(resp.Body)
+	if err != nil {
+		return nil, err
+	}
+	return io.ReadAll(io.LimitReader(body, maxResponse+1))
 }
 
 // sendRequest is sendStream for a body in memory.
@@ -212,7 +216,7 @@ func (c *Client) responseError(resp *http.Response, body []byte) error {
 	}
 	if resp.StatusCode == http.StatusNotFound && failure.Code == "" {
 		if warning := URLWarning(c.base); warning != "" {
-			return fmt.Errorf("%s; in that case, %w", warning, errUnknownRoute)
+			return fmt.Errorf("%s; if the URL is right, %w", warning, errUnknownRoute)
 		}
 		return errUnknownRoute
 	}

@@ -1,8 +1,10 @@
 package api
 
 import (
+	"bufio"
 	"bytes"
 	"compress/gzip"
+	"io"
 	"net/http"
 	"strconv"
 	"strings"
@@ -40,6 +42,21 @@ func compress(doc []byte) []byte {
 	_, _ = z.Write(doc) // a bytes.Buffer never fails
 	_ = z.Close()
 	return out.Bytes()
+}
+
+// decompressUnlabelled decompresses a result whose Content-Encoding a proxy has dropped. No JSON
+// begins as gzip does.
+func decompressUnlabelled(body io.Reader) (io.Reader, error) {
+	const gzipStart = "\x1f\x8b"
+	r := bufio.NewReader(body)
+	start, err := r.Peek(len(gzipStart))
+	if string(start) == gzipStart {
+		return gzip.NewReader(r)
+	}
+	if err == io.EOF {
+		err = nil
+	}
+	return r, err
 }
 
 // acceptsGzip reports whether Accept-Encoding allows gzip, by name or else as "*".

@@ -140,6 +140,16 @@ func TestResponseLimitAppliesAfterDecompression(t *testing.T) {
 	}
 }
 
+func TestResultOutlastsAProxyThatDropsItsEncoding(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = w.Write(compress([]byte(`{"items":[{"name":"owner"}]}`)))
+	}))
+	defer server.Close()
+	page := testkit.Must(remote(t, server.URL, fullToken).Tokens(t.Context(), admin.Paging{Limit: 1}))
+	testkit.Equal(t, "the token", page.Items[0].Name, "owner")
+}
+
 // This test is not parallel, because Traffic counts for the whole process.
 func TestTrafficCountsBytesOnTheWire(t *testing.T) {
 	body := compress([]byte("{" + strings.Repeat(" ", 100_000) + "}"))

@@ -22,7 +22,7 @@ func (c *Client) gatewayError(resp *http.Response, failure errorResponse) error 
 	}
 	switch resp.StatusCode {
 	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNetworkAuthenticationRequired:
-		return fmt.Errorf("a gateway at %s refused the request with %d %s before it reached the admin API: %s",
+		return fmt.Errorf("a gateway at %s refused the request with %d %s, or hid the admin API's refusal of the token: check the token or, if the gateway requires a sign-in, %s",
 			c.location, resp.StatusCode, http.StatusText(resp.StatusCode), gatewayAdvice)
 	case http.StatusMovedPermanently, http.StatusFound, http.StatusSeeOther, http.StatusTemporaryRedirect, http.StatusPermanentRedirect:
 		host := "another address"

@@ -29,7 +29,7 @@ func TestGatewayIsDescribed(t *testing.T) {
 		{"redirect on the same host", 303, "/secret", "", "303, a redirect to 127.0.0.1:"},
 		{"malformed redirect", 302, "https://login.example/%zz?secret", "", "302, a redirect to another address: "},
 		{"sign-in page", 200, "", page, "a gateway's sign-in page"},
-		{"401", 401, "", page, "refused the request with 401 Unauthorized before it reached the admin API"},
+		{"401", 401, "", page, "refused the request with 401 Unauthorized, or hid the admin API's refusal"},
 		{"403 in JSON", 403, "", `{"error":"see /secret","code":"forbidden"}`, "refused the request with 403 Forbidden"},
 		{"captive portal", 511, "", page, "refused the request with 511"},
 	} {
