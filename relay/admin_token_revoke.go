@@ -23,6 +23,7 @@ type RevokedToken struct {
 	// InvitesErr says why Invites may be incomplete. That fails only the revocation of a stolen token.
 	InvitesErr error
 	// Namesakes are the other tokens of its name from which an active token or an open invite descends.
+	// For a stolen token, they include its predecessor, whose hosts and changes may remain.
 	// They have their states from before.
 	Namesakes []AdminToken
 	// EndsCaller means that the action's actor has used a token that is now revoked.
@@ -200,7 +201,11 @@ func (v *tokenRevocation) describeRemaining(active []AdminToken, otherInvites []
 	for _, i := range otherInvites {
 		sources = append(sources, family.history.usedBy(i.Actor, i.CreatedAt)...)
 	}
-	result.Namesakes = selectTokens(family.history[result.Name], family.history.withAncestors(sources).has)
+	namesakes, matters := family.history[result.Name], family.history.withAncestors(sources)
+	if first := slices.IndexFunc(namesakes, family.members.has); v.stolen && first > 0 {
+		matters[namesakes[first-1].subject] = true
+	}
+	result.Namesakes = selectTokens(namesakes, matters.has)
 }
 
 // checkCreator refuses to give out access for an actor whose token has just been revoked. A request

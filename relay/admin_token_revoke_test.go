@@ -124,6 +124,8 @@ func TestTokensOfOneNameAreToldApart(t *testing.T) {
 	testkit.Equal(t, "namesakes", fmt.Sprint(len(got.Namesakes), " ", got.Namesakes[0].ID), "1 "+former.ID)
 
 	r.grant("laptop#3", "")
+	predecessors := r.revokeAccess("laptop", true, relay.Action{Actor: operator.Actor, Dry: true}).Namesakes
+	testkit.Equal(t, "namesakes, with the predecessor that left no token", len(predecessors), 2)
 	r.revokeAccess(former.ID, true, operator)
 	testkit.Equal(t, "working after a revocation by ID", r.workingTokens("cron", "laptop#3"), "laptop#3")
 }

@@ -28,12 +28,18 @@ func RevokedToken(r admin.TokenResult, name string) (lines []string) {
 	} else {
 		lines = slices.Concat(describeEnded(r), describeTheft(*r.Stolen))
 	}
-	for _, t := range r.Namesakes {
-		lines = append(lines, fmt.Sprintf("Another token of this name, created at %s, has given out access that still works. If that one was stolen, run: agentmbx relay admin tokens revoke %s --stolen",
-			display.Time(t.CreatedAt), t.ID))
-	}
+	lines = append(lines, Namesakes(r)...)
 	if r.Incomplete != "" {
 		lines = append(lines, "These lists may be incomplete, so repeat the command: "+r.Incomplete)
+	}
+	return lines
+}
+
+// Namesakes describes the other tokens that the operator may have meant by a revoked token's name.
+func Namesakes(r admin.TokenResult) (lines []string) {
+	for _, t := range r.Namesakes {
+		lines = append(lines, fmt.Sprintf("This does not cover what another token of this name did, which was created at %s. If that one was stolen, run: agentmbx relay admin tokens revoke %s --stolen",
+			display.Time(t.CreatedAt), t.ID))
 	}
 	return lines
 }

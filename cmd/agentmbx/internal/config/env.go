@@ -124,9 +124,13 @@ func bareName(name string) string {
 }
 
 // hasWordsOf reports whether known has every word of typed, as MBX_BACKUP_KEEP_DAILY has those of MBX_KEEP_DAILY.
+// A single word must be its first, because a name such as MBX_TOKEN may be another program's.
 func hasWordsOf(known, typed string) bool {
-	words := strings.Split(known, "_")
-	return !slices.ContainsFunc(strings.Split(bareName(typed), "_"), func(word string) bool { return !slices.Contains(words, word) })
+	words, wanted := strings.Split(known, "_"), strings.Split(bareName(typed), "_")
+	if len(wanted) == 1 {
+		return strings.HasPrefix(bareName(known), wanted[0]+"_")
+	}
+	return !slices.ContainsFunc(wanted, func(word string) bool { return !slices.Contains(words, word) })
 }
 
 // resembles reports whether two names differ only by RELAY_ and up to two adjacent

@@ -27,6 +27,8 @@ func TestMisspeltVariables(t *testing.T) {
 		{"MBX_RELAY_HEARTBEAT=hunter2", "MBX_HEARTBEAT_URL", true},
 		{"MBX_RELAY_BACKUP_URL=hunter2", "MBX_BACKUP_URL", true},
 		{"MBX_AUTHORITY=", "", false},
+		{"MBX_FROM=x", "", false},
+		{"MBX_NAME=x", "", false},
 		{"MBX_PORT=tcp://127.0.0.1:80", "", false},
 		{"MBX_SERVICE_HOST=127.0.0.1", "", false},
 		{"MBX_TEST_KEY=x", "", false},

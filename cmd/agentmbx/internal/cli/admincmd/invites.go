@@ -41,9 +41,9 @@ func listInvites(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.API, _ []string) (cmdutil.Pager, error) {
 		return cmdutil.List[relay.Invite]{
 			One: "invite", Many: "invites",
-			Heading: "ID\tSTATE\tUSES\tEXPIRES\tREASON\tCREATED BY",
+			Heading: "ID\tSTATE\tUSES\tEXPIRES\tCREATED BY\tREASON",
 			Cells: func(i relay.Invite) []string {
-				return []string{i.ID, i.State, fmt.Sprintf("%d/%d", i.Uses, i.MaxUses), cmdutil.TimeOrDash(i.ExpiresAt), cmp.Or(i.Reason, "-"), i.Actor}
+				return []string{i.ID, i.State, fmt.Sprintf("%d/%d", i.Uses, i.MaxUses), cmdutil.TimeOrDash(i.ExpiresAt), i.Actor, cmp.Or(i.Reason, "-")}
 			},
 			Page: func(p admin.Paging) (admin.Page[relay.Invite], error) { return svc.Invites(ctx, p) },
 		}, nil

@@ -55,6 +55,11 @@ func revokeToken(ctx context.Context, e cmdutil.Streams, svc admin.API, f *cmdut
 	}
 	what := fmt.Sprintf(" the token %s with %s access (last used: %s)", r.Name, r.Permission(), timeOrNever(r.LastUsedAt))
 	if r.Changed && !f.DryRun {
+		if !f.Yes { // the operator may be about to revoke the stolen token's replacement
+			for _, line := range describe.Namesakes(r) {
+				e.Advise(line)
+			}
+		}
 		if err := f.Confirm(e, "revoke"+what+describeRevokedWith(r)); err != nil {
 			return nil, err
 		}
