@@ -42,7 +42,7 @@ type CreateTokenAction struct {
 // RevokeTokenAction revokes a named admin token.
 type RevokeTokenAction struct {
 	Action
-	Name string `json:"name"` // or the ID of one token, if none has that name
+	Name string `json:"name"` // or the ID of one token
 	// Stolen also revokes the token's descendants and their open invites, and lists what they have done.
 	Stolen bool `json:"stolen,omitempty"`
 	DryRun bool `json:"dry_run,omitempty"`

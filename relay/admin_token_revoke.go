@@ -58,8 +58,8 @@ func (r *Relay) RevokeAdminToken(ctx context.Context, name string, act Action) (
 }
 
 // RevokeTokenAccess is like [Relay.RevokeAdminToken], and also finds the access that the token has
-// given out. If the token was stolen, the same transaction revokes that access. If no token has the
-// name, it may be the ID of one.
+// given out. If the token was stolen, the same transaction revokes that access. name may also be
+// the ID of one token.
 func (r *Relay) RevokeTokenAccess(ctx context.Context, name string, stolen bool, act Action) (result RevokedToken, err error) {
 	err = r.runAdminAction(ctx, "token-revoke", act, func(tx *txn, entry *actionEntry) (bool, error) {
 		v := tokenRevocation{tx: tx, stolen: stolen, mark: store.TokenRevocation{Actor: act.Actor, At: entry.at}}
@@ -91,9 +91,10 @@ func (v *tokenRevocation) run(name string) error {
 		return err
 	}
 	history := newTokenHistory(list)
-	named := history[name]
+	// An ID comes first, because a thief can name a token after one, but cannot choose one.
+	named := selectTokens(list, func(t AdminToken) bool { return t.ID == name })
 	if len(named) == 0 {
-		named = selectTokens(list, func(t AdminToken) bool { return t.ID == name })
+		named = history[name]
 	}
 	if len(named) == 0 { // name is not quoted, because it may be the token itself
 		return fmt.Errorf("token %w: give a name from agentmbx relay admin tokens", store.ErrNotFound)

@@ -173,6 +173,15 @@ func TestThiefCannotHideADescendant(t *testing.T) {
 	}
 }
 
+func TestNameCannotHideAnID(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	stolen := r.grant("laptop", "")
+	r.grant(stolen.ID, "laptop")
+	r.revokeAccess(stolen.ID, true, operator)
+	testkit.Equal(t, "working", r.workingTokens("laptop", stolen.ID), "")
+}
+
 func TestDescendantFromBeforeAClockWasCorrected(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
