@@ -119,6 +119,31 @@ func (s *failingSource) Copy(ctx context.Context, path string, o sqlite.CopyOpti
 	return s.Store.Copy(ctx, path, o)
 }
 
+// checkedSource counts the checks of a store whose copies fail.
+type checkedSource struct {
+	*sqlite.Store
+	err    error
+	checks int
+}
+
+func (s *checkedSource) Copy(context.Context, string, sqlite.CopyOptions) error { return s.err }
+
+func (s *checkedSource) Check(context.Context) error {
+	s.checks++
+	return nil
+}
+
+// Damage may first show while the copy is written, and must then raise the store's own alarm.
+func TestDamagedCopyHasTheStoreChecked(t *testing.T) {
+	t.Parallel()
+	for err, want := range map[error]int{sqlite.ErrDamaged: 1, errors.New("the disk failed"): 0} {
+		source := &checkedSource{err: err}
+		r := newRig(t, withoutSchedules, func(o *admin.Options) { source.Store, o.Store = o.Store.(*sqlite.Store), source })
+		testkit.Equal(t, "the backup", r.RunJob(admin.JobBackup, nil).Outcome, store.OutcomeFailed)
+		testkit.Equal(t, "checks after "+err.Error(), source.checks, want)
+	}
+}
+
 func TestRefusedRequestIsNoFailedRun(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(*admin.Options){"a folder": func(*admin.Options) {}, "a bucket": admintest.StartBucket(t).Use} {

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
 // BackupArgs are the arguments of a backup. Package admin documents them.
@@ -181,10 +182,11 @@ func (m *Manager) quarantineDamaged(ctx context.Context) {
 	}
 }
 
-// checkAfterBadCopy checks the store itself if err says that a copy of it failed
+// checkAfterBadCopy checks the store itself if err says that a copy of it was damaged or failed
 // verification. That finds damage in pages that no request has read yet.
 func (m *Manager) checkAfterBadCopy(ctx context.Context, err error) {
-	if st, ok := m.Source.(store.Store); ok && errors.Is(err, backup.ErrBad) && !m.Relay.Damaged() {
+	isBad := errors.Is(err, backup.ErrBad) || sqlite.Damaged(err)
+	if st, ok := m.Source.(store.Store); ok && isBad && !m.Relay.Damaged() {
 		_ = st.Check(ctx) // the store records and logs what it finds
 	}
 }
