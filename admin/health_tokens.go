@@ -20,8 +20,8 @@ func isShortLived(t relay.TokenGrant) bool {
 	return !t.ExpiresAt.IsZero() && t.ExpiresAt.Sub(t.CreatedAt) <= tokenWarning
 }
 
-// checkTokens finds the admin tokens that expire soon or have just expired, and that somebody will
-// miss. Those are the ones in use, and the last with full access, which may wait for an incident.
+// checkTokens finds the admin tokens that expire soon or have just expired. It reports those that
+// are in use, and the last with full access, which may be unused until an incident.
 func (s *survey) checkTokens(r store.Reader) error {
 	if !s.thorough {
 		return nil
@@ -74,7 +74,7 @@ func describeExpiring(t relay.AdminToken, why string) health.Condition {
 	c := health.TokenExpiring.When(fmt.Sprintf("the admin token %s %s, and %s at %s; run: agentmbx relay admin tokens create NEW_NAME%s --out NEW_FILE; "+
 		"move that file over the old token's, and then run: agentmbx relay admin tokens revoke %[1]s", t.Name, why, verb, display.Time(t.ExpiresAt), flag))
 	c.Subject = t.Name
-	// The notice of a short-lived token begins with its first use, so an alert would be no news.
+	// The notice of a short-lived token begins with its first use, so it needs no alert.
 	c.NoAlert = isShortLived(t.TokenGrant)
 	return c
 }

@@ -179,7 +179,7 @@ func (m app) handleMsg(msg tea.Msg) (app, tea.Cmd) {
 	case tickMsg:
 		return m.handleTick(msg)
 	case tea.KeyMsg:
-		return m.finishMeasuring().handleKeyBurst(msg) // what a key loads is no part of a refresh
+		return m.finishMeasuring().handleKeyBurst(msg) // a key's requests do not count towards a refresh
 	case reloadMsg:
 		return m.loadTab(m.current)
 	case loadMsg:

@@ -41,7 +41,7 @@ func CheckURL(rawURL string) error {
 	return nil
 }
 
-// URLWarning returns a warning if a valid URL is probably wrong, or else "". It is no error, because
+// URLWarning returns a warning if a valid URL is probably wrong, or else "". It is not an error, because
 // a proxy may serve the admin API under any path.
 func URLWarning(rawURL string) string {
 	u, err := url.Parse(rawURL)

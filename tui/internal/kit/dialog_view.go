@@ -82,7 +82,8 @@ func (d Dialog) layout(e Env) (text, form []string, height int) {
 	return text, form, max(0, h-len(form))
 }
 
-// fieldsFirst replaces the request to confirm while the cursor is in a field, which would get the answer.
+// fieldsFirst replaces the request to confirm while the cursor is in a field, so that the
+// operator does not type the confirmation there.
 const fieldsFirst = "Press enter after each field, then confirm."
 
 // formLines returns the input lines and the confirmation, and the index of the focused line.

@@ -15,7 +15,10 @@ import (
 type span struct{ first, end int }
 
 func (s span) contains(other span) bool {
-	return other.first >= other.end || s.containsRow(other.first) && s.containsRow(other.end-1)
+	if other.first >= other.end { // it is empty
+		return true
+	}
+	return s.containsRow(other.first) && s.containsRow(other.end-1)
 }
 
 func (s span) containsRow(at int) bool { return s.first <= at && at < s.end }

@@ -9,7 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
-// tokenInvite is an invite that was created with an admin token. Only the stranger presents it.
+// tokenInvite is an invite that was created with an admin token. Only scenario.stranger tries to use it.
 type tokenInvite struct {
 	*modelInvite
 	creator *modelToken
