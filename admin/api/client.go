@@ -167,6 +167,7 @@ func (c *Client) sendStream(ctx context.Context, method, path string, body io.Re
 	if c.token != "" {
 		req.Header.Set("Authorization", "Bearer "+c.token)
 	}
+	req.Header.Set(headerGzip, "1")
 	client := c.http
 	client.Transport = redirectHostOnly{client.Transport}
 	resp, err := client.Do(req)

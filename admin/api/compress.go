@@ -24,12 +24,21 @@ var (
 func (h *handler) writeCompressible(w http.ResponseWriter, r *http.Request, v any) {
 	status, doc := encodeResponse(http.StatusOK, v)
 	w.Header().Set("Vary", "Accept-Encoding")
-	if len(doc) >= minCompressed && acceptsGzip(r.Header) {
+	if len(doc) >= minCompressed && acceptsGzip(r.Header) && !mayBeOlderClient(r) {
 		w.Header().Set("Content-Encoding", "gzip")
 		doc = compress(doc)
 	}
 	h.setResponseDeadline(w)
 	writeDocument(w, status, doc)
+}
+
+// headerGzip marks a Client that decompresses a result even if a proxy has dropped its Content-Encoding.
+const headerGzip = "Agentmbx-Gzip"
+
+// mayBeOlderClient reports whether r may come from a Client before 0.12.0. net/http makes those
+// accept gzip, but they would fail behind such a proxy.
+func mayBeOlderClient(r *http.Request) bool {
+	return strings.HasPrefix(r.UserAgent(), "Go-http-client/") && r.Header.Get(headerGzip) == ""
 }
 
 func compress(doc []byte) []byte {

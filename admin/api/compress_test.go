@@ -23,7 +23,7 @@ import (
 func exchange(t *testing.T, method, url, body string, acceptEncoding ...string) (http.Header, []byte) {
 	t.Helper()
 	req := testkit.Must(http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body)))
-	req.Header = http.Header{"Authorization": {"Bearer " + fullToken}, "Accept-Encoding": acceptEncoding}
+	req.Header = http.Header{"Authorization": {"Bearer " + fullToken}, "Accept-Encoding": acceptEncoding, "User-Agent": {"curl/8"}}
 	client := http.Client{Transport: &http.Transport{DisableCompression: true, DisableKeepAlives: true}}
 	resp := testkit.Must(client.Do(req))
 	defer resp.Body.Close()
@@ -50,6 +50,19 @@ func TestCompressionIsNegotiated(t *testing.T) {
 		if !bytes.Equal(body, plain) {
 			t.Errorf("%q: got %s; want %s", accept, body, plain)
 		}
+	}
+}
+
+func TestOlderClientGetsNoCompression(t *testing.T) {
+	t.Parallel()
+	_, address := startListener(t, nil)
+	for mark, want := range map[string]bool{"": false, "1": true} {
+		req := testkit.Must(http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+address+status.path, nil))
+		req.Header, req.Close = http.Header{"Authorization": {"Bearer " + fullToken}, headerGzip: {mark}}, true
+		resp := testkit.Must(http.DefaultClient.Do(req))
+		testkit.NoError(t, resp.Body.Close())
+		testkit.Equal(t, "status", resp.StatusCode, http.StatusOK)
+		testkit.Equal(t, "compressed with the mark "+mark, resp.Uncompressed, want)
 	}
 }
 
