@@ -52,7 +52,7 @@ const (
 // may lack denials.
 func (r *Relay) checkNotDenied(v store.Reader, key wire.PublicKey, clientID string, kind Kind) error {
 	errPinned := r.checkPinnedStore(v)
-	errMerged := r.checkMerged(v)
+	errMerged := r.gate.checkOpen(v)
 	errDenied := checkNotDeniedAt(v, key, clientID, kind, r.now())
 	return cmp.Or(errPinned, errMerged, errDenied)
 }

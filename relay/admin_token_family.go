@@ -9,6 +9,7 @@ import (
 // A token, an invite and a log entry record only the name of the token that made them. Names are
 // reused, so this file uses their times to find out which token that was.
 
+// tokenActor starts the actor of an action that used a token. It is a stored format.
 const tokenActor = "token:"
 
 // tokenNameOf returns the name of the token that an actor has used. See [TokenGrant.ActorPrefix].

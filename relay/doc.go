@@ -23,6 +23,9 @@
 //	relay_      the relay's own key, URL and public description
 //	replica     sharing a store
 //
+// A subject's state in memory has a type of its own, which [Relay] lists. Other files call that
+// type's methods, and do not use its fields.
+//
 // # A host's states
 //
 // A key is in one state, which follows from its enrolment and its policies. The kinds of policy

@@ -117,7 +117,7 @@ func (r *Relay) LegacyInfo(ctx context.Context, caller Caller) (Info, error) {
 			in.Limits.MaxBatch = min(in.Limits.MaxBatch, batch)
 		}
 		// A hosted relay has no 0.5.x hosts, because they cannot present a token.
-		if err == nil && !r.hasSessions() && s.shouldAskForList(in.Epoch, now) {
+		if err == nil && !r.admission.hasSessions() && s.shouldAskForList(in.Epoch, now) {
 			_, ask, err = v.SenderCount(caller.Key)
 		}
 		return err

@@ -104,7 +104,7 @@ func (r *Relay) changeSlots(ctx context.Context, caller Caller, owner wire.Publi
 	if err := r.view(ctx, apply); err != nil || slices.Equal(stored, slots) {
 		return err
 	}
-	if !r.allowHost(caller) {
+	if !r.rates.allowHost(caller) {
 		return errHostRate
 	}
 	return r.updateAs(ctx, caller, func(tx *txn) error {

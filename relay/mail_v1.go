@@ -31,7 +31,7 @@ func (r *Relay) PushV1(ctx context.Context, from Caller, wires [][]byte) (V1Resu
 	if len(wires) > int(r.limits.Load().MaxBatch) {
 		return r.OverBatchV1(), nil
 	}
-	if allowed, err := r.allowPush(ctx, from); err != nil {
+	if allowed, err := r.rates.allowPush(ctx, r.store, from); err != nil {
 		return V1Result{}, err
 	} else if !allowed {
 		r.recordRateLimited(from, r.skimV1(wires))

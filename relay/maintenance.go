@@ -69,6 +69,6 @@ func (r *Relay) SetMaintenance(ctx context.Context, on bool, act Action) (m *Mai
 		m = &Maintenance{Since: entry.at, Actor: act.Actor, Reason: act.Reason}
 		return true, tx.setPolicy(staterow.PolicyMaintenance, "", m)
 	})
-	r.accepting.Store(false)
+	r.rates.recheckMaintenance()
 	return m, changed, err
 }

@@ -45,7 +45,8 @@ type watchedQueue struct {
 
 // fullQueues remembers which queues may be nearly full, so that a check need not read
 // them all. A push has already read the usage of its targets and reports it here.
-// Entries are hints: a check reads their usage from the store.
+// Entries are hints: a check reads their usage from the store. Pushes, admin actions, checks
+// and heartbeats use it, also inside transactions. mu guards every field but r and noted.
 type fullQueues struct {
 	r *Relay
 
@@ -59,6 +60,8 @@ type fullQueues struct {
 	scanned   scanInput   // at the last scan
 	lastHints []byte      // the stored hints that were last read
 }
+
+func newFullQueues(r *Relay) *fullQueues { return &fullQueues{r: r} }
 
 // findOrAdd finds or adds id. It evicts the entry that was noted longest ago, so a queue
 // that is rejecting mail is always watched. The caller holds f.mu.
@@ -130,7 +133,7 @@ func (r *Relay) FullQueues(v store.Reader) ([]QuotaUsage, error) {
 	if err := r.fullQueues.readHints(v); err != nil {
 		return nil, err
 	}
-	f, now, defaults := &r.fullQueues, r.now(), r.QuotaDefaults()
+	f, now, defaults := r.fullQueues, r.now(), r.QuotaDefaults()
 	f.mu.Lock()
 	ids := slices.Collect(maps.Keys(f.watched))
 	scan := now.Sub(f.scannedAt).Abs() >= scanEvery || f.defaults != defaults

@@ -3,7 +3,6 @@ package relay
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
@@ -40,14 +39,9 @@ func (r *Relay) update(ctx context.Context, fn func(tx *txn) error) error {
 		return err
 	})
 	if err == nil {
-		r.countEffects(effects)
+		r.counters.countEffects(effects)
 	}
-	if errors.Is(err, store.ErrFull) || slices.ContainsFunc(effects, func(e Effect) bool { return e.Kind == Accepted }) {
-		r.neededSpace.Store(true)
-	}
-	if gone := errors.Is(err, store.ErrGone); gone || err == nil {
-		r.storeLost.Store(gone)
-	}
+	r.health.recordUpdate(effects, err)
 	if err == nil || errors.Is(err, store.ErrUnknownOutcome) { // the commit may have succeeded
 		r.wakePolls(effects)
 		toWake.wakePolls(r.polls)
