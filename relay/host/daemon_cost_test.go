@@ -235,7 +235,7 @@ func TestIdleHostNoticesChanges(t *testing.T) {
 			limits := relay.DefaultLimits()
 			limits.MaxBatch = 7
 			p.relay.Relay.SetLimits(limits)
-			return func() bool { return p.alpha.relay.currentSession().limits.MaxBatch == 7 }
+			return func() bool { return p.alpha.relay.sessions.current().published.limits.MaxBatch == 7 }
 		}},
 		{"a new URL", 10 * time.Second, func(p idlePair) func() bool {
 			p.relay.announce("http://new.example")

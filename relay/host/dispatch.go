@@ -117,7 +117,7 @@ func (d *dispatcher) isIdle() bool {
 		d.idleUntil = time.Time{}
 		return false
 	}
-	s := d.relay.currentSession()
+	s := d.relay.sessions.current()
 	polled := s.usesLongPoll() && d.relay.isFresh(s)
 	return polled || d.lastURL == ""
 }
@@ -125,7 +125,7 @@ func (d *dispatcher) isIdle() bool {
 // idleWait returns how long an idle daemon sleeps. It wakes in time to renew a token.
 func (d *dispatcher) idleWait() time.Duration {
 	wait := hostdb.SessionCheckInterval / 2
-	if s := d.relay.currentSession(); s != nil && !s.renewAt.IsZero() {
+	if s := d.relay.sessions.current(); s != nil && !s.renewAt.IsZero() {
 		wait = min(wait, s.renewAt.Sub(d.now()))
 	}
 	return max(wait, d.checkInterval)

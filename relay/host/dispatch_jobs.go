@@ -43,7 +43,7 @@ func (d *dispatcher) startPass(ctx context.Context) error {
 	if now := time.Now(); now.After(d.nextUpkeep) {
 		d.upkeepSince, d.nextUpkeep = d.now().UnixMilli(), now.Add(tickInterval/2)
 	}
-	s := d.relay.currentSession()
+	s := d.relay.sessions.current()
 	polled := d.longPoll && s.usesLongPoll()
 	if polled && b.isEmpty() && d.relay.isFresh(s) {
 		d.nextPass = time.Now().Add(d.checkInterval)
@@ -197,7 +197,7 @@ func (d *dispatcher) startUpkeep(ctx context.Context) {
 	d.upkeepSince, d.cancelPass = 0, func() {}
 	d.startJob(ctx, batch{}, func() (report Report, err error) {
 		report.Retried, err = d.retryQuarantine(ctx)
-		if d.relay.currentSession() == nil { // no more notices are coming for now
+		if d.relay.sessions.current() == nil { // no more notices are coming for now
 			err = errors.Join(err, d.reportDiscards(ctx))
 		}
 		err = errors.Join(err, d.catchUpOnRemovals(ctx))

@@ -110,7 +110,7 @@ func TestTickDoesNotWaitForTheLongPoll(t *testing.T) {
 	go func() {
 		defer close(ended)
 		var report RelayReport
-		_, _ = alpha.relay.currentSession().receiveMail(ctx, 25*time.Second, &report)
+		_, _ = alpha.relay.sessions.current().receiveMail(ctx, 25*time.Second, &report)
 	}()
 	poll.waitFor(t, 1)
 	alpha.send(beta, "hello")

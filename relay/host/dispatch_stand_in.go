@@ -51,7 +51,7 @@ func (s *standIn) runRound(ctx context.Context) error {
 	h := s.host
 	if s.rounds == 0 { // new mail waits behind earlier mail, whose backoff may be from a run long ago
 		h.addIndexes(ctx)
-		h.relay.waitForToken.Store(true)
+		h.relay.tokens.waitLonger()
 		if err := h.db.Write(ctx, hostdb.RetryAllFaults); err != nil {
 			return err
 		}

@@ -38,7 +38,7 @@ func (h *Host) Once(ctx context.Context) (total Report, err error) {
 	defer lock.Unlock()
 	defer h.describeDaemon(nil)()
 	h.addIndexes(ctx)
-	h.relay.waitForToken.Store(true)
+	h.relay.tokens.waitLonger()
 	idle := 0
 	for range 1000 {
 		url := h.relayURL()

@@ -16,8 +16,9 @@
 //
 // Host runs the transactions on mail, peers and receipts. relayTransport and
 // lanTransport move that mail, and a session holds the protocol state of one contact
-// with the relay. Package internal/hostdb stores the data, internal/hostdir holds the
-// configuration and keys, and internal/doctor diagnoses a home.
+// with the relay. Each subject with state in memory has a type of its own, which
+// relayTransport or session lists. Package internal/hostdb stores the data,
+// internal/hostdir holds the configuration and keys, and internal/doctor diagnoses a home.
 //
 // # Sending
 //

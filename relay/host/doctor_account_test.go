@@ -36,7 +36,7 @@ var accountStates = []struct {
 	{"session-over", func(w *hosted, alpha *member) { alpha.tick(); w.clock.Advance(20 * time.Minute) }},
 	{"session-over-at-the-relay", func(w *hosted, alpha *member) {
 		alpha.tick()
-		s := alpha.relay.currentSession()
+		s := alpha.relay.sessions.current()
 		w.clock.Advance(20 * time.Minute)
 		_, err := s.ackThrough(context.Background(), 0)
 		testkit.NoError(w.t, alpha.relay.recordState(context.Background(), s.url, hostdb.RelaySessionExpired, err.(*relayError)))
@@ -46,13 +46,13 @@ var accountStates = []struct {
 	{"token-command-fails", func(w *hosted, alpha *member) {
 		alpha.opts.TokenCommand = "echo secret >&2; exit 4"
 		alpha.reopen()
-		alpha.relay.waitForToken.Store(true)
+		alpha.relay.tokens.waitLonger()
 		alpha.tick()
 	}},
 	{"token-file-missing", func(w *hosted, alpha *member) {
 		alpha.opts.TokenFile = filepath.Join(alpha.opts.Home, "no-token")
 		alpha.reopen()
-		alpha.relay.waitForToken.Store(true)
+		alpha.relay.tokens.waitLonger()
 		alpha.tick()
 	}},
 	{"token-of-another-relay", func(w *hosted, alpha *member) {

@@ -53,7 +53,7 @@ func (w *hosted) member(name string) *member {
 	testkit.NoError(w.t, homefile.Write(filepath.Join(m.opts.Home, account.KeyFile), wire.FormatKeyFile(m.cloud)))
 	m.opts.TokenFile = filepath.Join(w.t.TempDir(), "token")
 	m.reopen()
-	m.relay.waitForToken.Store(true)
+	m.relay.tokens.waitLonger()
 	m.issueToken(nil)
 	return m
 }

@@ -61,18 +61,18 @@ func TestQuietTicksRenewTheSession(t *testing.T) {
 	w := newHosted(t)
 	alpha := w.member("alpha")
 	alpha.tick()
-	testkit.Equal(t, "fresh", alpha.relay.isFresh(alpha.relay.currentSession()), true)
+	testkit.Equal(t, "fresh", alpha.relay.isFresh(alpha.relay.sessions.current()), true)
 	alpha.issueToken(jwkstest.JSON{"exp": w.clock.Now().Add(20 * time.Second).Unix()})
 	w.clock.Advance(9*time.Minute + 50*time.Second)
 	alpha.issueToken(jwkstest.JSON{"exp": w.clock.Now().Add(25 * time.Second).Unix()})
 	alpha.tick() // this session lasts 25 s and is due for renewal after 20 s
 	w.clock.Advance(9 * time.Second)
-	testkit.Equal(t, "fresh before", alpha.relay.isFresh(alpha.relay.currentSession()), true)
+	testkit.Equal(t, "fresh before", alpha.relay.isFresh(alpha.relay.sessions.current()), true)
 	alpha.tick()
 	w.clock.Advance(9 * time.Second)
 	alpha.tick()
 	w.clock.Advance(2 * time.Second)
-	testkit.Equal(t, "fresh when it is time", alpha.relay.isFresh(alpha.relay.currentSession()), false)
+	testkit.Equal(t, "fresh when it is time", alpha.relay.isFresh(alpha.relay.sessions.current()), false)
 }
 
 // If the session expires during any request, no mail is lost or duplicated. The next pass
@@ -166,7 +166,7 @@ func TestSessionEndsWhileALongPollWaits(t *testing.T) {
 	beta.tick()
 	alpha.issueToken(jwkstest.JSON{"exp": ends.Unix()})
 	alpha.tick()
-	s := alpha.relay.currentSession()
+	s := alpha.relay.sessions.current()
 
 	w.clock.Advance(life - left)
 	began.Store(new(time.Now()))
@@ -231,7 +231,7 @@ func TestDeniedWhileInUse(t *testing.T) {
 	pair(alpha.testHost, beta.testHost, true)
 	alpha.tick()
 	beta.tick()
-	s := alpha.relay.currentSession()
+	s := alpha.relay.sessions.current()
 	deny(alpha)
 	var report RelayReport
 	_, err := s.receiveMail(context.Background(), 0, &report)

@@ -288,6 +288,6 @@ func TestClockSetBack(t *testing.T) {
 			testkit.Equal(t, "relay ok lately", h.relayRow().OKAt, w.clock.Now().UnixMilli())
 			testkit.Equal(t, "sealing key published lately", h.relayRow().AdAt, w.clock.Now().UnixMilli())
 		}
-		testkit.Equal(t, "session", alpha.relay.isFresh(alpha.relay.currentSession()), true)
+		testkit.Equal(t, "session", alpha.relay.isFresh(alpha.relay.sessions.current()), true)
 	})
 }

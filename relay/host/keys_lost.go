@@ -76,7 +76,7 @@ func (s *session) recordLostKey(t *tx, l hostdb.LostKey) error {
 	if slices.ContainsFunc(known, func(k hostdb.LostKey) bool { return k.Key == l.Key && k.Loss >= l.Loss }) {
 		return nil
 	}
-	l.RelayKey, l.Hosted, l.At = s.relayKey, s.issuer != "", t.Now
+	l.RelayKey, l.Hosted, l.At = s.relayKey, s.published.issuer != "", t.Now
 	if err := l.Save(t); err != nil {
 		return err
 	}
@@ -113,7 +113,7 @@ const maxOwnLookup = 50
 // that an older relay does not explain, and those that an older host has overlooked.
 func (s *session) lookUpOwnKeys(ctx context.Context) error {
 	keys, err := s.self.Keyring().PublicKeys()
-	if err != nil || len(keys) == 1 || !s.features.Rotations {
+	if err != nil || len(keys) == 1 || !s.published.features.Rotations {
 		return err
 	}
 	if s.hasChain { // every former key leads to the current one, which is live
@@ -150,7 +150,7 @@ func (s *session) lookUpOwnKeys(ctx context.Context) error {
 
 // dropDoubtfulLosses follows a lookup that has found no loss.
 func (s *session) dropDoubtfulLosses(ctx context.Context) error {
-	if strings.HasPrefix(s.version, "0.7.") { // it serves rotations, but reports no revocations
+	if strings.HasPrefix(s.published.version, "0.7.") { // it serves rotations, but reports no revocations
 		return nil
 	}
 	return s.updateLostKeys(ctx, func(t *tx, l hostdb.LostKey) error {

@@ -22,16 +22,16 @@ func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 	schedule := &s.transport.peers
 	digest, err := hostdb.ReadValue(ctx, s.db, hostdb.PeersDigest)
 	watched := watchedPeers{peers: s.enrolmentID() + " " + digest}
-	if err != nil || !s.features.Rotations || !schedule.startLookup(s.now(), watched.peers, force) {
+	if err != nil || !s.published.features.Rotations || !schedule.startLookup(s.now(), watched.peers, force) {
 		return err
 	}
 	lookUp := s.client.LookUpPeers
-	if !s.olderRelay && s.isDaemon.Load() {
+	if !s.published.olderRelay && s.isDaemon.Load() {
 		lookUp = s.client.WatchPeers
 	}
 	var tags []string
 	maxFormer := relayclient.MaxFormerKeys
-	if s.olderRelay {
+	if s.published.olderRelay {
 		maxFormer = relayclient.MaxRotationKeys
 	}
 	for page, tries := 0, 0; ; {
@@ -60,7 +60,7 @@ func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 			if cause := retry.CauseOf(err); cause.AsksForPause() {
 				schedule.postpone(s.now(), cause.After)
 			} else {
-				s.transport.doubts.Add(1)
+				s.transport.sessions.doubtInfo()
 			}
 			return ctx.Err()
 		}
@@ -86,7 +86,7 @@ func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 // seems to have a new key.
 func (rt *relayTransport) requestRotationLookup() {
 	rt.peers.requestLookup()
-	rt.markSessionStale()
+	rt.sessions.markStale()
 }
 
 // Rotate implements lan.Node. It applies signed key rotations from peers.

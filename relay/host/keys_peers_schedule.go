@@ -13,7 +13,8 @@ const (
 	watchedLookupInterval  = time.Hour // while the long poll reports every change
 )
 
-// peerSchedule decides when to look up the peers' keys. Safe for concurrent use.
+// peerSchedule decides when to look up the peers' keys. Passes and commands start lookups, the
+// long poll records its tags, and any goroutine may request a lookup. mu guards all its fields.
 type peerSchedule struct {
 	mu        sync.Mutex
 	lookedUp  time.Time     // on the host's clock

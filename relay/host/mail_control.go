@@ -78,7 +78,7 @@ func (s *session) pushControlBatches(ctx context.Context, mail []*controlMail) e
 		if m.relayError != "" {
 			continue
 		}
-		if size+it.jsonSize() > maxPushBytes || len(batch) >= s.limits.MaxBatch {
+		if size+it.jsonSize() > maxPushBytes || len(batch) >= s.published.limits.MaxBatch {
 			if err := ps.pushControlBatch(ctx, batch); err != nil {
 				return err
 			}

@@ -21,9 +21,7 @@ func (rt *relayTransport) receiptsThrough(t *tx) (int64, error) {
 	if url == "" || l.BehindSteps == maxBehindSteps {
 		return t.Now, err
 	}
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
-	return min(rt.drained.UnixMilli(), t.Now), err
+	return min(rt.drained.get().UnixMilli(), t.Now), err
 }
 
 // enforceDeadlines resends or gives up on the mail and receipts whose time has come. In

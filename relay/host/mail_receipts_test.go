@@ -242,7 +242,7 @@ func TestLaterReceiptReplacesUnsentOnes(t *testing.T) {
 		{"acked"},
 	} {
 		msg := alpha.sendByRelay(beta, "hello")
-		testkit.Must(beta.relay.currentSession().receiveMail(ctx, 0, &RelayReport{}))
+		testkit.Must(beta.relay.sessions.current().receiveMail(ctx, 0, &RelayReport{}))
 		testkit.NoError(t, beta.Notify(ctx, "reviewer", msg))
 		testkit.Must(beta.Read(ctx, "reviewer", msg))
 		testkit.EqualSlices(t, "pending after the read", beta.pendingReceipts(), []string{"delivered", "read"})

@@ -120,7 +120,7 @@ func (h *Host) newOutgoingQuery(q hostdb.Query, p *hostdb.Peer) *outgoingQuery {
 
 // sessionForQueries returns a session that may be used beside a pass, or else the reason why there is none.
 func (rt *relayTransport) sessionForQueries() (s *session, problem string) {
-	current := rt.currentSession()
+	current := rt.sessions.current()
 	switch {
 	case rt.relayURL() == "":
 		return nil, "no relay is set"
@@ -130,7 +130,7 @@ func (rt *relayTransport) sessionForQueries() (s *session, problem string) {
 		return nil, "the relay cannot be used now: see agentmbx doctor"
 	}
 	own := *current
-	own.knownKeys = map[wire.PublicKey]knownEncKey{}
+	own.knownKeys = newEncKeyCache()
 	return &own, ""
 }
 

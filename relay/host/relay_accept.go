@@ -86,7 +86,7 @@ func (ps *pusher) applyResult(t *tx, it outgoingItem, r relayclient.PushResult, 
 	}
 	if it.receipt != nil {
 		report.ReceiptsSent++
-		return a.Epoch, it.receipt.MarkRelayed(t, it.receipt.hostID, it.receipt.wire, retention(ps.limits.RetentionDays))
+		return a.Epoch, it.receipt.MarkRelayed(t, it.receipt.hostID, it.receipt.wire, retention(ps.published.limits.RetentionDays))
 	}
 	report.Accepted++
 	return a.Epoch, ps.recordAccept(t, it, a, target, r)
@@ -114,7 +114,7 @@ func checkAccept(r relayclient.PushResult, relay, own wire.PublicKey, it outgoin
 // recordBadAccept records that the relay's result for an item was missing or invalid. The
 // item stays queued.
 func (ps *pusher) recordBadAccept(t *tx, it outgoingItem, reason string) error {
-	ps.transport.markSessionStale() // the relay may have a new key
+	ps.transport.sessions.markStale() // the relay may have a new key
 	it.setRelayError(hostdb.FaultItem, reason)
 	if err := hostdb.Audit(t, "relay.bad_accept", it.item.ID+" for "+it.peer.Name+": "+reason); err != nil || it.mail == nil {
 		return err
@@ -158,18 +158,18 @@ func (ps *pusher) recordRefusal(t *tx, it outgoingItem, refusal string) error {
 // a smaller one would not fit either.
 func (ps *pusher) refusesAnySize(t *tx, it outgoingItem, refusal string) (bool, error) {
 	switch {
-	case int64(len(it.item.Wire)) > ps.quotaBytes:
+	case int64(len(it.item.Wire)) > ps.published.quotaBytes:
 		return false, nil
 	case strings.HasPrefix(refusal, "quota:queue depth"), strings.HasPrefix(refusal, "quota:owner queue depth"):
 		return true, nil
-	case !strings.HasPrefix(refusal, "quota:sender share"), ps.shareItems <= 0:
+	case !strings.HasPrefix(refusal, "quota:sender share"), ps.published.shareItems <= 0:
 		return false, nil
 	}
 	// The relay does not say whether the share has run out of items or of bytes.
 	if full, counted := ps.shareFull[it.peer.HostID]; counted {
 		return full, nil
 	}
-	full, err := hostdb.RelayHasAtLeast(t, it.peer.HostID, ps.shareItems)
+	full, err := hostdb.RelayHasAtLeast(t, it.peer.HostID, ps.published.shareItems)
 	ps.shareFull[it.peer.HostID] = full
 	return full, err
 }
@@ -182,7 +182,7 @@ func (ps *pusher) refusesAnySize(t *tx, it outgoingItem, refusal string) (bool, 
 func recordConflict(t *tx, s *session, it outgoingItem) error {
 	it.mail.repush = true
 	c := s.relayCopy(it)
-	c.Deadline = t.Now + (retention(s.limits.RetentionDays) + hostdb.DeadlineGrace).Milliseconds()
+	c.Deadline = t.Now + (retention(s.published.limits.RetentionDays) + hostdb.DeadlineGrace).Milliseconds()
 	if err := c.SaveConflict(t); err != nil {
 		return err
 	}
@@ -205,7 +205,7 @@ func (ps *pusher) recordAccept(t *tx, it outgoingItem, a wire.Accept, target wir
 	}
 	c := ps.relayCopy(it)
 	c.Seq, c.Epoch, c.Accept, c.Sig = target.Seq, a.Epoch, r.Accept, r.Sig
-	c.AcceptedAt, c.Deadline = clampAccept(a, ps.limits.RetentionDays, it.sealedAt, t.Now)
+	c.AcceptedAt, c.Deadline = clampAccept(a, ps.published.limits.RetentionDays, it.sealedAt, t.Now)
 	if !waiting { // a receipt overtook the response; still record that the relay carried the message
 		return c.SaveSettled(t)
 	}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/internal/retry"
 	"github.com/agentmbx/agentmbx/relay/outbound"
@@ -34,20 +33,11 @@ const (
 var timeReasons = map[string]bool{"TOKEN_EXPIRED": true, "TOKEN_EARLY": true, "TOKEN_LIFETIME": true}
 
 const (
-	tokenTimeout     = 5 * time.Second  // how long a pass waits for a token, which delays the LAN too
-	onceTokenTimeout = 40 * time.Second // replaces tokenTimeout in Host.Once
 	renewPause       = time.Minute      // delay after the relay rejects a renewal
 	conflictRetry    = time.Minute      // delay while another host of the account is in the way
 	harmlessSkew     = 30 * time.Second // between the clocks of this host and its issuer
 	defaultTokenLife = 5 * time.Minute  // assumed for a token without an expiry time
 )
-
-// credential is the account token and key that a host presents to a hosted relay.
-type credential struct {
-	kind  account.Kind
-	token account.Token
-	cloud wire.PrivateKey
-}
 
 // newSessionRow returns the session to store after a successful enrolment. cred is nil if
 // no token was used.
@@ -67,24 +57,6 @@ func newSessionRow(cred *credential, now time.Time) (r hostdb.Session) {
 		r.Ends = cred.token.Expires.UnixMilli()
 	}
 	return r
-}
-
-// fetchCredential gets a token for the relay at url. It returns nil if that relay has no
-// token source.
-func (rt *relayTransport) fetchCredential(ctx context.Context, url string) (*credential, error) {
-	kind := rt.tokens.For(url)
-	if kind == account.ByNone {
-		return nil, nil
-	}
-	timeout := tokenTimeout
-	if rt.waitForToken.Load() {
-		timeout = onceTokenTimeout
-	}
-	token, cloud, err := rt.tokens.Token(ctx, url, timeouts.Of(timeout))
-	if err != nil {
-		return nil, err
-	}
-	return &credential{kind, token, cloud}, nil
 }
 
 // outageCodes mean that the relay could not decide about an enrolment. They cause no
@@ -227,7 +199,7 @@ func (s *session) enrolWithNewToken(ctx context.Context) (expired bool, cred *cr
 		// but their state stays pending.
 		failure.state = hostdb.RelayPending
 	}
-	stored.Source, stored.Reason, stored.RenewError = s.transport.tokens.For(s.url), failure.reason, ""
+	stored.Source, stored.Reason, stored.RenewError = s.transport.tokens.kindFor(s.url), failure.reason, ""
 	if saveErr := s.db.Write(ctx, func(t *tx) error { return s.saveSession(t, stored) }); saveErr != nil {
 		return expired, nil, saveErr
 	}
@@ -236,12 +208,12 @@ func (s *session) enrolWithNewToken(ctx context.Context) (expired bool, cred *cr
 
 // saveSession stores the outcome of an enrolment, and the issuer that later advice may name.
 func (s *session) saveSession(t *tx, row hostdb.Session) error {
-	return errors.Join(row.Save(t, s.url), hostdb.SetRelayIssuer(t, s.url, s.issuer))
+	return errors.Join(row.Save(t, s.url), hostdb.SetRelayIssuer(t, s.url, s.published.issuer))
 }
 
 // presentNewToken fetches a token and enrols with it. stored is the previous session.
 func (s *session) presentNewToken(ctx context.Context, stored hostdb.Session, now time.Time) (*credential, error) {
-	cred, err := s.transport.fetchCredential(ctx, s.url)
+	cred, err := s.transport.tokens.fetch(ctx, s.url)
 	if err != nil && ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
@@ -274,7 +246,7 @@ func noTokenError(cause error) error {
 // current token is still valid, so a failed renewal is recorded and retried but does not
 // fail the pass.
 func (s *session) renewToken(ctx context.Context) error {
-	if s.transport.tokens.For(s.url) == account.ByNone {
+	if s.transport.tokens.kindFor(s.url) == account.ByNone {
 		return nil
 	}
 	row, err := hostdb.Load(ctx, s.db, hostdb.LoadSession, s.url)
@@ -286,7 +258,7 @@ func (s *session) renewToken(ctx context.Context) error {
 	if now.Before(s.renewAt) {
 		return nil
 	}
-	cred, err := s.transport.fetchCredential(ctx, s.url)
+	cred, err := s.transport.tokens.fetch(ctx, s.url)
 	pause := account.MinFetchInterval
 	var failure *relayError
 	switch {
@@ -330,7 +302,7 @@ func (h *Host) Login(ctx context.Context, base string, show func(account.Prompt)
 	if err != nil {
 		return account.Record{}, err
 	}
-	source := h.relay.tokens.For(url)
+	source := h.relay.tokens.kindFor(url)
 	r, err := account.Login(ctx, account.LoginOptions{
 		NewKey:  last.Reason == wire.ReasonSignInUsed,
 		KeepKey: source == account.ByCommand || source == account.ByFile, // their tokens are bound to the current key

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
@@ -15,25 +16,37 @@ import (
 // this host's quotas until then.
 const maxUnackedReceipts = 20
 
-// postponeAck reports whether the ack of a long poll's page can wait for the next ack, or else
-// for ackReceipts. It can if the page has only a few receipts.
-func (s *session) postponeAck(page relayclient.Page) bool {
+// postponedAcks counts the receipts that are stored and wait for a later ack. The long poll adds to
+// the count, and any goroutine that acks clears it. It is atomic, and has no lock.
+type postponedAcks struct {
+	receipts atomic.Int64
+}
+
+// postpone reports whether the ack of a long poll's page can wait for the next ack, or else
+// for ackReceipts. It can if the page has only receipts, and no more than limit would wait.
+func (a *postponedAcks) postpone(page relayclient.Page, limit int64) bool {
 	for _, it := range page.Items {
 		if it.Kind != wire.KindReceipt {
 			return false
 		}
 	}
-	return !page.More && s.transport.unacked.Add(int64(len(page.Items))) <= s.maxUnacked
+	return !page.More && a.receipts.Add(int64(len(page.Items))) <= limit
 }
 
-// ackReceipts sends the ack that postponeAck left out, if no other ack has covered it.
+// isPending reports whether any receipt waits for an ack.
+func (a *postponedAcks) isPending() bool { return a.receipts.Load() > 0 }
+
+// clear precedes an ack. It reports whether any receipt was waiting.
+func (a *postponedAcks) clear() (wasPending bool) { return a.receipts.Swap(0) > 0 }
+
+// ackReceipts sends the ack that was postponed, if no other ack has covered it.
 func (s *session) ackReceipts(ctx context.Context) error {
-	if s.transport.unacked.Swap(0) == 0 {
+	if wasPending := s.transport.unacked.clear(); !wasPending {
 		return nil
 	}
 	restored, err := s.ackStored(ctx)
 	if restored || err != nil {
-		s.transport.doubts.Add(1)
+		s.transport.sessions.doubtInfo()
 		s.transport.backoff.recordPull(err)
 	}
 	if _, failed := errors.AsType[*relayError](err); failed {
@@ -60,9 +73,7 @@ const stopAckTimeout = 2 * time.Second
 // ackBeforeStop acknowledges what a stopping daemon has received. Those items would otherwise count against
 // its quotas, and look undelivered to the operator, until its next start.
 func (rt *relayTransport) ackBeforeStop(ctx context.Context) {
-	rt.mu.Lock()
-	s := rt.lastOpened
-	rt.mu.Unlock()
+	s := rt.sessions.last()
 	if s == nil || s.v1 || s.url != rt.relayURL() {
 		return
 	}
@@ -81,7 +92,7 @@ func (rt *relayTransport) ackBeforeStop(ctx context.Context) {
 // the relay keeps the items and the next ack covers them. restored reports that the relay
 // was restored to an earlier state, so receiving must start over.
 func (s *session) ackThrough(ctx context.Context, lastSeq int64) (restored bool, err error) {
-	s.transport.unacked.Store(0)
+	s.transport.unacked.clear()
 	ack, err := s.client.Ack(ctx, s.relayCaller(), s.epoch, lastSeq)
 	var status *relayclient.StatusError
 	switch epoch := s.changedEpoch(err); {

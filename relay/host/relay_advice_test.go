@@ -67,7 +67,7 @@ func TestLoggedOutHostNamesLogin(t *testing.T) {
 
 	alpha.opts.TokenFile = file
 	alpha.reopen()
-	alpha.relay.waitForToken.Store(true)
+	alpha.relay.tokens.waitLonger()
 	alpha.issueToken(nil)
 	alpha.connect()
 	testkit.Equal(t, "suspected restores", alpha.auditCount("relay.rewind"), 0)
@@ -120,7 +120,7 @@ func TestHostThatTheIssuerDenied(t *testing.T) {
 	w := newHosted(t)
 	alpha := w.member("alpha")
 	alpha.tick()
-	s := alpha.relay.currentSession()
+	s := alpha.relay.sessions.current()
 	alpha.denyAtIssuer()
 	_, err := s.receiveMail(t.Context(), 0, &RelayReport{})
 	testkit.Equal(t, "cause during the session", err.(*relayError).cause, hostdb.CauseIssuerDenied)

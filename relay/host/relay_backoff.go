@@ -12,7 +12,7 @@ import (
 
 // relayBackoff holds a daemon's delays after failures at the relay. Each kind of request has its own,
 // so that a refused push does not delay pulls and acks. They are not stored, so a command tries at once.
-// Safe for concurrent use.
+// The dispatcher, its jobs and the long poll use it. Each delay has its own lock.
 type relayBackoff struct {
 	open retry.Backoff // of opening a session
 	pull retry.Backoff // of pulls and acks

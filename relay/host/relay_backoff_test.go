@@ -122,7 +122,7 @@ func TestEstablishedHostSendsWhileNewSessionsAreRefused(t *testing.T) {
 	withIdlePair(t, func(t *testing.T, p idlePair) {
 		p.settle()
 		p.refuse(503, "BUSY", "5", infoRoute)
-		p.beta.relay.markSessionStale()
+		p.beta.relay.sessions.markStale()
 		p.pass(time.Minute)
 		msg := p.alpha.send(p.beta, "hello")
 		p.within(0, "mail arrives", func() bool { return p.beta.copiesOf(msg) == 1 })

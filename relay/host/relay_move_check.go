@@ -78,7 +78,7 @@ func (s *session) checkRequests(ctx context.Context, mayEnrol bool) error {
 	if info.RelayKey != s.relayKey {
 		return errors.New("they reach a relay with another key")
 	}
-	s.epoch, s.features = info.Epoch, info.Features
+	s.epoch, s.published.features = info.Epoch, info.Features
 	err = s.checkSigned(ctx)
 	if mayEnrol && statusOf(err) == http.StatusUnauthorized {
 		err = s.enrolAndCheck(ctx, info)
@@ -121,7 +121,7 @@ func (s *session) enrolAndCheck(ctx context.Context, unsigned relayclient.Info) 
 	if link.Enrolled || statusOf(refusal) != http.StatusUnauthorized {
 		return refusal
 	}
-	if s.transport.tokens.For(s.url) != account.ByNone {
+	if s.transport.tokens.kindFor(s.url) != account.ByNone {
 		current, err := s.transport.clientFor(s.url)
 		if err != nil {
 			return err

@@ -17,7 +17,7 @@ func (e *relayError) mayHideRestore() bool { return !e.retry.Declined && !e.push
 
 // recordOutage stores the start of an outage, unless an earlier one has not led to a resend yet.
 func (rt *relayTransport) recordOutage(ctx context.Context, url string) error {
-	defer rt.doubts.Add(1) // a session that has opened since the failure came too early for the resend
+	defer rt.sessions.doubtInfo() // a session that has opened since the failure came too early for the resend
 	return rt.db.WriteIf(ctx, func(t *tx) (bool, error) {
 		since, err := hostdb.OutageSince(t)
 		return since == 0, err
@@ -36,9 +36,7 @@ func (rt *relayTransport) lastContact(t *tx, url string) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
-	return min(cmp.Or(max(r.OKAt, rt.drained.UnixMilli()), t.Now), t.Now), nil
+	return min(cmp.Or(max(r.OKAt, rt.drained.get().UnixMilli()), t.Now), t.Now), nil
 }
 
 // resendAfterOutage schedules the resend that follows an outage or a new start ID. It must precede the
@@ -60,7 +58,7 @@ func (s *session) resendAfterOutage(ctx context.Context, startID string) error {
 		// While only pulls fail, each attempt opens a session. One resend at the end is enough.
 		l, err := hostdb.LoadLink(t, s.url)
 		if l.OnlyPullsFail() {
-			s.info = infoStamp{} // the next session then opens soon, even if this one works
+			s.stamp = infoStamp{} // the next session then opens soon, even if this one works
 		}
 		return !l.OnlyPullsFail(), err
 	}, func(t *tx) error {

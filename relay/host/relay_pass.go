@@ -46,10 +46,10 @@ func (rt *relayTransport) runPass(ctx context.Context, rows []outboxRow, receipt
 	url := rt.relayURL()
 	left, err := hostdb.ReadValue(ctx, rt.db, hostdb.HasLeft)
 	if url == "" || left || err != nil {
-		rt.setSession(nil)
+		rt.sessions.set(nil)
 		return report, false, err
 	}
-	p := &pass{relayTransport: rt, url: url, batch: batch{rows: rows, receipts: receipts}, pull: pull, session: rt.currentSession(), fault: hostdb.FaultSession}
+	p := &pass{relayTransport: rt, url: url, batch: batch{rows: rows, receipts: receipts}, pull: pull, session: rt.sessions.current(), fault: hostdb.FaultSession}
 	defer settleBehind(rows)
 	more, err = p.run(ctx)
 	switch {
@@ -57,7 +57,7 @@ func (rt *relayTransport) runPass(ctx context.Context, rows []outboxRow, receipt
 		return p.report, false, nil
 	case errors.Is(err, errMailFirst):
 		rt.unreachable.Store(false)
-		rt.setSession(nil)
+		rt.sessions.set(nil)
 		rt.requestTick()
 		return RelayReport{State: hostdb.RelayOK}, false, nil
 	case err != nil:
@@ -87,7 +87,7 @@ func (rt *relayTransport) runPass(ctx context.Context, rows []outboxRow, receipt
 			return p.report, false, nil
 		}
 	default:
-		rt.setSession(nil)
+		rt.sessions.set(nil)
 		return p.report, false, err
 	}
 	return p.report, more, rt.recordState(ctx, url, p.report.State, failure)
@@ -99,9 +99,9 @@ func (rt *relayTransport) retireSession(failure *relayError) {
 	switch daemon := rt.isDaemon.Load(); {
 	case daemon && failure.retry.Busy:
 	case daemon && failure.pushOnly:
-		rt.markSessionStale()
+		rt.sessions.markStale()
 	default:
-		rt.setSession(nil)
+		rt.sessions.set(nil)
 	}
 }
 
@@ -178,7 +178,7 @@ func (p *pass) ensureSession(ctx context.Context) (err error) {
 	p.backoff.recordOpen(err)
 	if err == nil {
 		p.fault = hostdb.FaultPush
-		p.setSession(p.session)
+		p.sessions.set(p.session)
 	}
 	return err
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // usesLongPoll reports whether the long poll receives this session's mail. s may be nil.
-func (s *session) usesLongPoll() bool { return s != nil && !s.v1 && s.limits.MaxWaitS > 0 }
+func (s *session) usesLongPoll() bool { return s != nil && !s.v1 && s.published.limits.MaxWaitS > 0 }
 
 // Times of the long poll.
 const (
@@ -31,12 +31,9 @@ const (
 func (rt *relayTransport) pollLoop(ctx context.Context) error {
 	var pacer retry.PollPacer
 	for ctx.Err() == nil {
-		s := rt.currentSession()
+		s := rt.sessions.current()
 		if !s.usesLongPoll() {
-			select {
-			case <-ctx.Done():
-			case <-rt.opened:
-			}
+			rt.sessions.awaitLongPoll(ctx)
 			continue
 		}
 		if rt.backoff.pull.Remaining() > 0 {
@@ -44,24 +41,24 @@ func (rt *relayTransport) pollLoop(ctx context.Context) error {
 			continue
 		}
 		var report RelayReport
-		started, wait := time.Now(), min(time.Duration(s.limits.MaxWaitS)*time.Second, maxPollWait)
+		started, wait := time.Now(), min(time.Duration(s.published.limits.MaxWaitS)*time.Second, maxPollWait)
 		_, err := s.receiveMail(ctx, wait, &report)
 		if report.receivedAny() || report.Duplicates+report.Quarantined > 0 {
 			pacer.Reset()
 			rt.requestTick() // send the new receipts or lists, or look up a new key
 		}
 		if err != nil {
-			rt.doubts.Add(1)
+			rt.sessions.doubtInfo()
 		}
 		var failure *relayError
 		switch {
 		case ctx.Err() != nil:
 			return nil
 		case errors.Is(err, errKeyRotated), errors.Is(err, errLeft):
-			rt.dropSession(s)
+			rt.sessions.drop(s)
 			rt.requestTick()
 		case errors.As(err, &failure):
-			rt.dropSession(s)
+			rt.sessions.drop(s)
 			rt.recordPollFailure(ctx, s.url, failure)
 			rt.requestTick()              // open a new session
 			if outageOf(failure) == nil { // otherwise it has a backoff
@@ -81,7 +78,7 @@ func (rt *relayTransport) pollLoop(ctx context.Context) error {
 type infoStamp struct {
 	tag     string // "" if polls cannot confirm the info
 	headSeq int64
-	doubts  uint64 // relayTransport.doubts before the request
+	doubts  uint64 // sessionHolder.doubtCount before the request
 }
 
 // stampInfo returns the stamp of an info. Polls cannot confirm one that leaves the host
@@ -101,7 +98,7 @@ func (s *session) stampInfo(info relayclient.Info, doubts uint64) infoStamp {
 // hasCurrentInfo reports whether another info request would show nothing new, because every
 // long poll since the last one has ended as expected. s may be nil.
 func (rt *relayTransport) hasCurrentInfo(s *session) bool {
-	return rt.isUsable(s) && s.info.tag != "" && s.info.doubts == rt.doubts.Load() && rt.isRecent(s.opened, maxInfoAge)
+	return rt.isUsable(s) && s.stamp.tag != "" && s.stamp.doubts == rt.sessions.doubtCount() && rt.isRecent(s.opened, maxInfoAge)
 }
 
 // requestPage makes one pull. Unless a long poll confirms the session's info, the daemon asks
@@ -112,21 +109,14 @@ func (s *session) requestPage(ctx context.Context, q relayclient.PageQuery) (rel
 	}
 	rt := s.transport
 	q.WatchInfo = true
-	if !s.olderRelay {
+	if !s.published.olderRelay {
 		q.PeersTag = cmp.Or(rt.peers.knownTag(), "unknown")
 	}
-	if rt.streams.extend(&q, s.maxStream); q.Stream > 0 {
-		q.InfoTag = cmp.Or(rt.streams.infoTag, s.info.tag)
-	}
+	rt.streams.prepare(&q, s.published.maxStream, s.stamp.tag)
 	page, err := s.awaitPage(ctx, q)
-	rt.streams.infoTag = page.InfoTag
-	if err == nil {
-		rt.streams.recordPage(page)
-	} else if !rt.streams.last.interrupted {
-		rt.streams.recordFailure()
-	}
-	if err != nil || !s.info.isConfirmedBy(page, rt.streams.last) {
-		rt.doubts.Add(1)
+	rt.streams.recordResult(page, err)
+	if err != nil || !s.stamp.isConfirmedBy(page, rt.streams.lastPoll()) {
+		rt.sessions.doubtInfo()
 		rt.requestTick()
 	}
 	return page, err

@@ -14,8 +14,7 @@ import (
 // awaitPage makes one long poll, and records its course in the transport's streamState. At each keep-alive
 // it does what the end of a plain poll would. It returns errRestarted if that shows the poll to be outdated.
 func (s *session) awaitPage(ctx context.Context, q relayclient.PageQuery) (relayclient.Page, error) {
-	record := &s.transport.streams.last
-	*record = pollRecord{query: q}
+	record := s.transport.streams.startPoll(q)
 	started, startedOnHost := time.Now(), s.now()
 	silence := q.Wait
 	if isProbe(q) { // a proxy may hold back its keep-alive
@@ -56,9 +55,9 @@ func (s *session) checkPollCurrent(ctx context.Context, q relayclient.PageQuery)
 	if err != nil {
 		return err
 	}
-	current := rt.currentSession()
+	current := rt.sessions.current()
 	sameSession := current.usesLongPoll() && current.url == s.url && current.hostKey.Public() == s.hostKey.Public()
-	ackIsDue := r.Acked < r.Position && rt.unacked.Load() == 0
+	ackIsDue := r.Acked < r.Position && !rt.unacked.isPending()
 	if !sameSession || r.Epoch != q.Epoch || r.Position != q.After || ackIsDue {
 		return errRestarted
 	}
@@ -72,12 +71,12 @@ func (s *session) watchPoll(ctx context.Context, wait time.Duration) (stop func(
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
 		rt := s.transport
-		if backoff.Sleep(waiting, wait+timeouts.Of(pollGrace)) != nil || rt.currentSession() == nil {
+		if backoff.Sleep(waiting, wait+timeouts.Of(pollGrace)) != nil || rt.sessions.current() == nil {
 			return
 		}
 		failure := &relayError{state: hostdb.RelayDown, detail: "relay unreachable: the response to a long poll is overdue"}
 		rt.recordPollFailure(ctx, s.url, failure)
-		rt.markSessionStale()
+		rt.sessions.markStale()
 		rt.requestTick() // a new session shows whether only that connection is dead
 	})
 	return func() {

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
@@ -40,8 +41,8 @@ func (s *session) publishEncKey(ctx context.Context, you *relayclient.You) error
 		return nil
 	}
 	drift := !published && r.AdFor == want
-	if drift && !s.transport.mayRepublish(now) {
-		s.transport.doubts.Add(1)
+	if drift && !s.transport.republishes.allow(now) {
+		s.transport.sessions.doubtInfo()
 		return nil // just republished, so wait before trying again
 	}
 	iat := now
@@ -74,15 +75,22 @@ func (s *session) publishEncKey(ctx context.Context, you *relayclient.You) error
 	})
 }
 
-// mayRepublish reports whether to republish now to a relay that claims to lack this host's
+// republishLimit limits how often a relay can make this host publish its encryption key again. Passes
+// and commands use it while they open a session, and mu guards it.
+type republishLimit struct {
+	mu   sync.Mutex
+	last time.Time // when the relay was last found without the key
+}
+
+// allow reports whether to republish now to a relay that claims to lack this host's
 // encryption key. It allows that once a minute.
-func (rt *relayTransport) mayRepublish(now time.Time) bool {
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
-	if since := now.Sub(rt.republished); 0 <= since && since < time.Minute {
+func (l *republishLimit) allow(now time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if since := now.Sub(l.last); 0 <= since && since < time.Minute {
 		return false
 	}
-	rt.republished = now
+	l.last = now
 	return true
 }
 

@@ -45,7 +45,7 @@ func (s *session) receiveMail(ctx context.Context, wait time.Duration, report *R
 	started := s.now()
 	more, err = s.readQueue(ctx, wait, report)
 	s.transport.backoff.recordPull(err)
-	if emptyAt := s.transport.streams.last.emptyAt; wait > 0 && emptyAt.After(started) && !emptyAt.After(s.now()) {
+	if emptyAt := s.transport.streams.lastPoll().emptyAt; wait > 0 && emptyAt.After(started) && !emptyAt.After(s.now()) {
 		started = emptyAt
 	}
 	switch {
@@ -57,7 +57,7 @@ func (s *session) receiveMail(ctx context.Context, wait time.Duration, report *R
 	case errors.Is(err, errKeyRotated), errors.Is(err, errLeft):
 		return false, err
 	case errors.Is(err, errRestarted):
-		s.transport.doubts.Add(1)
+		s.transport.sessions.doubtInfo()
 		return false, s.transport.recordBehind(ctx, s.url, false, "")
 	case err != nil:
 		if recordErr := s.transport.recordBehind(ctx, s.url, true, err.Error()); recordErr != nil {
@@ -87,7 +87,7 @@ func (s *session) readQueue(ctx context.Context, wait time.Duration, report *Rel
 		if r.Epoch != s.epoch {
 			return false, errRestarted
 		}
-		postponed := polling && s.transport.unacked.Load() > 0
+		postponed := polling && s.transport.unacked.isPending()
 		if r.Acked < r.Position && !postponed { // repeat an ack that was lost
 			restored, err := s.ackThrough(ctx, r.Position)
 			if err != nil {
@@ -140,7 +140,7 @@ func (s *session) readQueue(ctx context.Context, wait time.Duration, report *Rel
 			return false, err
 		}
 		s.crashPoint("receive:checkpointed")
-		if polling && s.postponeAck(page) {
+		if polling && s.transport.unacked.postpone(page, s.published.maxUnacked) {
 			return false, nil
 		}
 		if restored, err := s.ackThrough(ctx, page.LastSeq); restored || err != nil {
@@ -161,7 +161,7 @@ func (s *session) pullPage(ctx context.Context, after int64, wait time.Duration,
 	if err != nil {
 		return relayclient.Page{}, err
 	}
-	q := relayclient.PageQuery{After: after, Limit: s.limits.MaxPull, MaxBytes: currentSize(l.Pull, s.now(), maxPageBytes), Epoch: s.epoch, Wait: wait}
+	q := relayclient.PageQuery{After: after, Limit: s.published.limits.MaxPull, MaxBytes: currentSize(l.Pull, s.now(), maxPageBytes), Epoch: s.epoch, Wait: wait}
 	if l.IsOlderRelay() { // it ignores MaxBytes, so start small and estimate from the previous page
 		largest := 1
 		for _, it := range previous {
@@ -177,7 +177,7 @@ func (s *session) pullPage(ctx context.Context, after int64, wait time.Duration,
 		switch {
 		case err == nil && q.MaxBytes < first && page.More:
 			return page, s.transport.updateLink(ctx, s.url, func(l *hostdb.Link) { l.Pull = hostdb.SizeLimit{Bytes: q.MaxBytes, At: s.now().UnixMilli()} })
-		case err == nil, q.Wait > 0 && s.transport.streams.last.interrupted:
+		case err == nil, q.Wait > 0 && s.transport.streams.lastPoll().interrupted:
 			return page, err
 		case q.Wait == 0 && q.Limit == 1, !s.smallerMayWork(ctx, err):
 			return page, err

@@ -237,7 +237,7 @@ func (ps *pusher) nextBatch(ctx context.Context, items []outgoingItem) (batch []
 	var fresh []outgoingItem
 	var failed []*outboxRow
 	former := map[*outboxRow][]byte{}
-	for rest = items; len(rest) > 0 && len(batch) < ps.limits.MaxBatch && ps.now().Before(ps.until); rest = rest[1:] {
+	for rest = items; len(rest) > 0 && len(batch) < ps.published.limits.MaxBatch && ps.now().Before(ps.until); rest = rest[1:] {
 		p := rest[0]
 		if p.mail != nil {
 			ps.blocked.applyTo(p.mail)
@@ -255,8 +255,8 @@ func (ps *pusher) nextBatch(ctx context.Context, items []outgoingItem) (batch []
 				former[p.mail] = old
 			}
 		}
-		if n := len(p.item.Wire); p.relayError == "" && int64(n) > ps.limits.MaxItemBytes {
-			p.setRelayError(hostdb.FaultItemSize, describeOversize(n, ps.limits.MaxItemBytes))
+		if n := len(p.item.Wire); p.relayError == "" && int64(n) > ps.published.limits.MaxItemBytes {
+			p.setRelayError(hostdb.FaultItemSize, describeOversize(n, ps.published.limits.MaxItemBytes))
 		}
 		if p.mail != nil && p.relayError == "" {
 			p.mail.size = int64(len(p.item.Wire))

@@ -110,7 +110,7 @@ func (s *session) sendRotation(ctx context.Context, record []byte, sent *sentRot
 			return s.recordLostKey(t, lost)
 		}
 	case status.Status == http.StatusConflict, status.Status == http.StatusBadRequest:
-		s.transport.doubts.Add(1)
+		s.transport.sessions.doubtInfo()
 		saveOutcome = func(t *tx) error { return s.recordRefusedRotation(t, r, status) }
 	default:
 		return false, s.translateSetupError(err)
@@ -129,13 +129,13 @@ func (s *session) sendRotation(ctx context.Context, record []byte, sent *sentRot
 // lacks. A restored store may have a former key live beside the current one, or another copy's rotation.
 func (s *session) confirmRotations(ctx context.Context) error {
 	records, err := hostdb.ReadValue(ctx, s.db, hostdb.AssumedRotations)
-	wholeChain := s.features.Rotations && len(records) > 0 && slices.EqualFunc(records, s.self.Keyring().Rotations, bytes.Equal)
+	wholeChain := s.published.features.Rotations && len(records) > 0 && slices.EqualFunc(records, s.self.Keyring().Rotations, bytes.Equal)
 	for err == nil && len(records) > 0 {
 		n := len(records) // a relay without lookups cannot confirm them
-		if s.features.Rotations {
+		if s.published.features.Rotations {
 			if n, err = s.countStoredRotations(ctx, records); err != nil { // not fatal: the next session repeats it
 				s.log.Warn("cannot look up this host's key rotations", "relay", s.url, "err", err)
-				s.transport.doubts.Add(1)
+				s.transport.sessions.doubtInfo()
 				return ctx.Err()
 			}
 		}
@@ -170,7 +170,7 @@ func (s *session) refusesOldKey(status *relayclient.StatusError) bool {
 	if status.Status != http.StatusNotFound {
 		return false
 	}
-	return status.Code == "NOT_ENROLLED" || !s.features.Rotations
+	return status.Code == "NOT_ENROLLED" || !s.published.features.Rotations
 }
 
 // finishRotation marks r as sent, unless another process has done so. It resets the cursor,
@@ -197,7 +197,7 @@ func (s *session) recordRefusedRotation(t *tx, r wire.Rotation, status *relaycli
 // a relay that never knew the earlier keys.
 func (s *session) publishRotations(ctx context.Context) error {
 	records := s.self.Keyring().Rotations
-	for s.features.Rotations && !s.hasChain && len(records) > 0 {
+	for s.published.features.Rotations && !s.hasChain && len(records) > 0 {
 		err := s.client.PublishRotations(ctx, s.relayCaller(), records)
 		switch status := statusOf(err); {
 		case err == nil:

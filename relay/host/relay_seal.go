@@ -35,7 +35,7 @@ func (ps *pusher) sealItem(ctx context.Context, it *outgoingItem) (old []byte, e
 		return nil, err
 	}
 	it.item = relayclient.Item{Kind: wire.KindEnvelope, ID: it.mail.msg, Target: it.peer.Key, Wire: stored.Wire}
-	if sent, err := wire.ParseTime(env.TS); err == nil && it.mail.repush && ps.features.Redeliver {
+	if sent, err := wire.ParseTime(env.TS); err == nil && it.mail.repush && ps.published.features.Redeliver {
 		it.item.Redeliver = ps.now().Sub(sent) < hostdb.RedeliverFor
 	}
 	if stored.Target == it.peer.Key {
@@ -49,8 +49,8 @@ func (ps *pusher) sealItem(ctx context.Context, it *outgoingItem) (old []byte, e
 // sealEnvelope seals env for an item's peer, or marks the item as failed.
 func (ps *pusher) sealEnvelope(ctx context.Context, it *outgoingItem, env wire.Envelope) (err error) {
 	enc := it.peer.EncKey
-	if known := ps.knownKeys[it.peer.Key]; enc.IsZero() && ps.isRecent(known.at, encKeyReuse) {
-		enc = known.enc
+	if enc.IsZero() {
+		enc = ps.knownKeys.get(it.peer.Key, ps.now())
 	}
 	if enc.IsZero() {
 		lookup, cached := ps.encKeys[it.peer.HostID]
@@ -66,7 +66,7 @@ func (ps *pusher) sealEnvelope(ctx context.Context, it *outgoingItem, env wire.E
 			return nil
 		}
 		enc = lookup.enc
-		ps.knownKeys[it.peer.Key] = knownEncKey{enc, ps.now()}
+		ps.knownKeys.put(it.peer.Key, enc, ps.now())
 	}
 	if it.item.Wire, err = wire.Seal(env, enc, ps.self.Keyring().Key, ps.self.Name()); err != nil {
 		it.setRelayError(hostdb.FaultMessage, sealError(err).Error())
@@ -83,6 +83,28 @@ const encKeyReuse = time.Minute
 type knownEncKey struct {
 	enc wire.EncPublicKey
 	at  time.Time
+}
+
+// encKeyCache holds the advertised keys that a session has looked up. Copies of the session share its
+// map, which has no lock, so only one goroutine may use them to seal: the pass, or the command that
+// opened the session. The job that sends queries beside a pass gives its copy a new cache.
+type encKeyCache struct {
+	byPeer map[wire.PublicKey]knownEncKey
+}
+
+func newEncKeyCache() encKeyCache { return encKeyCache{byPeer: map[wire.PublicKey]knownEncKey{}} }
+
+// get returns a peer's key if it was looked up within encKeyReuse, and otherwise the zero key.
+func (c encKeyCache) get(peer wire.PublicKey, now time.Time) wire.EncPublicKey {
+	known := c.byPeer[peer]
+	if age := now.Sub(known.at); age < 0 || age >= encKeyReuse {
+		return wire.EncPublicKey{}
+	}
+	return known.enc
+}
+
+func (c encKeyCache) put(peer wire.PublicKey, enc wire.EncPublicKey, now time.Time) {
+	c.byPeer[peer] = knownEncKey{enc, now}
 }
 
 type encKeyLookup struct {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"net/http"
 	"time"
 
@@ -18,35 +17,34 @@ import (
 )
 
 // session is the state of one contact with a relay, after its key has been checked against
-// the pin and this host is enrolled.
+// the pin and this host is enrolled. Its methods are the steps of the protocol.
+//
+// It has no lock. Only the goroutine that opens or continues a session writes its fields. Once a pass
+// has put it in the sessionHolder, the dispatcher, its jobs and the long poll read it at the same time,
+// so a change requires a copy. Copies share the client, the encKeyCache and the transport, which has
+// the state that outlives a session. A command opens a session of its own.
 type session struct {
 	*env
 	transport *relayTransport
 
-	url        string
-	client     *relayclient.Client
-	relayKey   wire.PublicKey
-	hostKey    wire.PrivateKey // this host's key when the session was opened
-	epoch      string
-	version    string
-	issuer     string // see relayclient.Info
-	limits     relayclient.Limits
-	quotaBytes int64 // the most that may wait for one peer, by the published limits
-	shareItems int64 // the published max_sender_items, or 0
-	features   relayclient.Features
-	v1         bool
-	olderRelay bool // it predates 0.10.0
-	opened     time.Time
-	continued  time.Time // when it was opened or last continued
-	info       infoStamp
-	knownKeys  map[wire.PublicKey]knownEncKey // by peer; only passes use it
-	maxUnacked int64                          // how many receipts may wait for a later ack
-	maxStream  time.Duration                  // see relayclient.Info
-	newEpoch   bool                           // the epoch differs from that of the previous session
-	hasChain   bool                           // a lookup has shown that the relay has all of this host's rotations
-	enrolled   bool                           // the host enrolled during this pass
-	pairing    bool                           // a recent link awaits a request or a reply
-	renewAt    time.Time                      // when to renew the token; zero without a token
+	url       string
+	client    *relayclient.Client
+	relayKey  wire.PublicKey
+	hostKey   wire.PrivateKey // this host's key when the session was opened
+	epoch     string
+	v1        bool
+	published publishedInfo
+	stamp     infoStamp
+	knownKeys encKeyCache
+
+	opened    time.Time
+	continued time.Time // when it was opened or last continued
+	renewAt   time.Time // when to renew the token; zero without a token
+
+	newEpoch bool // the epoch differs from that of the previous session
+	hasChain bool // a lookup has shown that the relay has all of this host's rotations
+	enrolled bool // the host enrolled during this pass
+	pairing  bool // a recent link awaits a request or a reply
 }
 
 // relayCaller returns the signer of the session's requests. Its key stays the same after a
@@ -89,8 +87,8 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 		return nil, &relayError{state: r.State, detail: r.Detail, cause: r.Cause, backingOff: true}
 	}
 	s := &session{env: rt.env, transport: rt, url: url, client: c, hostKey: rt.self.Keyring().Key, opened: rt.now(),
-		continued: rt.now(), knownKeys: map[wire.PublicKey]knownEncKey{}}
-	doubts := rt.doubts.Load()
+		continued: rt.now(), knownKeys: newEncKeyCache()}
+	doubts := rt.sessions.doubtCount()
 	if err := s.checkKey(); err != nil {
 		return nil, err
 	}
@@ -115,13 +113,9 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 	if err := rt.checkRelayKey(ctx, r, info.RelayKey); err != nil {
 		return nil, err
 	}
-	s.relayKey, s.epoch, s.limits, s.features = info.RelayKey, info.Epoch, info.Limits, info.Features
-	s.version, s.issuer, s.olderRelay = info.Version, info.Issuer, info.Tag == ""
-	s.quotaBytes = cmp.Or(min(info.Served["max_sender_bytes"], info.Served["max_queue_bytes"]), math.MaxInt64)
-	s.shareItems = info.Served["max_sender_items"]
-	s.maxUnacked = min(maxUnackedReceipts, s.shareItems/10, info.Served["max_queue_items"]/10)
-	s.maxStream, s.newEpoch = info.MaxStream, r.Epoch != info.Epoch
-	s.info = s.stampInfo(info, doubts)
+	s.relayKey, s.epoch, s.newEpoch = info.RelayKey, info.Epoch, r.Epoch != info.Epoch
+	s.published = newPublishedInfo(info)
+	s.stamp = s.stampInfo(info, doubts)
 	rt.budget.SetLimit(cmp.Or(info.PushesPerMinute, pace.DefaultRelayLimit))
 	if err := s.detectRestore(ctx, r, info); err != nil {
 		return nil, err
@@ -191,7 +185,7 @@ func (rt *relayTransport) continueSession(ctx context.Context, previous *session
 	if err := s.syncPeers(ctx, false); err != nil || !rt.hasCurrentInfo(&s) {
 		return nil, err
 	}
-	rt.setSession(&s)
+	rt.sessions.set(&s)
 	return &s, nil
 }
 

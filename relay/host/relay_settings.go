@@ -132,7 +132,7 @@ func (h *Host) checkSignIn(t *tx, r *hostdb.Relay, issuer string) (warning strin
 		return "", err
 	}
 	daemonHasSource := session.Source == account.ByCommand || session.Source == account.ByFile
-	if issuer != "" && !daemonHasSource && h.relay.tokens.For(r.URL) == account.ByNone {
+	if issuer != "" && !daemonHasSource && h.relay.tokens.kindFor(r.URL) == account.ByNone {
 		return h.accountWarning(t, r.URL, hostdb.CauseNoSignIn)
 	}
 	if warning, err = h.accountWarning(t, r.URL, r.Cause); warning != "" {

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"time"
 
@@ -26,7 +27,8 @@ const (
 )
 
 // streamState is what a host has learned about streamed polls on its way to the relay. Its
-// times come from the system clock.
+// times come from the system clock. It has no lock of its own: only the goroutine that holds
+// relayTransport.receiving uses it, which is the long poll, a pass or a command.
 type streamState struct {
 	proven  bool // a probe has passed
 	started bool // a keep-alive has followed the last probe or failure
@@ -54,6 +56,31 @@ type pollRecord struct {
 }
 
 func isProbe(q relayclient.PageQuery) bool { return q.Wait == probeWait && q.Stream > 0 }
+
+// prepare sets the length of the next poll. A streamed one gets the last page's info tag, or else sessionTag.
+func (st *streamState) prepare(q *relayclient.PageQuery, offered time.Duration, sessionTag string) {
+	if st.extend(q, offered); q.Stream > 0 {
+		q.InfoTag = cmp.Or(st.infoTag, sessionTag)
+	}
+}
+
+// startPoll returns the record of a new poll, for the caller to fill in.
+func (st *streamState) startPoll(q relayclient.PageQuery) *pollRecord {
+	st.last = pollRecord{query: q}
+	return &st.last
+}
+
+func (st *streamState) lastPoll() pollRecord { return st.last }
+
+// recordResult learns from the page or error that ended the last poll.
+func (st *streamState) recordResult(page relayclient.Page, err error) {
+	st.infoTag = page.InfoTag
+	if err == nil {
+		st.recordPage(page)
+	} else if !st.last.interrupted {
+		st.recordFailure()
+	}
+}
 
 // extend turns a plain poll into a probe or a streamed poll, if the relay and the proxy allow it. If
 // the proxy does not even allow a plain one, it shortens that.

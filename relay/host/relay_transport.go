@@ -1,7 +1,6 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -20,23 +19,25 @@ import (
 )
 
 // relayTransport exchanges mail with the relay. It holds the state that outlives a session.
-// Safe for concurrent use.
+// Safe for concurrent use: each subject's type says what guards it, and which goroutines use it.
 type relayTransport struct {
 	*env
-	host   *Host // stores what is received
-	tokens *account.Source
+	host   *Host         // stores what is received
 	budget *pace.Budget  // of pushes
-	opened chan struct{} // signals pollLoop that there is a session
 	inputs sessionInputs // at the start of the last pass; only a dispatcher that holds Host.tickMu uses it
 
-	backoff relayBackoff
-	peers   peerSchedule
-	streams streamState // only the holder of receiving uses it
+	sessions    *sessionHolder
+	clients     clientCache
+	tokens      *tokenFetcher
+	backoff     relayBackoff
+	peers       peerSchedule
+	streams     streamState
+	unacked     postponedAcks
+	drained     drainTime
+	republishes republishLimit
+	logged      loggedState
 
 	turnTimeout time.Duration // the constant of that name; tests change it
-
-	waitForToken atomic.Bool // use onceTokenTimeout
-	triedRelay   atomic.Bool // this process has tried to open a session
 
 	// receiving allows one reader of the relay's queue at a time. It is held during requests, so
 	// a mutex would stop the clock of testing/synctest.
@@ -46,67 +47,28 @@ type relayTransport struct {
 	// mail straight to its peers' jobs. A pass in which only a push failed does not set it.
 	unreachable atomic.Bool
 
-	doubts   atomic.Uint64 // counts the reasons to ask for the relay's info again; see hasCurrentInfo
-	unacked  atomic.Int64  // receipts that are stored and wait for a later ack
-	resentAt atomic.Int64  // when this process last resent after an outage, or 0
-
-	offered   atomic.Pointer[string]         // what syncOffers last published
-	challenge atomic.Pointer[enrolChallenge] // of an enrolment that was rate-limited
-
-	mu          sync.Mutex // guards the fields below
-	client      *relayclient.Client
-	clientURL   string
-	session     *session  // the session that was opened last
-	lastOpened  *session  // the same, but never reset after a failure
-	republished time.Time // when the relay was last found without this host's encryption key
-	logged      string    // the URL, state and cause that logState reported last
-	drained     time.Time // when the relay's queue was last read to its end
+	// Only one function uses each of these.
+	triedRelay atomic.Bool                    // openSession has been called in this process
+	resentAt   atomic.Int64                   // when resendAfterOutage last resent in this process, or 0
+	offered    atomic.Pointer[string]         // what syncOffers last published
+	challenge  atomic.Pointer[enrolChallenge] // kept by sendEnrolment after a rate limit
 }
 
 func newRelayTransport(h *Host) *relayTransport {
-	tokens := account.NewSource(account.SourceOptions{Home: h.opts.Home, Command: h.opts.TokenCommand, File: h.opts.TokenFile, Now: h.now})
+	tokens := newTokenFetcher(account.SourceOptions{Home: h.opts.Home, Command: h.opts.TokenCommand, File: h.opts.TokenFile, Now: h.now})
 	return &relayTransport{
 		env: h.env, host: h, tokens: tokens, budget: pace.New(pace.DefaultRelayLimit),
-		opened: make(chan struct{}, 1), turnTimeout: turnTimeout, receiving: semaphore.NewWeighted(1),
+		sessions: newSessionHolder(), turnTimeout: turnTimeout, receiving: semaphore.NewWeighted(1),
 	}
 }
 
 func (rt *relayTransport) close() {
-	rt.tokens.Close()
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
-	if rt.client != nil {
-		rt.client.Close()
-	}
+	rt.tokens.close()
+	rt.clients.close()
 }
 
 func (rt *relayTransport) clientFor(url string) (*relayclient.Client, error) {
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
-	if rt.client != nil && rt.clientURL == url {
-		return rt.client, nil
-	}
-	c, err := relayclient.New(url, relayclient.Options{Now: rt.now, Transport: rt.opts.Transport})
-	if err != nil {
-		return nil, err
-	}
-	if rt.client != nil {
-		rt.client.Close()
-	}
-	rt.client, rt.clientURL = c, url
-	return c, nil
-}
-
-func (rt *relayTransport) setSession(s *session) {
-	rt.mu.Lock()
-	rt.session, rt.lastOpened = s, cmp.Or(s, rt.lastOpened)
-	rt.mu.Unlock()
-	if s.usesLongPoll() {
-		select {
-		case rt.opened <- struct{}{}:
-		default:
-		}
-	}
+	return rt.clients.get(url, relayclient.Options{Now: rt.now, Transport: rt.opts.Transport})
 }
 
 // sessionInputs is the local state that openSession acts on. After a change, the open session is stale.
@@ -137,7 +99,7 @@ func (rt *relayTransport) setInputs(in sessionInputs) {
 		rt.backoff.each((*retry.Backoff).Reset)
 	}
 	if in.supersedes(rt.inputs) {
-		rt.markSessionStale()
+		rt.sessions.markStale()
 	} else if in.Groups != rt.inputs.Groups {
 		rt.requestPeerSync()
 	}
@@ -146,45 +108,12 @@ func (rt *relayTransport) setInputs(in sessionInputs) {
 
 // requestPeerSync makes the next pass continue the session, or open one if its info is not current.
 func (rt *relayTransport) requestPeerSync() {
-	s := rt.currentSession()
+	s := rt.sessions.current()
 	if !rt.hasCurrentInfo(s) {
-		rt.markSessionStale()
+		rt.sessions.markStale()
 		return
 	}
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
-	if rt.session != nil {
-		due := *rt.session
-		due.continued = time.Time{}
-		rt.session = &due
-	}
-}
-
-func (rt *relayTransport) currentSession() *session {
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
-	return rt.session
-}
-
-// markSessionStale makes the next tick open a new session.
-func (rt *relayTransport) markSessionStale() {
-	rt.doubts.Add(1)
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
-	if rt.session != nil {
-		s := *rt.session
-		s.opened = time.Time{}
-		rt.session = &s
-	}
-}
-
-// dropSession discards a failed session, unless one with another URL, epoch or key has replaced it.
-func (rt *relayTransport) dropSession(s *session) {
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
-	if rt.session != nil && rt.session.epoch == s.epoch && rt.session.url == s.url && rt.session.hostKey.Public() == s.hostKey.Public() {
-		rt.session = nil
-	}
+	rt.sessions.markPeerSyncDue()
 }
 
 // isFresh reports whether s is recent and still valid, so that a pass need not open another.
@@ -255,6 +184,20 @@ func (rt *relayTransport) recordState(ctx context.Context, url, state string, fa
 	})
 }
 
+// loggedState is the URL, state and cause that logState reported last. Passes, commands and the long
+// poll use it, and mu guards it.
+type loggedState struct {
+	mu   sync.Mutex
+	last string
+}
+
+func (l *loggedState) swap(current string) (previous string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	previous, l.last = l.last, current
+	return previous
+}
+
 // logState makes a daemon log each change of the relay's state. It does not compare with the
 // stored state, which commands change too.
 func (rt *relayTransport) logState(ctx context.Context, url, state string, failure *relayError) {
@@ -262,10 +205,7 @@ func (rt *relayTransport) logState(ctx context.Context, url, state string, failu
 		return
 	}
 	current := url + " " + state + " " + string(failure.cause)
-	rt.mu.Lock()
-	previous := rt.logged
-	rt.logged = current
-	rt.mu.Unlock()
+	previous := rt.logged.swap(current)
 	switch {
 	case current == previous:
 	case hostdb.IsWorking(state):

@@ -38,7 +38,7 @@ func (r *testRelay) interrupt(n int32, fn func()) (happened func() bool) {
 func (h *testHost) openOlderCommand() *testHost {
 	command := h.openCommand()
 	command.relay.turnTimeout = 0
-	command.relay.waitForToken.Store(true)
+	command.relay.tokens.waitLonger()
 	return command
 }
 

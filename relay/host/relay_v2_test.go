@@ -98,7 +98,7 @@ func TestAnotherRelayKeyIsPinned(t *testing.T) {
 
 	for range 2 {
 		testkit.Equal(t, "state", alpha.relayPassOnly().State, hostdb.RelayMismatch)
-		testkit.Equal(t, "a session", alpha.relay.currentSession() != nil, false)
+		testkit.Equal(t, "a session", alpha.relay.sessions.current() != nil, false)
 	}
 	testkit.Equal(t, "audit, once", alpha.auditCount("relay.key_changed"), 1)
 	testkit.Equal(t, "outbox", alpha.outbox(), 1)
@@ -261,12 +261,12 @@ func TestRelayWithoutV2(t *testing.T) {
 
 	w.relay.on("GET", infoPath, refusing(404, `{"error":"not found"}`))
 	testkit.Equal(t, "a pinned relay: state", alpha.relayPassOnly().State, hostdb.RelayUnavailable)
-	testkit.Equal(t, "a pinned relay: a session", alpha.relay.currentSession() != nil, false)
+	testkit.Equal(t, "a pinned relay: a session", alpha.relay.sessions.current() != nil, false)
 	testkit.Equal(t, "a pinned relay: outbox", alpha.outbox(), 1)
 	testkit.Equal(t, "a pinned relay: holds", w.relay.queued(beta), 0)
 
 	testkit.Equal(t, "an unknown relay: state", fresh.relayPassOnly().State, hostdb.RelayV1)
-	testkit.Equal(t, "an unknown relay: v1", fresh.relay.currentSession().v1, true)
+	testkit.Equal(t, "an unknown relay: v1", fresh.relay.sessions.current().v1, true)
 	testkit.Equal(t, "an unknown relay: pinned", fresh.relayRow().Key.IsZero(), true)
 }
 

@@ -304,7 +304,7 @@ func (s *sim) tick(h *simHost) {
 	}
 	s.clock.Advance(3 * time.Second)
 	s.beforeWork(h)
-	if h.relay.isFresh(h.relay.currentSession()) { // a daemon would push before it checks the relay again
+	if h.relay.isFresh(h.relay.sessions.current()) { // a daemon would push before it checks the relay again
 		s.logf("  %s pushes: %v", h.Name(), h.tickAsDaemon())
 	}
 	r := testkit.Must(h.Once(s.t.Context()))

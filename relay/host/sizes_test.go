@@ -112,7 +112,7 @@ func TestProxyThatCutsLongPolls(t *testing.T) {
 	})
 	alpha.sendByRelay(beta, "hello")
 	var r RelayReport
-	testkit.Must(beta.relay.currentSession().receiveMail(t.Context(), maxPollWait, &r))
+	testkit.Must(beta.relay.sessions.current().receiveMail(t.Context(), maxPollWait, &r))
 	testkit.Equal(t, "received", r.Received, 1)
 }
 

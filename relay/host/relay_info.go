@@ -1,0 +1,39 @@
+package host
+
+import (
+	"cmp"
+	"math"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+)
+
+// publishedInfo is a relay's version, features and limits at the start of a session. It is zero for a
+// v1 relay. It is a plain value without a lock: each copy of a session has its own, and any goroutine
+// that has the session may read its fields.
+type publishedInfo struct {
+	version    string
+	olderRelay bool   // it predates 0.10.0
+	issuer     string // see relayclient.Info
+	features   relayclient.Features
+	limits     relayclient.Limits
+	quotaBytes int64         // the most that may wait for one peer
+	shareItems int64         // max_sender_items, or 0
+	maxUnacked int64         // how many receipts may wait for a later ack
+	maxStream  time.Duration // see relayclient.Info
+}
+
+func newPublishedInfo(info relayclient.Info) publishedInfo {
+	shareItems := info.Served["max_sender_items"]
+	return publishedInfo{
+		version:    info.Version,
+		olderRelay: info.Tag == "",
+		issuer:     info.Issuer,
+		features:   info.Features,
+		limits:     info.Limits,
+		quotaBytes: cmp.Or(min(info.Served["max_sender_bytes"], info.Served["max_queue_bytes"]), math.MaxInt64),
+		shareItems: shareItems,
+		maxUnacked: min(maxUnackedReceipts, shareItems/10, info.Served["max_queue_items"]/10),
+		maxStream:  info.MaxStream,
+	}
+}
