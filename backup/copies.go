@@ -14,6 +14,7 @@ import (
 )
 
 // DownloadStoreDir replaces the store's folder in the restore command of a downloaded backup.
+// It is a stored format: only this marks a numbered backup as one that [OlderCopies.Prune] may remove.
 const DownloadStoreDir = "DIR"
 
 // timedName matches the names that [Folder.Create] chooses in a folder that the operator named.

@@ -57,7 +57,7 @@ type Manifest struct {
 	StoreCreated time.Time `json:"store_created,omitzero"`
 	// StoreRestored is when the store was last restored, if it ever was; see [Retention].
 	StoreRestored time.Time `json:"store_restored,omitzero"`
-	// Restore is the command that restores the backup.
+	// Restore is the command that restores the backup. Programs read it too; see [RestoreCommand].
 	Restore string `json:"restore_command"`
 	// Warning reports a retention shortfall. It is set in the result of a backup job and
 	// on the newest good backup of a list, and is not written to the manifest file.
@@ -165,6 +165,10 @@ func (m Manifest) checkEncoded(b []byte, path string) error {
 }
 
 // RestoreCommand returns the shell command that restores the backup at path.
+//
+// Its text is a stored format, because manifests keep it. [Manifest.TakenFrom] reads its --store-dir,
+// which decides whether --keep may delete a download, and whether a start finds backups of a lost
+// store. A final --identity makes a summary explain the identity. Do not reword either argument.
 func RestoreCommand(path, storeDir string, encrypted bool) string {
 	c := "agentmbx relay restore " + input.ShellQuote(path) + " --store-dir " + input.ShellQuote(storeDir)
 	if encrypted {

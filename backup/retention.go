@@ -151,7 +151,8 @@ func RemovedPaths(decisions []Decision) (paths []string) {
 }
 
 // RemovalNote returns a clause that names removed backups, to append to a result or an
-// error. It is "" if there are none.
+// error. It is "" if there are none. Its start is a stored format, by which a status
+// recognises the clause in a run's detail.
 func RemovalNote(paths []string) string {
 	if len(paths) == 0 {
 		return ""

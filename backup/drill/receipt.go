@@ -43,6 +43,7 @@ const (
 
 	FromOffsite     = "the off-site copy"
 	FromOffsiteTwin = "a local backup with the off-site copy's hash: there is no space to download it"
+	// FromOffsiteHash is a stored format: it marks a logged drill as one that restored nothing.
 	FromOffsiteHash = "the off-site copy, hash only: no identity is set, so it was not restored"
 )
 
@@ -67,7 +68,7 @@ func (r Receipt) Verdict() string {
 	if !r.Passed {
 		return "not finished"
 	}
-	if r.Source == FromOffsiteHash {
+	if r.Source == FromOffsiteHash { // a stored format: a status searches the detail of the last run for this text
 		return "checked only the hash of the off-site copy: set MBX_BACKUP_AGE_IDENTITY to rehearse its restore"
 	}
 	age, loss := r.RPO, ""

@@ -126,7 +126,7 @@ func (b *bucket) uploadBackup(ctx context.Context, t *jobs.Task, manifest backup
 		return Outcome{}, err
 	}
 	manifest.Offsite = sent.Path
-	o.detail += "; uploaded and checked"
+	o.detail += "; uploaded and checked" // a stored format, by which a status recognises the clause
 	o.addWarning(ctx, "the upload was not recorded in the relay log", b.appendLog(ctx, "backup-upload", backupLogEntry{sent.Receipt, t.AskedBy}))
 	var done []backup.Decision
 	var notes []string

@@ -44,8 +44,7 @@ type restorer struct {
 	newest   *offsite.Record   // record of the backup's store; has the latest configuration
 	noBackup bool              // only records are restored
 	lineage  []byte            // the replaced store's offsite.StateName, or nil
-	warnings []string
-	advice   []string // the warnings that report no loss
+	warnings restoreWarnings
 
 	// mailFolders are those whose records were read. Without its holds and purges, a folder's mail must wait.
 	mailFolders []*offsite.Folder
@@ -69,7 +68,7 @@ type restorer struct {
 // chosenBackup is the file that a source resolved to.
 type chosenBackup struct {
 	path, source string
-	warnings     []string // from the search for it
+	warnings     restoreWarnings // from the search for it
 }
 
 // newRestorer uses the identities in identityFile or, if that is "", those of s.
@@ -132,15 +131,10 @@ func (r *restorer) readLineage(ctx context.Context) {
 	var err error
 	r.lineage, err = r.target.readState(ctx, offsite.StateName)
 	if sqlite.Unwritable(err) { // warn now, as the restore may not hit this error
-		r.warnings = append(r.warnings, "the replaced store could not be read at first, so any bucket was read as after a lost volume: "+cmdutil.OneLine(err))
+		r.warnings.addLosses("the replaced store could not be read at first, so any bucket was read as after a lost volume: " + cmdutil.OneLine(err))
 	} else if err != nil && !errors.Is(err, store.ErrNotFound) { // the restore reports what is wrong with the store
 		r.o.Log.Warn("cannot read which relay this store is; reading the bucket as after a lost volume", "err", err)
 	}
-}
-
-// addAdvice adds a warning that does not make the recovery degraded.
-func (r *restorer) addAdvice(warning string) {
-	r.warnings, r.advice = append(r.warnings, warning), append(r.advice, warning)
 }
 
 // localBackups returns the relay's backups in the backup folder, newest first. It includes
@@ -186,11 +180,10 @@ func (r *restorer) restoreFile(ctx context.Context, path, source string) (_ back
 // chosenOptions returns the options that restore r.chosen into r.target.
 func (r *restorer) chosenOptions(ctx context.Context) (backup.RestoreOptions, error) {
 	o := r.o
-	o.File, o.Source, o.Access, o.Warnings = r.chosen.path, r.chosen.source, r.readRevocations, func() []string { return r.warnings }
+	o.File, o.Source, o.Access = r.chosen.path, r.chosen.source, r.readRevocations
 	o.Mail = r.readMail
-	o.Losses = func() []string {
-		return slices.DeleteFunc(slices.Clone(r.warnings), func(w string) bool { return slices.Contains(r.advice, w) })
-	}
+	o.Warnings = func() []string { return r.warnings.texts() }
+	o.Losses = func() []string { return r.warnings.losses() }
 	o.Record = func(report backup.Report, verifyErr error) { r.recordCheck(ctx, report, verifyErr) }
 	o.Config = func(file []byte) (err error) {
 		r.configNote, err = r.writeConfig(file)

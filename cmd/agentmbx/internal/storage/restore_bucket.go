@@ -228,7 +228,7 @@ func (r *restorer) previewStream(ctx context.Context) (backup.RestoreReceipt, er
 // that lost its volume before its first backup.
 func (r *restorer) restoreRecords(ctx context.Context, folder *offsite.Folder) (backup.RestoreReceipt, error) {
 	r.noBackup = true
-	r.warnings = append(r.warnings, "the bucket has revocations but no backup: hosts enrol again, and senders must resend any mail that is not in the bucket")
+	r.warnings.addLosses("the bucket has revocations but no backup: hosts enrol again, and senders must resend any mail that is not in the bucket")
 	return r.restoreTemporary(ctx, folder.URL(), func(dir string) (string, error) {
 		st, err := sqlite.Open(ctx, sqlite.Options{Dir: dir, Key: r.o.Key})
 		if err != nil {

@@ -109,7 +109,7 @@ func (r *restorer) restoreOtherCopy(ctx context.Context, copies []backup.Entry, 
 		}
 		r.o.Log.Warn("trying another copy of the backup", "copy", e.Path, "err", err)
 		warned := len(r.warnings)
-		r.addAdvice(problem + "; using the same backup's other copy, " + e.Path)
+		r.warnings.addAdvice(problem + "; using the same backup's other copy, " + e.Path)
 		receipt, copyErr := r.restoreCopy(ctx, e.Path)
 		if copyErr == nil {
 			return receipt, nil
@@ -146,7 +146,7 @@ func describeSkipped(path string) string {
 
 // warnOfSkipped warns once that the restore uses an older backup than the one at path.
 func (r *restorer) warnOfSkipped(path string, why error) {
-	warning := describeSkipped(path)
+	warning := restoreWarning{text: describeSkipped(path), degrades: true}
 	if !slices.Contains(r.warnings, warning) {
 		r.o.Log.Error("skipping a damaged backup", "backup", path, "err", why)
 		r.warnings = append(r.warnings, warning)

@@ -54,6 +54,6 @@ func (r *restorer) markObject(ctx context.Context, report backup.Report, verifyE
 func (r *restorer) warnIfUnrecorded(source string, err error) {
 	if err != nil {
 		r.o.Log.Warn("cannot record the result of the check; the list of backups will not show it", "backup", source, "err", err)
-		r.addAdvice("the list of backups will not show the result of checking " + source + ": " + cmdutil.OneLine(err))
+		r.warnings.addAdvice("the list of backups will not show the result of checking " + source + ": " + cmdutil.OneLine(err))
 	}
 }

@@ -66,12 +66,13 @@ func (r *restorer) readRevocations(ctx context.Context, in store.Info) (list []r
 			return nil, fmt.Errorf("%w; without them, revoked hosts would be admitted again: to restore anyway, %s", err, step)
 		case wasRead && len(read.records) == 0: // a damaged store may lack the revocations that the plan has shown
 			read = earlier
-			r.warnings = append(r.warnings, "the revocations in the bucket were merged only as they were when the backup was checked: "+err.Error())
+			r.warnings.addLosses("the revocations in the bucket were merged only as they were when the backup was checked: " + err.Error())
 		default:
-			r.warnings = append(r.warnings, "the revocations in the bucket were not merged: "+err.Error())
+			r.warnings.addLosses("the revocations in the bucket were not merged: " + err.Error())
 		}
-		r.warnings = slices.Concat(r.warnings, read.warnings, read.review.Losses, read.review.Advice)
-		r.advice = append(r.advice, read.review.Advice...)
+		r.warnings.addLosses(read.warnings...)
+		r.warnings.addLosses(read.review.Losses...)
+		r.warnings.addAdvice(read.review.Advice...)
 		for _, record := range read.records {
 			list = append(list, record.Access)
 			if r.noBackup || record.Access.StoreCreated.Equal(in.CreatedAt) {
