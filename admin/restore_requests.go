@@ -56,6 +56,26 @@ type Restores struct {
 	planning  chan struct{} // closed when the newest plan has been made or prepared; nil before the first
 }
 
+// restoreRequest is one request to restore. Restores.mu guards it. Its state follows from
+// state.Phase, from whether it has a plan, and from whether it is Restores.confirmed:
+//
+//	phase       plan  confirmed  meaning                        next
+//	planning    no    no         the backup is being checked    planned, failed
+//	planned     no    no         a finished dry run             none
+//	planned     yes   no         it awaits confirmation         restarting, failed
+//	restarting  no    yes        Prepare runs, then Restart     done, failed
+//	done        no    at first   the store was replaced         none
+//	failed      no    see below  the store was not changed      none
+//
+// At most one request is planning, one has a plan, and one is confirmed. The code that takes the
+// plan must discard it or carry it out.
+//
+// A cancellation, the plan's expiry, a later restore and Restores.Stop all call drop. That fails a
+// request with a plan at once. One whose check is running fails when the check returns. After
+// the confirmation, only Stop can drop a request, and only until Prepare has returned.
+//
+// A confirmed request blocks new ones. If Prepare fails, it is no longer confirmed. After Restart,
+// it stays confirmed until the next relay calls resume, which reports any failure.
 type restoreRequest struct {
 	state  RestoreState
 	action Action

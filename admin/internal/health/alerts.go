@@ -26,6 +26,16 @@ const (
 )
 
 // alerter decides when alerts are raised and resolved. Only Monitor.Check uses it.
+//
+// An alert normally goes into the store, where the dispatcher finds and sends it. That cannot
+// report a failure of the store itself. A direct alert is one that this process passes straight
+// to the channels instead, with Relay.SendDirect. A new alert is direct if it cannot be stored,
+// or while any condition with Kind.BlocksAlerts is active, or if its own condition has that.
+//
+// Each way has its own ledger of open alerts. An open direct alert is also repeated and resolved
+// directly, by this process, even if it is not the leader. Only one that waits for its operation to
+// succeed moves to the store once that works again; see listHandovers. A direct alert has no delivery
+// in the store, so unsent lists what to retry, and Memory passes the open ones to the next process.
 type alerter struct {
 	relay    Relay
 	registry *Registry

@@ -6,7 +6,7 @@ import (
 )
 
 // Memory keeps the open direct alerts outside the store, so that the next process does not
-// repeat them, and resolves them. Its methods may hang.
+// repeat them, and resolves them. Its methods may hang. The type alerter explains direct alerts.
 type Memory interface {
 	// Load decodes the last saved value into v, which it leaves unchanged if there is none.
 	Load(v any) error

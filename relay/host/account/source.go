@@ -129,9 +129,17 @@ func (s *Source) For(relay string) Kind {
 	return ByNone
 }
 
-// Token returns a token for a relay, and the cloud key that it is bound to. It reuses a
-// recent result. If a fetch takes longer than timeout, Token returns ErrWaiting, and a
-// later call gets the result.
+// Token returns a token for a relay, and the cloud key that it is bound to.
+//
+// A fetch runs a command, reads a file or asks the issuer, so it may be slow. It belongs to the
+// Source and not to the call: at most one runs at a time, and ctx does not cancel it. The call
+// that starts it waits for up to timeout, and then returns ErrWaiting. Other calls return
+// ErrWaiting at once while it runs. A later call gets the result.
+//
+// The last result, even an error, is reused for MinFetchInterval by calls with the same relay,
+// kind of source and sign-in. That ends early only if the fetch gave a new token, which has since
+// become due for renewal. A source that fails, or repeats an old token, is therefore not asked on
+// every call.
 func (s *Source) Token(ctx context.Context, relay string, timeout time.Duration) (Token, wire.PrivateKey, error) {
 	kind := s.For(relay)
 	record, _ := ReadRecord(s.o.Home) // a fetch that needs the record reports its error

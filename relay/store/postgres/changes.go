@@ -3,7 +3,8 @@ package postgres
 import "time"
 
 // changeBits are the bits of writer.stamp that a routine commit keeps. Every other commit, and
-// every commit of an earlier release, sets the whole stamp at random.
+// every commit of an earlier release, sets the whole stamp at random. The package comment explains
+// the stamps and the ring.
 const changeBits = -1 << 32
 
 // Changes implements store.ChangeCounter.

@@ -20,13 +20,26 @@
 // out waiting for the lock ends such a holder's session. It does the same to a frozen
 // [Transfer], and names any other holder in its error.
 //
-// # Wake-ups
+// # Stamps and the ring
 //
-// A commit stores the hosts that it woke in a ring, and lists them in a notification.
-// Each replica also reads the ring regularly, for the notifications that it
-// missed. A replica that fell behind the ring wakes all hosts. A commit wakes every host
-// whose queue gets an item, or whose enrolment or sender list is replaced, so the ring and
-// the stamp together show which of a replica's caches are outdated.
+// Replicas share no memory, so each must learn from the database what the others have
+// committed. It needs to know whether anything changed, and for which hosts.
+//
+// Two stamps in the writer row show whether. A stamp is a number that commits change. A
+// replica compares it with the last value that it saw, and only a difference has a meaning.
+// The high half of writer.stamp changes with every commit but a routine one, such as a
+// heartbeat, so background tasks need not read while it stays the same. writer.hosts_stamp
+// changes with the tables of hosts, and its bits show whether some or all hosts are affected.
+//
+// The ring shows for which hosts. It is the table wakeups, which has a fixed number of slots.
+// Commit number n writes the keys of the hosts that it woke to slot n % ringSize, over an
+// older commit's. A commit wakes every host whose queue gets an item, or whose enrolment or
+// sender list is replaced. (The ring's column stamp only identifies the writing process.)
+//
+// A notification usually delivers the same keys at once, but it can be lost. Each replica
+// therefore also reads the ring regularly, from the last commit that it has read. It outdates
+// what it has cached about those hosts, and then wakes their long polls. If it is more than
+// half of the ring behind, it does that for all hosts.
 //
 // # Lost commits
 //
