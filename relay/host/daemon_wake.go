@@ -39,8 +39,12 @@ const mailPollInterval = time.Second
 // waitForMail calls check at once, whenever any process has put mail in a mailbox, and
 // otherwise once a second. It returns when check reports true or fails, or when ctx ends.
 func (h *Host) waitForMail(ctx context.Context, check func() (done bool, err error)) error {
-	watcher := wake.Mail.Watch(h.opts.Home, h.log)
-	defer h.closing.Go(watcher.Close) // Linux takes several milliseconds to end a watch
+	watch := wake.Mail.Watch
+	if h.opts.UseSIGIO {
+		watch = wake.Mail.WatchWithSIGIO
+	}
+	watcher := watch(h.opts.Home, h.log)
+	defer h.closing.Go(watcher.Close) // Linux takes several milliseconds to close inotify
 	poll := time.NewTicker(timeouts.Of(mailPollInterval))
 	defer poll.Stop()
 	for {

@@ -91,6 +91,7 @@ func golden(t *testing.T, name string, d Diagnosis, standIns ...string) {
 	}
 	got = regexp.MustCompile(`127\.0\.0\.1:\d{2,}`).ReplaceAllString(got, "ADDR")
 	got = regexp.MustCompile(`\buid \d+|chown -R \d+`).ReplaceAllStringFunc(got, func(s string) string { return s[:strings.LastIndex(s, " ")] + " UID" })
+	got = regexp.MustCompile(`host\.db \(\d+ KiB\)`).ReplaceAllString(got, "host.db (SIZE)")
 	path := filepath.Join("testdata", "doctor", name+".golden")
 	if *update {
 		testkit.NoError(t, os.MkdirAll(filepath.Dir(path), 0o755))

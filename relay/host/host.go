@@ -49,7 +49,7 @@ type tx = hostdb.Tx
 
 // Options configures how a home is opened.
 type Options struct {
-	// Home is the host's folder.
+	// Home is the host's folder. A relative path is resolved once, when the home is opened.
 	Home string
 
 	// RelayURL, if not empty, overrides the configured relay.
@@ -82,7 +82,21 @@ type Options struct {
 	// CanInterrupt, if not nil, reports whether a message is with a worker that obeys [Agent.StopRequests].
 	// Stopping any other leased task sets TaskStop.Problem.
 	CanInterrupt func(mailbox, id string) (bool, error)
+
+	// UseSIGIO lets a wait for mail have the kernel send SIGIO to this process. On Linux, Close then
+	// returns about 10 ms sooner. Set it only if the program has no other use for that signal.
+	UseSIGIO bool
 }
+
+// withAbsoluteHome returns options whose home does not depend on the working directory.
+func (o Options) withAbsoluteHome() (_ Options, err error) {
+	if o.Home != "" && !filepath.IsAbs(o.Home) {
+		o.Home, err = filepath.Abs(o.Home)
+	}
+	return o, err
+}
+
+func (o Options) logger() *slog.Logger { return cmp.Or(o.Log, slog.New(slog.DiscardHandler)) }
 
 func (o Options) nowFunc() func() time.Time {
 	if o.Now == nil {
@@ -127,6 +141,10 @@ type env struct {
 // already has one.
 func Init(ctx context.Context, o Options, name string) error {
 	if err := checkHostName(name); err != nil {
+		return err
+	}
+	o, err := o.withAbsoluteHome()
+	if err != nil {
 		return err
 	}
 	if err := owner.MkdirAll(o.Home, 0o700); err != nil {
@@ -177,6 +195,10 @@ func checkHostName(name string) error {
 
 // Open opens a home. It returns ErrNoHome when there is none.
 func Open(ctx context.Context, o Options) (*Host, error) {
+	o, err := o.withAbsoluteHome()
+	if err != nil {
+		return nil, err
+	}
 	h, err := openHome(ctx, o)
 	if err != nil {
 		return nil, doctor.ExplainOpenError(o.doctorOptions(), err)
@@ -190,13 +212,14 @@ func openHome(ctx context.Context, o Options) (*Host, error) {
 		return nil, err
 	}
 	e := &env{
-		opts: o, log: cmp.Or(o.Log, slog.New(slog.DiscardHandler)), now: o.nowFunc(), self: self,
+		opts: o, log: o.logger(), now: o.nowFunc(), self: self,
 		tickRequests: make(chan struct{}, 1), crashPoint: func(string) {},
 	}
 	if e.db, err = hostdb.Open(ctx, o.Home, false, e.now); err != nil {
 		return nil, err
 	}
 	e.db.AfterCommit, e.db.OnLockWait = e.announceCommit, o.OnLockWait
+	e.db.KeepReserve(o.warnOfReserve)
 	h := &Host{env: e, itemsPerTx: 100, checkInterval: tickInterval, pairingKey: wire.PairingKey}
 	if err := h.queueRotations(ctx); err != nil {
 		return nil, errors.Join(err, h.db.Close())

@@ -198,7 +198,7 @@ func (h *Host) advanceDelivery(t *tx, mailbox, id, state, note, did string) (m M
 		return m, false, err
 	}
 	if state == StateAcked {
-		m.LeasedUntil, m.Claims, m.Failures = time.Time{}, 0, 0
+		m.LeasedUntil, m.RetryAt, m.Claims, m.Failures = time.Time{}, time.Time{}, 0, 0
 		if err := hostdb.LeaseOn(id, mailbox).Delete(t); err != nil {
 			return m, false, err
 		}
@@ -339,25 +339,6 @@ func (h *Host) RemoveMailbox(ctx context.Context, name, moveTo string) (messages
 		return hostdb.MarkMailboxUsed(t, name)
 	})
 	return messages, err
-}
-
-// Pruned is the result of Prune.
-type Pruned struct {
-	Removed int64 `json:"removed"`
-	Kept    struct {
-		Outbox int64 `json:"outbox"` // still queued, or accepted by a relay and not confirmed
-		Open   int64 `json:"open"`   // not acked in every local mailbox
-	} `json:"kept"`
-}
-
-// Prune removes messages older than age that are acked in every local mailbox and are not
-// awaiting delivery, and returns their space to the file system. It keeps their IDs
-// permanently to detect duplicates, because a sender or relay can be restored from a backup
-// of any age.
-func (h *Host) Prune(ctx context.Context, age time.Duration) (out Pruned, err error) {
-	counts, err := h.db.Prune(ctx, h.now().Add(-age).UnixMilli())
-	out.Removed, out.Kept.Outbox, out.Kept.Open = counts.Removed, counts.Waiting, counts.Open
-	return out, err
 }
 
 func (h *Host) prunedMailboxes(t *tx, e wire.Envelope, origin string) ([]string, error) {

@@ -34,7 +34,8 @@ type Message struct {
 	// Failed means that its sender reports a task that failed.
 	Failed bool `json:"failed,omitempty"`
 
-	LeasedUntil time.Time `json:"leased_until,omitzero"` // zero unless a worker has it now
+	LeasedUntil time.Time `json:"leased_until,omitzero"` // zero unless it is kept from the workers now
+	RetryAt     time.Time `json:"retry_at,omitzero"`     // equal to LeasedUntil while it only waits for a retry
 	Claims      int       `json:"claims,omitempty"`      // how often workers have taken it, until it is acked
 	Failures    int       `json:"failures,omitempty"`    // how often a worker has failed and postponed it, until it is acked
 
@@ -162,6 +163,9 @@ func messageIn(t *tx, d hostdb.Delivery) (m Message, err error) {
 	m.Claims, m.Failures = lease.Claims, lease.Failures
 	if lease.Holds(t.Now) {
 		m.LeasedUntil = time.UnixMilli(lease.Until).UTC()
+	}
+	if lease.IsDelay {
+		m.RetryAt = m.LeasedUntil
 	}
 	return m, err
 }

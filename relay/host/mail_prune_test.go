@@ -37,6 +37,7 @@ func TestPruneFreesDiskSpace(t *testing.T) {
 	skipBulkTest(t)
 	w := newWorld(t)
 	alpha := w.host("alpha")
+	switchOffAutoVacuum(t, alpha.Host)
 	daemon := testkit.Must(Open(t.Context(), alpha.opts))
 	defer daemon.Close()
 	for _, n := range []int{10, 50} { // a full vacuum, then several incremental steps
@@ -54,4 +55,38 @@ func TestPruneFreesDiskSpace(t *testing.T) {
 		}
 		testkit.Must(daemon.Tick(t.Context()))
 	}
+}
+
+// switchOffAutoVacuum gives host.db the form in which 0.11.0 created it.
+func switchOffAutoVacuum(t *testing.T, h *Host) {
+	testkit.Must(h.db.File.Exec("PRAGMA auto_vacuum = none; VACUUM; PRAGMA wal_checkpoint(TRUNCATE)"))
+}
+
+//test:slow
+func TestPruneThatFailsCountsWhatItRemoved(t *testing.T) {
+	w := newWorld(t)
+	alpha := w.host("alpha")
+	var last string
+	for range 510 {
+		last = alpha.sendBytes(1, "owner").ID
+		testkit.Must(alpha.Ack(t.Context(), "owner", last, "", ""))
+	}
+	w.clock.Advance(time.Second)
+	testkit.Must(alpha.db.File.Exec("CREATE TRIGGER keep BEFORE DELETE ON messages WHEN old.id = '" + last + "' BEGIN SELECT raise(FAIL, 'no'); END"))
+	pruned, err := alpha.Prune(t.Context(), 0)
+	testkit.Contains(t, "error", fmt.Sprint(err), "removed 500 messages, then stopped")
+	testkit.Equal(t, "removed", pruned.Removed, 500)
+	testkit.Equal(t, "left", alpha.count("messages"), 10)
+}
+
+func TestPruneThatCannotCommitCountsNothing(t *testing.T) {
+	w := newWorld(t)
+	alpha := w.host("alpha")
+	id := alpha.sendBytes(1, "owner").ID
+	testkit.Must(alpha.Ack(t.Context(), "owner", id, "", ""))
+	w.clock.Advance(time.Second)
+	testkit.Must(alpha.db.File.Exec("CREATE TABLE keep (msg TEXT REFERENCES messages (id) DEFERRABLE INITIALLY DEFERRED); INSERT INTO keep VALUES ('" + id + "')"))
+	pruned, err := alpha.Prune(t.Context(), 0)
+	testkit.Contains(t, "error", fmt.Sprint(err), "removed 0 messages, then stopped")
+	testkit.Equal(t, "removed", pruned.Removed, 0)
 }

@@ -10,7 +10,9 @@ import (
 	"io/fs"
 	"net/url"
 	"os"
+	"path/filepath"
 	"sync"
+	"syscall"
 
 	"modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
@@ -46,18 +48,26 @@ type DB struct {
 	release func() error
 }
 
+// WALSizeLimit is the size in bytes to which a larger WAL is cut after a checkpoint.
+const WALSizeLimit = 16 << 20
+
 // Open opens an existing file in mode "ro" or "rw". Pragmas apply to every connection.
 // It returns claim.ErrInUse if another machine has the file open, which can take a few
 // seconds to find out.
 func Open(path, mode string, pragmas ...string) (*DB, error) {
 	return OpenURI(path, url.Values{"mode": {mode}, "_txlock": {"immediate"}, "_pragma": append([]string{
-		"busy_timeout(10000)", "synchronous(full)", "foreign_keys(on)", "trusted_schema(off)", "temp_store(memory)", "journal_size_limit(16777216)",
+		"busy_timeout(10000)", "synchronous(full)", "foreign_keys(on)", "trusted_schema(off)", "temp_store(memory)",
+		fmt.Sprintf("journal_size_limit(%d)", WALSizeLimit),
 	}, pragmas...)})
 }
 
 // OpenURI is Open with the caller's URI parameters.
 func OpenURI(path string, q url.Values) (*DB, error) {
 	if err := walvfs.Register(); err != nil {
+		return nil, err
+	}
+	path, err := filepath.Abs(path) // a URI has no relative form
+	if err != nil {
 		return nil, err
 	}
 	uri, err := sqliteos.Configure((&url.URL{Scheme: "file", Path: path, RawQuery: q.Encode() + "&vfs=" + walvfs.Durable}).String())
@@ -116,6 +126,15 @@ func Code(err error) int {
 		return e.Code() & 0xff
 	}
 	return 0
+}
+
+// IsFull reports whether a write failed because the disk is full. That includes growing the
+// WAL index, which SQLite reports as an I/O error.
+func IsFull(err error) bool {
+	if e, ok := errors.AsType[*sqlite.Error](err); ok && e.Code() == sqlite3.SQLITE_IOERR_SHMSIZE {
+		return true
+	}
+	return Code(err) == sqlite3.SQLITE_FULL || errors.Is(err, syscall.ENOSPC)
 }
 
 // Explain adds the file's name and the likely cause to a SQLite error.

@@ -125,9 +125,9 @@ func (c *checker) checkDisk() {
 	case err != nil:
 		c.warn("disk", "cannot measure free disk space: "+oneLine(err), "check it with df")
 	case free < diskFull:
-		c.fail("disk", "the disk is full: nothing can be stored", "free up space on the disk that holds "+c.opts.Home)
+		c.fail("disk", "the disk is full: nothing can be stored", hostdb.SpaceAdvice(c.opts.Home))
 	case free < diskLow:
-		c.warn("disk", fmt.Sprintf("only %d MiB free", free>>20), "free up space on the disk that holds "+c.opts.Home)
+		c.warn("disk", fmt.Sprintf("only %d MiB free", free>>20), hostdb.SpaceAdvice(c.opts.Home))
 	}
 }
 

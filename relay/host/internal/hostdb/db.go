@@ -56,11 +56,16 @@ type DB struct {
 	// OnLockWait, if set before the first write, is called when a write has waited lockWaitNotice for another process.
 	OnLockWait func()
 
+	home    string
 	files   []openFile
 	writer  *conn
 	writing sync.Mutex
 	readers *sqlitefile.Pool[*conn]
 	now     func() time.Time
+
+	// These fields require writing.
+	warnOfReserve func(error) // nil if writes do not maintain the reserve
+	hasSmallWAL   bool
 }
 
 const (
@@ -81,13 +86,17 @@ func Open(ctx context.Context, home string, create bool, now func() time.Time) (
 	if _, err := sqlitefile.Create(path); err != nil {
 		return nil, err
 	}
-	pool, err := sqlitefile.Open(path, "rw", "cache_size(-8192)")
+	pragmas := []string{"cache_size(-8192)"}
+	if create { // Prune can then shrink the file without space for a copy
+		pragmas = append(pragmas, "auto_vacuum(incremental)")
+	}
+	pool, err := sqlitefile.Open(path, "rw", pragmas...)
 	if err != nil {
 		return nil, err
 	}
-	d := &DB{File: pool, readers: sqlitefile.NewPool[*conn](readerConns), now: now}
+	d := &DB{File: pool, home: home, readers: sqlitefile.NewPool[*conn](readerConns), now: now}
 	if err := d.attach(ctx, path, create); err != nil {
-		return nil, errors.Join(translateError(err), d.Close())
+		return nil, errors.Join(d.translateError(err), d.Close())
 	}
 	d.writer = d.newConn()
 	for range readerConns {
@@ -108,7 +117,7 @@ func (d *DB) Connect() error {
 		defer d.readers.Put(c)
 		err = errors.Join(err, c.open())
 	}
-	return translateError(err)
+	return d.translateError(err)
 }
 
 func (d *DB) newConn() *conn { return &conn{file: d.File, stmts: map[string]*sql.Stmt{}} }
@@ -188,6 +197,11 @@ func (d *DB) Close() error {
 // fn's changes are stored, except that a commit whose sync failed may later be recovered in
 // full. Cancelling ctx does not interrupt the transaction.
 func (d *DB) Write(ctx context.Context, fn func(t *Tx) error) error {
+	return d.write(ctx, d.prepareSpace, fn)
+}
+
+// write is Write, but calls prepare before the transaction.
+func (d *DB) write(ctx context.Context, prepare func(), fn func(t *Tx) error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -199,6 +213,7 @@ func (d *DB) Write(ctx context.Context, fn func(t *Tx) error) error {
 	if err := d.CheckFiles(); err != nil {
 		return err
 	}
+	prepare()
 	t := d.writer.newTx(d.now())
 	endWait := d.beginLockWait()
 	defer endWait()
@@ -209,7 +224,7 @@ func (d *DB) Write(ctx context.Context, fn func(t *Tx) error) error {
 	if err == nil && d.AfterCommit != nil {
 		d.AfterCommit(t)
 	}
-	return translateError(d.File.Guard.Explain(err))
+	return d.translateError(d.File.Guard.Explain(err))
 }
 
 func (d *DB) beginLockWait() (end func()) {
@@ -229,7 +244,7 @@ func (d *DB) Read(ctx context.Context, fn func(t *Tx) error) error {
 		if err := d.CheckFiles(); err != nil {
 			return err
 		}
-		return translateError(c.newTx(d.now()).run("BEGIN", fn))
+		return d.translateError(c.newTx(d.now()).run("BEGIN", fn))
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -241,13 +256,13 @@ func (d *DB) DataVersion() (n int64, err error) {
 	d.writing.Lock()
 	defer d.writing.Unlock()
 	if err := d.writer.open(); err != nil {
-		return 0, translateError(err)
+		return 0, d.translateError(err)
 	}
 	st, err := d.writer.prepare("PRAGMA data_version")
 	if err == nil {
 		err = st.QueryRow().Scan(&n)
 	}
-	return n, translateError(err)
+	return n, d.translateError(err)
 }
 
 // WriteIf runs fn as Write does, but only if needed returns true in a read transaction
@@ -276,7 +291,10 @@ func (d *DB) Check(ctx context.Context) error {
 }
 
 // translateError wraps SQLite's errors in messages that the operator can act on.
-func translateError(err error) error {
+func (d *DB) translateError(err error) error {
+	if sqlitefile.IsFull(err) && sqlitefile.Code(err) != 0 {
+		return fullError{d.home, err}
+	}
 	switch sqlitefile.Code(err) {
 	case sqlite3.SQLITE_CORRUPT:
 		return fmt.Errorf("%w: %w", ErrDamagedDB, err)

@@ -54,7 +54,7 @@ func openReading(ctx context.Context, path string, immutable bool, now time.Time
 	if err != nil {
 		return err
 	}
-	d := &DB{File: pool, readers: sqlitefile.NewPool[*conn](1), now: func() time.Time { return now }}
+	d := &DB{File: pool, home: filepath.Dir(path), readers: sqlitefile.NewPool[*conn](1), now: func() time.Time { return now }}
 	defer func() { err = errors.Join(err, d.Close()) }()
 	d.readers.Put(d.newConn())
 	version, err := ReadValue(ctx, d, func(t *Tx) (int, error) { return hostSchema.Version(ctx, t.conn.raw.QueryRowContext) })

@@ -54,10 +54,14 @@ type Watcher struct {
 // Watch starts to watch s. If the file cannot be watched, for example because the user has run
 // out of inotify instances, it logs that and polls instead.
 func (s Signal) Watch(home string, log *slog.Logger) *Watcher {
+	return s.watch(home, log, (*Watcher).forwardEvents)
+}
+
+func (s Signal) watch(home string, log *slog.Logger, forward func(*Watcher) error) *Watcher {
 	w := &Watcher{C: make(chan struct{}, 1), path: filepath.Join(home, string(s)), log: log, stop: make(chan struct{}), stopped: make(chan struct{})}
 	go func() {
 		defer close(w.stopped)
-		if err := w.forwardEvents(); err != nil {
+		if err := forward(w); err != nil {
 			w.log.Warn("cannot watch the home for changes, so mail is slower", "file", w.path, "err", err)
 			w.poll()
 		}

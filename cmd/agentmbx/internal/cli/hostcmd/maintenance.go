@@ -56,13 +56,28 @@ func NewPrune(e cmdutil.Streams) *cobra.Command {
 		Use:   "prune",
 		Short: "Remove old, acked mail and free its disk space",
 		Long: `Remove old messages that are acked in every mailbox here, and free their disk
-space. Mail that is queued or waiting for confirmation is kept. The first run
-rewrites host.db and requires free space of up to twice the remaining mail.`,
-		Example: `  agentmbx prune --older-than 30d`,
+space. Sent mail is removed too, even if it has failed or has no answer. Mail that
+is queued or waiting for confirmation is kept. The command works on a full disk.`,
+		Example: `  agentmbx prune --older-than 90d`,
 	}
 	age := cmdutil.AgeFlag(cmd, "remove mail older than this `age`, such as 30d or 12h")
-	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, _ []string) (*cmdutil.Result, error) {
-		p, err := h.Prune(ctx, *age)
-		return cmdutil.Textf(p, "removed %d; kept %d in transit, %d not acked\n", p.Removed, p.Kept.Outbox, p.Kept.Open), err
+	home := bindHome(cmd)
+	withOptions := func(_ context.Context, fn func(host.Options) error) error {
+		o, err := home.hostOptions()
+		if err != nil {
+			return err
+		}
+		return fn(o)
+	}
+	b := cmdutil.Builder[host.Options]{Streams: e, Cmd: cmd, Open: withOptions}
+	return b.Report(func(ctx context.Context, o host.Options, _ []string) (*cmdutil.Result, error) {
+		p, err := host.Prune(ctx, o, *age)
+		if err != nil {
+			return nil, hostError(fmt.Errorf("%s: %w", o.Home, err))
+		}
+		if p.Warning != "" {
+			e.Advise("warning: " + p.Warning)
+		}
+		return cmdutil.Textf(p, "removed %d; kept %d in transit, %d not acked\n", p.Removed, p.Kept.Outbox, p.Kept.Open), nil
 	})
 }

@@ -27,13 +27,8 @@ var (
 	ErrBusy        = errors.New("another program has locked it for writing")
 )
 
-// IsFull reports whether a write failed because the disk is full. That includes growing the
-// WAL index, which SQLite reports as an I/O error.
-func IsFull(err error) bool {
-	var e *driverpkg.Error
-	return sqlitefile.Code(err) == sqlite3.SQLITE_FULL || errors.Is(err, syscall.ENOSPC) ||
-		errors.As(err, &e) && e.Code() == sqlite3.SQLITE_IOERR_SHMSIZE
-}
+// IsFull reports whether a write failed because the disk is full.
+func IsFull(err error) bool { return sqlitefile.IsFull(err) }
 
 // TranslateError rewrites a driver error to name the file, its owner and what to check.
 // SQLite's own messages can mislead: for a missing folder it says "out of memory".
