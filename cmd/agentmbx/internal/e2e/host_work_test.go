@@ -208,3 +208,44 @@ func TestErrorsNameTheSandbox(t *testing.T) {
 	runToEnd(t, hidden).want(t, cmdutil.CodeNotFound, "the sandbox of Claude Code")
 	runProgram(t, nil, "init", "--name", "home", "--home", filepath.Join(testkit.ReadOnlyVolume(t), "home")).want(t, cmdutil.CodeFailed, "sandbox")
 }
+
+func TestStatusAndInboxShowHowToEndTheWaitForARetry(t *testing.T) {
+	t.Parallel()
+	h := newHome(t, "desk")
+	id := strings.Fields(h.run("send", "worker@desk", "--subject", "s", "--body", "b"))[0]
+	h.run("next", "--mailbox", "worker")
+	opened := testkit.Must(host.Open(t.Context(), host.Options{Home: h.dir}))
+	testkit.Must(opened.Agent("worker").Postpone(t.Context(), id, host.MaxLease))
+	testkit.NoError(t, opened.Close())
+	worker := h.startWork("cat")
+
+	retryNow := []string{"read", id, "--mailbox", "worker", "--lease", "0"}
+	advice := "run agentmbx " + strings.Join(retryNow, " ") + " --home " + h.dir
+	status, inbox := h.run("status"), runToEnd(t, h.command("inbox", "worker"))
+	testkit.Contains(t, "status", status, "worker: 1 task waits for a retry, the next in ")
+	testkit.Contains(t, "status", status, advice)
+	testkit.Contains(t, "status --json", h.run("status", "--json"), `"next_id"`)
+	testkit.Contains(t, "inbox", inbox.out, "read (retry in ")
+	testkit.Contains(t, "inbox", inbox.errw, advice)
+	testkit.Contains(t, "inbox --json", h.run("inbox", "worker", "--json"), `"retry_at"`)
+	testkit.Contains(t, "read", h.run("read", id), "\nretry ")
+
+	h.run(retryNow...)
+	worker.WaitForText("task done", 1)
+	testkit.Equal(t, "status shows a retry", strings.Contains(h.run("status"), "for a retry"), false)
+	worker.Stop()
+}
+
+// The hosts have LAN addresses, but cannot reach each other there.
+func TestFailedReplyHasAnExcerptOnlyIfTheRelayTakesIt(t *testing.T) {
+	t.Parallel()
+	for limit, hasExcerpt := range map[string]bool{"4096": false, "32768": true} {
+		home, work := homesOnRelay(t, serve(t, t.TempDir(), "MBX_RELAY_LIMIT_MAX_ITEM_BYTES="+limit))
+		worker := work.startWork(`yes printed | head -n 10000; printf '\377'`)
+		reply := home.ask("worker@work", "b")
+		reply.want(t, cmdutil.CodeFailed, "is not UTF-8 text")
+		testkit.Equal(t, "an excerpt within "+limit, strings.Contains(reply.out, "printed\n"), hasExcerpt)
+		testkit.Contains(t, "reply", reply.out, "in this file:\n"+filepath.Join(work.dir, "output"))
+		worker.Stop()
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -148,5 +149,32 @@ func TestKilledWorkersOfWorkGiveEachTaskOneOutcome(t *testing.T) {
 	t.Logf("%d workers were killed, %d were suspended and %d lost their terminals", counts[killed], counts[suspended], counts[hungUp])
 	if min(counts[killed], counts[suspended], counts[hungUp]) == 0 {
 		t.Error("some kind of fault did not occur")
+	}
+}
+
+// The first attempt's child has no variables, and starts well after the command, which dies with its worker.
+func TestNextWorkerStopsLeftoversWithoutVariables(t *testing.T) {
+	t.Parallel()
+	const script = `cd "$MBX_HOME"; case $(cat)$MBX_TASK_ATTEMPT in
+		server1) exec 9>server; flock 9; env -i /bin/sleep 120 >/dev/null & echo $! ;;
+		job1) sleep 0.1; exec 9>job; flock 9; env -i /bin/sh -c 'echo hanging >&2; exec /bin/sleep 120' ; echo late ;;
+		job2) flock -n job echo alone; flock -n server true || echo serving ;;
+	esac`
+	for _, startsFirst := range []bool{true, false} {
+		h := newHome(t, "desk")
+		first := h.startWork(script, "--lease", "1s")
+		server := testkit.Must(strconv.Atoi(strings.TrimSpace(h.ask("worker@desk", "server").out)))
+		id := strings.Fields(h.run("send", "worker@desk", "--subject", "s", "--body", "job"))[0]
+		first.WaitForText("hanging", 1)
+		if !startsFirst {
+			first.Kill()
+		}
+		second := h.startWork(script, "--lease", "1s")
+		if startsFirst {
+			first.Kill()
+		}
+		testkit.Equal(t, "reply", h.run("next", "--wait", "--thread", id, "--raw", "--timeout", testkit.Timeout.String()), "alone\nserving\n")
+		testkit.NoError(t, syscall.Kill(server, syscall.SIGKILL))
+		second.Stop()
 	}
 }

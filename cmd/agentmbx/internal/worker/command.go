@@ -53,13 +53,14 @@ func (t *task) runCommand(ctx context.Context, out *output) (failure string, err
 	}
 	runtime.LockOSThread() // on Linux, the command is killed when the thread that started it ends
 	defer runtime.UnlockOSThread()
-	err = t.start(cmd)
-	close(recorded) // no work may begin that the next worker could not find and stop
-	if err != nil {
+	if err := t.start(cmd); err != nil {
 		return t.describeStop(ctx, fmt.Errorf("cannot start the command: %w", err))
 	}
+	recordEnd := t.recordCommand()
+	close(recorded) // no work may begin that the next worker could not find and stop
 	defer t.publish()()
 	err = cmd.Wait()
+	recordEnd()
 	stopping.Wait()
 	// At a shutdown, the command may get its signal just before the worker.
 	if wasTerminated(cmd.ProcessState) && !stopped && backoff.Sleep(ctx, time.Second) != nil {

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -17,11 +18,15 @@ import (
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
-// A worker locks one file in the host's folder for itself, and one for each task that it has taken.
+// A worker locks files in the host's folder for itself, and for each task that it has taken.
 // Unlike a lease, such a lock outlasts sleep, and ends with its process.
 const (
 	workerLocks = "worker" // the file has the worker's Status
 	taskLocks   = "task"   // the file has the session of the task's command
+
+	// Version 0.11.0 parses those two kinds, and ignores these.
+	commandLocks = "command" // the file has a commandRecord; only the holder of the task's lock uses it
+	standbyLocks = "standby" // the file gets the time of the worker's death, and is unlocked after that
 )
 
 // lockName identifies a lock file.
@@ -58,6 +63,17 @@ func tryLock(path string) (lockFile, error) {
 		f, err := openLocked(path, os.O_RDWR, unix.LOCK_EX)
 		if !errors.Is(err, fs.ErrNotExist) { // otherwise its last holder has just removed it
 			return lockFile{f}, err
+		}
+	}
+}
+
+// createLock locks a new file, and returns its random ID.
+func createLock(home, kind, mailbox string) (lock lockFile, id string, err error) {
+	for {
+		id = rand.Text()
+		lock, err = tryLock(lockName{kind, mailbox, id}.pathIn(home))
+		if !errors.Is(err, errLocked) { // another process may hold the lock for a moment
+			return lock, id, err
 		}
 	}
 }
@@ -111,8 +127,11 @@ func (l lockFile) write(data []byte) error {
 	return l.Truncate(int64(len(data)))
 }
 
-// release removes the file and unlocks it.
+// release removes the file, if there is one, and unlocks it.
 func (l lockFile) release() error {
+	if l.File == nil {
+		return nil
+	}
 	err := checkStillNamed(l.File)
 	if err == nil {
 		err = os.Remove(l.Name())
@@ -128,39 +147,6 @@ func readSession(r io.Reader) (session, error) {
 		return 0, err
 	}
 	return session(pid), err
-}
-
-// stopLeftovers stops the processes that are still working on a task after their worker has died.
-func (l lockFile) stopLeftovers(id string) error {
-	s, err := readSession(l)
-	if err != nil || s == 0 {
-		return err
-	}
-	if runs, err := s.runsTask(id); !runs {
-		return err
-	}
-	return s.stop()
-}
-
-// cleanUpLocks removes the lock files that the mailbox's dead workers have left, and stops their commands.
-func cleanUpLocks(home, mailbox string) error {
-	workers, errWorkers := listLocks(home, workerLocks)
-	tasks, errTasks := listLocks(home, taskLocks)
-	errs := []error{errWorkers, errTasks}
-	for _, name := range append(workers, tasks...) {
-		if name.mailbox != mailbox {
-			continue
-		}
-		lock, err := tryLock(name.pathIn(home))
-		if errors.Is(err, errLocked) {
-			continue
-		}
-		if err == nil {
-			err = errors.Join(lock.stopLeftovers(name.id), lock.release())
-		}
-		errs = append(errs, err)
-	}
-	return errors.Join(errs...)
 }
 
 // HasTask reports whether a running worker has locked a message, and so would stop its command on request.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/agentmbx/agentmbx/relay/display"
@@ -21,6 +22,9 @@ var maxOutput int64 = 256 << 20
 // minFree is the free disk space that output leaves for the mail, including the reply that names its file.
 const minFree = 16 << 20
 
+// maxExcerpt is how many bytes of its end a reply quotes, if the whole output cannot be in it.
+const maxExcerpt = 4 << 10
+
 var errOutputRefused = errors.New("no more output is accepted")
 
 func (w *Worker) outputDir() string { return filepath.Join(w.Home, "output") }
@@ -33,12 +37,13 @@ type output struct {
 	size   int64
 	memory bytes.Buffer
 	file   *os.File
+	tail   []byte // the last maxExcerpt bytes
 	cut    string // why the output is incomplete, or ""
 }
 
 func (o *output) Write(p []byte) (int, error) {
 	if o.file == nil && o.memory.Len()+len(p) <= wire.MaxPlainBody {
-		o.size += int64(len(p))
+		o.count(p)
 		return o.memory.Write(p)
 	}
 	n, err := 0, o.checkSpace()
@@ -47,7 +52,7 @@ func (o *output) Write(p []byte) (int, error) {
 	}
 	if err == nil {
 		n, err = o.file.Write(p[:min(int64(len(p)), maxOutput-o.size)])
-		o.size += int64(n)
+		o.count(p[:n])
 	}
 	switch {
 	case err != nil:
@@ -59,6 +64,19 @@ func (o *output) Write(p []byte) (int, error) {
 	}
 	o.onFailure(errOutputRefused)
 	return n, errOutputRefused
+}
+
+// count adds accepted output to the size and the tail.
+func (o *output) count(p []byte) {
+	o.size += int64(len(p))
+	o.tail = lastBytes(append(o.tail, lastBytes(p)...))
+}
+
+func lastBytes(p []byte) []byte { return p[max(0, len(p)-maxExcerpt):] }
+
+// excerpt returns the end of the output as valid text, without its last line feed.
+func (o *output) excerpt() string {
+	return strings.TrimSuffix(strings.ToValidUTF8(string(o.tail), "\uFFFD"), "\n")
 }
 
 // checkSpace fails if the file should not grow: it may take half of the free disk space, and none of minFree.

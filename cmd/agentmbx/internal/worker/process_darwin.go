@@ -4,9 +4,13 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
+
+// commandDiesWithWorker is whether the system kills a command when its worker dies.
+const commandDiesWithWorker = false
 
 // processAttributes gives a command its own session, so that the worker can find all its processes
 // and none can wait for a terminal.
@@ -30,6 +34,24 @@ func isSuspended(pid int) bool {
 	p, err := unix.SysctlKinfoProc("kern.proc.pid", pid)
 	return err == nil && p.Proc.P_stat == stopped
 }
+
+// printProcessClock is processClock as a shell command, rounded down to a second.
+const printProcessClock = "date +%s000000"
+
+// processClock returns the time in the unit of startTime: microseconds since 1970.
+func processClock() (int64, error) { return time.Now().UnixMicro(), nil }
+
+// startTime works for a zombie too, which kern.proc.pid includes.
+func startTime(pid int) (int64, error) {
+	p, err := unix.SysctlKinfoProc("kern.proc.pid", pid)
+	if err != nil {
+		return 0, err
+	}
+	return p.Proc.P_starttime.Nano() / int64(time.Microsecond), nil
+}
+
+// systemID identifies the boot, outside which process IDs mean nothing.
+func systemID() (string, error) { return unix.Sysctl("kern.bootsessionuuid") }
 
 // hasVariable reports whether the process was started with a NAME=VALUE. It is false if that cannot be read.
 func (p process) hasVariable(variable string) bool {

@@ -9,9 +9,13 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
+
+// commandDiesWithWorker is whether the system kills a command when its worker dies.
+const commandDiesWithWorker = true
 
 // processAttributes gives a command its own session, so that the worker can find all its processes
 // and none can wait for a terminal. The kernel kills the command if the worker dies.
@@ -51,6 +55,41 @@ func isZombie(pid int) bool {
 func isSuspended(pid int) bool {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	return err == nil && bytes.Contains(status, []byte("\nState:\tT"))
+}
+
+// printProcessClock is processClock as a shell command.
+const printProcessClock = "cut -d ' ' -f 22 /proc/self/stat"
+
+// processClock returns the time in the unit of startTime: hundredths of a second since the boot.
+func processClock() (int64, error) {
+	var now unix.Timespec
+	err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &now)
+	return now.Nano() / int64(10*time.Millisecond), err
+}
+
+func startTime(pid int) (int64, error) {
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	if err != nil {
+		return 0, err
+	}
+	return parseStartTime(stat)
+}
+
+// parseStartTime returns field 22 of /proc/PID/stat. Field 2 is a name in brackets, which may have any character.
+func parseStartTime(stat []byte) (int64, error) {
+	const index = 22 - 3
+	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
+	if len(fields) <= index {
+		return 0, errors.New("/proc has no start time for the process")
+	}
+	return strconv.ParseInt(string(fields[index]), 10, 64)
+}
+
+// systemID identifies the boot and the PID namespace, outside which process IDs and start times mean nothing.
+func systemID() (string, error) {
+	boot, errBoot := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	namespace, errNamespace := os.Readlink("/proc/self/ns/pid")
+	return string(bytes.TrimSpace(boot)) + " " + namespace, errors.Join(errBoot, errNamespace)
 }
 
 // hasVariable reports whether the process was started with a NAME=VALUE. It is false if that cannot be read.

@@ -172,7 +172,9 @@ func TestStatusLeavesOutDeadWorkers(t *testing.T) {
 	onFullDisk := testkit.Must(tryLock(lockName{workerLocks, "silent", "B"}.pathIn(home)))
 	list := testkit.Must(List(home, time.Now()))
 	testkit.Equal(t, "workers", fmt.Sprint(len(list), " ", list[0].Mailbox, " ", list[0].PID), "1 silent 0")
-	testkit.NoError(t, cleanUpLocks(home, "dead"), cleanUpLocks(home, "silent"))
+	for _, mailbox := range []string{"dead", "silent"} {
+		testkit.NoError(t, (&Worker{Home: home, Mailbox: mailbox}).cleanUpLocks(t.Context()))
+	}
 	testkit.EqualSlices(t, "locks", testkit.Must(listLocks(home, workerLocks)), []lockName{{workerLocks, "silent", "B"}})
 	testkit.NoError(t, onFullDisk.release())
 }

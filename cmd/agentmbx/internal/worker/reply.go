@@ -13,13 +13,23 @@ import (
 func (t *task) sendOutput(ctx context.Context, failure string, out *output) error {
 	body, problem := out.text(failure)
 	if problem == "" {
-		err := t.reply(ctx, body, failure)
+		err := t.reply(ctx, host.Draft{Body: body}, failure)
 		if !isRefused(err) {
 			return errors.Join(err, t.keepAfter(err, out))
 		}
 		problem = "could not be sent (" + err.Error() + ")"
 	}
-	return t.fail(ctx, joinSentences(failure, t.keepOutput(out, problem)))
+	summary := joinSentences(failure, fmt.Sprintf("The command's output (%s) %s.", display.Plural(out.size, "byte"), problem))
+	location := keepOutput(out)
+	reason := joinSentences(summary, location)
+	if excerpt := out.excerpt(); excerpt != "" {
+		d := host.Draft{Body: summary + " It ends with:\n\n" + excerpt + "\n\n" + location + "\n", MustFitRelay: true}
+		err := t.reply(ctx, d, reason)
+		if !isRefused(err) {
+			return err
+		}
+	}
+	return t.fail(ctx, reason)
 }
 
 // isRefused reports whether err is about one reply, so that the worker can go on.
@@ -39,19 +49,18 @@ func (t *task) keepAfter(err error, out *output) error {
 	return err
 }
 
-// keepOutput saves output that has a problem, and returns the sentences for the sender.
-func (t *task) keepOutput(out *output, problem string) string {
-	text := fmt.Sprintf("The command's output (%s) %s.", display.Plural(out.size, "byte"), problem)
+// keepOutput saves output that has a problem, and returns a sentence for the sender. Its last line is the file's path.
+func keepOutput(out *output) string {
 	path, err := out.keep()
 	if err != nil {
-		return fmt.Sprintf("%s It is lost, because it could not be saved on the worker's host: %v.", text, err)
+		return fmt.Sprintf("It is lost, because it could not be saved on the worker's host: %v.", err)
 	}
-	return text + " It is kept on the worker's host, in this file:\n" + path
+	return "It is kept on the worker's host, in this file:\n" + path
 }
 
 // fail sends a failed reply. If no reply can be sent to the sender's address, it only acks the task.
 func (t *task) fail(ctx context.Context, reason string) error {
-	err := t.reply(ctx, reason+"\n", reason)
+	err := t.reply(ctx, host.Draft{Body: reason + "\n"}, reason)
 	if isRefused(err) {
 		t.log.Error("the task failed, and its sender cannot be answered", "reason", reason, "err", err)
 		return t.ack(ctx, "the task failed, and no reply could be sent")
@@ -60,9 +69,9 @@ func (t *task) fail(ctx context.Context, reason string) error {
 }
 
 // reply sends a reply and acks the task. failure is logged, and marks the reply as failed unless it is "".
-func (t *task) reply(ctx context.Context, body, failure string) error {
+func (t *task) reply(ctx context.Context, d host.Draft, failure string) error {
 	var sent host.Sent
-	d := host.Draft{Body: body, Failed: failure != "", MustFit: true}
+	d.Failed, d.MustFit = failure != "", true
 	err := t.worker.retry(ctx, "store a reply", func(a host.Agent) (err error) {
 		sent, err = a.Reply(context.WithoutCancel(ctx), t.ID, d, true)
 		return err

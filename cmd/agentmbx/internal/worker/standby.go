@@ -18,15 +18,16 @@ type standby struct {
 	lifeline io.Closer // its standard input, which the system closes if the worker dies
 }
 
-// standbyScript waits for the end of its standard input, and then copies descriptor 3. If the log
-// fails, it discards the rest. It ignores SIGTERM, which may be sent to all the worker's children.
+// standbyScript waits for the end of its standard input, writes the time to descriptor 4, and then copies
+// descriptor 3. If the log fails, it discards the rest.
+// It ignores SIGTERM, which may be sent to all the worker's children.
 // A shell needs far less memory than a second agentmbx, and is not killed along with it by name.
-const standbyScript = `trap '' TERM; read -r line; cat <&3 || exec cat <&3 >/dev/null`
+const standbyScript = `trap '' TERM; read -r line; ` + printProcessClock + ` >&4; exec 4>&-; cat <&3 || exec cat <&3 >/dev/null`
 
 // startStandby starts a standby that copies pipe to log, or discards the output if it must not keep log open.
-func startStandby(pipe, log *os.File) (*standby, error) {
+func startStandby(pipe, log *os.File, death deathFile) (*standby, error) {
 	cmd := exec.Command("/bin/sh", "-c", standbyScript, "copy-task-log")
-	cmd.ExtraFiles = []*os.File{pipe}
+	cmd.ExtraFiles = []*os.File{pipe, death.File}
 	if mayStayOpen(log) {
 		cmd.Stdout = log
 	}

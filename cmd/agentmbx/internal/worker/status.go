@@ -3,7 +3,6 @@ package worker
 import (
 	"bytes"
 	"cmp"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -151,9 +150,8 @@ func (f *statusFile) update(change func(*Status)) {
 }
 
 func (f *statusFile) store() (err error) {
-	for f.lock.File == nil {
-		f.lock, err = tryLock(lockName{workerLocks, f.status.Mailbox, rand.Text()}.pathIn(f.home))
-		if err != nil && !errors.Is(err, errLocked) { // a reader may hold the lock for a moment
+	if f.lock.File == nil {
+		if f.lock, _, err = createLock(f.home, workerLocks, f.status.Mailbox); err != nil {
 			return err
 		}
 	}
@@ -168,8 +166,5 @@ func (f *statusFile) close() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.closed = true
-	if f.lock.File == nil {
-		return nil
-	}
 	return f.lock.release()
 }

@@ -34,7 +34,7 @@ func (w *Worker) newStderrPipe() (p *stderrPipe, err error) {
 	if p.stopReader, p.stopWriter, err = os.Pipe(); err != nil {
 		return nil, errors.Join(err, p.reader.Close(), p.writer.Close())
 	}
-	if p.standby, err = startStandby(p.reader, w.StderrFile); err != nil {
+	if p.standby, err = startStandby(p.reader, w.StderrFile, w.death); err != nil {
 		w.Log.Warn("a background process that must outlast this worker has to redirect its standard error", "err", err)
 	}
 	go func() { p.copied <- p.copyToLog() }()

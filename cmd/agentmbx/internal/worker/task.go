@@ -19,6 +19,7 @@ type task struct {
 	worker       *Worker
 	log          *slog.Logger
 	lock         lockFile // has no file once it is released
+	record       lockFile // has its commandRecord, once the command has started
 	stopRequests int      // when it was taken; see host.Agent.StopRequests
 	session      session  // of its command, once that has started
 }
@@ -30,16 +31,12 @@ var (
 	errStopRequested = errors.New("it has had a failed reply from outside its command")
 )
 
-// handle finishes the message, or gives it back if ctx ends first.
+// handle finishes the task, or gives it back if ctx ends first.
 func (t *task) handle(ctx context.Context) (err error) {
 	defer t.unlock()
-	switch {
-	case !t.IsTask():
-		t.log.Info("not a task, so it is acked without an answer", "kind", t.Kind, "subject", t.Subject)
-		err = t.ack(ctx, "")
-	case t.Claims > maxAttempts:
+	if t.Claims > maxAttempts {
 		err = t.fail(ctx, "Three workers took this task and stopped before they had finished it. It was not started again.")
-	default:
+	} else {
 		err = t.run(ctx)
 	}
 	if errors.Is(err, host.ErrNoMessage) { // it was acked and pruned, or host.db was restored
@@ -51,13 +48,10 @@ func (t *task) handle(ctx context.Context) (err error) {
 
 // unlock lets other workers start the task. It may be called more than once.
 func (t *task) unlock() {
-	if t.lock.File == nil {
-		return
-	}
-	if err := t.lock.release(); err != nil {
+	if err := errors.Join(t.record.release(), t.lock.release()); err != nil {
 		t.log.Warn("cannot remove the task's lock file", "err", err)
 	}
-	t.lock = lockFile{}
+	t.record, t.lock = lockFile{}, lockFile{}
 }
 
 // attempt counts this start of the task, and the earlier ones that failed or whose workers died.

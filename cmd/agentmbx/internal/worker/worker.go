@@ -44,6 +44,7 @@ type Worker struct {
 
 	problems []string // of the daemon, as last logged
 	cursor   host.NextCursor
+	death    deathFile
 	status   *statusFile
 	stderr   *stderrPipe
 	streak   *failureStreak
@@ -64,6 +65,10 @@ func (w *Worker) Run(ctx context.Context) (err error) {
 		return fmt.Errorf("cannot start the command: %w", err)
 	}
 	w.status, w.streak = &statusFile{home: w.Home, log: w.Log}, &failureStreak{worker: w}
+	if w.death, err = createDeathFile(w.Home, w.Mailbox); err != nil {
+		w.Log.Warn("cannot create the standby's file, so a command's children may outlast this worker's death", "err", err)
+	}
+	defer func() { err = errors.Join(err, w.death.release()) }()
 	if w.stderr, err = w.newStderrPipe(); err != nil {
 		return err
 	}
@@ -71,7 +76,7 @@ func (w *Worker) Run(ctx context.Context) (err error) {
 	w.status.update(func(s *Status) {
 		*s = Status{Mailbox: w.Mailbox, PID: os.Getpid(), StartedAt: w.now(), Jobs: w.Jobs, Running: []RunningTask{}}
 	})
-	if err := cleanUpLocks(w.Home, w.Mailbox); err != nil {
+	if err := w.cleanUpLocks(ctx); err != nil {
 		w.Log.Warn("cannot clean up after a worker that has died", "err", err)
 	}
 	w.Ready()
@@ -80,7 +85,7 @@ func (w *Worker) Run(ctx context.Context) (err error) {
 	return jobs.Wait()
 }
 
-// takeTasks takes a message whenever a job is free.
+// takeTasks takes a task whenever a job is free.
 func (w *Worker) takeTasks(ctx context.Context, jobs *errgroup.Group) error {
 	busy := make(chan struct{}, w.Jobs)
 	for ctx.Err() == nil {
@@ -113,7 +118,7 @@ func (w *Worker) takeTasks(ctx context.Context, jobs *errgroup.Group) error {
 	return nil
 }
 
-// next waits for a message that can be read and that no other job on this machine has, and locks it.
+// next waits for a task that can be read and that no other job on this machine has, and locks it.
 func (w *Worker) next(ctx context.Context) (t *task, err error) {
 	q := host.NextQuery{Lease: w.Lease, SkipAwaited: true, Cursor: &w.cursor, Wait: &host.Wait{Idle: w.logDaemonProblems}}
 	for t == nil {
@@ -124,8 +129,8 @@ func (w *Worker) next(ctx context.Context) (t *task, err error) {
 			if t != nil { // only closing the host has failed
 				return nil
 			}
-			m, err := a.Next(ctx, q)
-			if err == nil {
+			m, found, err := w.skipNotices(ctx, a, q)
+			if found {
 				t, err = w.lockTask(context.WithoutCancel(ctx), a, m)
 			}
 			return err
@@ -135,6 +140,22 @@ func (w *Worker) next(ctx context.Context) (t *task, err error) {
 		}
 	}
 	return t, nil
+}
+
+// skipNotices acks replies and notices until it has leased a task. They share one call of Open, which costs far
+// more than an ack. It returns without a task after a batch, so that Open can load a rotated key.
+func (w *Worker) skipNotices(ctx context.Context, a host.Agent, q host.NextQuery) (m host.Message, found bool, err error) {
+	const batch = 100
+	for range batch {
+		if m, err = a.Next(ctx, q); err != nil || m.IsTask() {
+			return m, err == nil, err
+		}
+		if _, err := a.Ack(context.WithoutCancel(ctx), m.ID, "", ""); err != nil && !errors.Is(err, host.ErrNoMessage) {
+			return m, false, errors.Join(err, a.Unclaim(context.WithoutCancel(ctx), m))
+		}
+		w.Log.Info("not a task, so it is acked without an answer", "id", m.ID, "from", m.From, "kind", m.Kind, "subject", m.Subject)
+	}
+	return m, false, nil
 }
 
 // lockTask returns the task for a message that it has leased, or nil if that must not be started now.
@@ -151,7 +172,7 @@ func (w *Worker) lockTask(ctx context.Context, a host.Agent, m host.Message) (*t
 		return nil, errors.Join(err, a.Unclaim(ctx, m))
 	}
 	t := &task{worker: w, Message: m, lock: lock, log: w.Log.With("id", m.ID, "from", m.From)}
-	if err := lock.stopLeftovers(m.ID); err != nil {
+	if err := w.stopLeftovers(lock, m.ID, session.stop); err != nil {
 		t.log.Warn("cannot stop the processes of an earlier attempt", "err", err)
 	}
 	t.stopRequests, err = a.StopRequests(ctx, m.ID)

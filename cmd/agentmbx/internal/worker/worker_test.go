@@ -251,6 +251,30 @@ func TestRepliesAndNoticesAreNotAnswered(t *testing.T) {
 	testkit.Equal(t, "starts", strings.Count(r.log.String(), "task started"), 2)
 }
 
+func TestNoticesShareTheCostOfOpeningTheHost(t *testing.T) {
+	t.Parallel()
+	const notices = 120
+	r := newRig(t, "cat")
+	r.Lease = time.Hour
+	var opens atomic.Int64
+	open := r.Open
+	r.Open = func(ctx context.Context, fn func(host.Agent) error) error {
+		opens.Add(1)
+		return open(ctx, fn)
+	}
+	for range notices {
+		r.send(host.Draft{Kind: "status"})
+	}
+	id := r.send(host.Draft{})
+	r.start()
+	r.replyTo(id)
+	testkit.Equal(t, "logged notices", strings.Count(r.log.String(), "not a task"), notices)
+	testkit.Equal(t, "open messages", len(testkit.Must(r.agent.Inbox(t.Context(), host.InboxQuery{Limit: 1})).Messages), 0)
+	if n := opens.Load(); n > notices/5 {
+		t.Errorf("the host was opened %d times for %d notices", n, notices)
+	}
+}
+
 func TestTaskThatKilledThreeWorkersIsGivenUp(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, waitForRelease+`echo "$MBX_TASK_ATTEMPT"`)
