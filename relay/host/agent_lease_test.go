@@ -185,3 +185,25 @@ func TestConcurrentWorkersSucceedOnceEach(t *testing.T) {
 	atOnce(&acks, func(h *testHost, id string) bool { return testkit.Must(h.Agent("owner").Ack(ctx, id, "", "")).Changed })
 	testkit.EqualSlices(t, "claims, replies and acks", []int32{claims.Load(), replies.Load(), acks.Load()}, []int32{tasks, tasks, tasks})
 }
+
+func TestStatusCountsOnlyTheTasksThatWaitForARetry(t *testing.T) {
+	h, ctx := newWorld(t).host("alpha"), t.Context()
+	worker := h.Agent("worker")
+	take := func() string {
+		h.sendLocal("lead", "worker", Draft{})
+		return testkit.Must(worker.Next(ctx, NextQuery{Lease: MaxLease})).ID
+	}
+	leased, late, soon, acked := take(), take(), take(), take()
+	for id, delay := range map[string]time.Duration{late: time.Hour, soon: time.Minute, acked: time.Second} {
+		testkit.Must(worker.Postpone(ctx, id, delay))
+	}
+	testkit.Equal(t, "the retry of an acked task", testkit.Must(h.Ack(ctx, "worker", acked, "", "")).RetryAt, time.Time{})
+	retryAt := func(id string) time.Time { return testkit.Must(worker.Read(ctx, id)).RetryAt }
+	retries := func(v View) []RetryStatus { return testkit.Must(v.Status(ctx)).Retries }
+	testkit.Equal(t, "the retry of a leased task", retryAt(leased), time.Time{})
+	testkit.EqualSlices(t, "retries", retries(h.View()), []RetryStatus{{"worker", 2, soon, retryAt(soon)}})
+	testkit.EqualSlices(t, "in another mailbox's view", retries(h.Agent("lead").View), nil)
+	h.w.clock.Advance(time.Minute)
+	testkit.Equal(t, "a retry that is due", retryAt(soon), time.Time{})
+	testkit.EqualSlices(t, "after a delay", retries(h.View()), []RetryStatus{{"worker", 1, late, retryAt(late)}})
+}

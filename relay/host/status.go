@@ -21,6 +21,16 @@ type Status struct {
 	AtRelay     int64        `json:"at_relay"`    // sent mail that is at the relay and not confirmed yet
 	Quarantined int64        `json:"quarantined"` // items from the relay that could not be accepted
 	Warnings    []string     `json:"warnings"`    // known problems, each with the next step
+
+	Retries []RetryStatus `json:"retries,omitempty"`
+}
+
+// RetryStatus describes the tasks in one mailbox that wait for a retry; see [Agent.Postpone].
+type RetryStatus struct {
+	Mailbox string    `json:"mailbox"`
+	Tasks   int64     `json:"tasks"`
+	NextID  string    `json:"next_id"` // the task that is due first
+	NextAt  time.Time `json:"next_at"`
 }
 
 // RelayStatus is the result of a daemon's last contact with its relay.
@@ -58,6 +68,9 @@ func (v View) Status(ctx context.Context) (Status, error) {
 		if s.Quarantined, _, err = hostdb.QuarantineSize(t); err != nil {
 			return err
 		}
+		if s.Retries, err = listRetries(t, s.Mailboxes); err != nil {
+			return err
+		}
 		if s.Relay, err = h.relayStatus(t, daemon.Runs); s.Relay == nil {
 			return err
 		}
@@ -68,6 +81,19 @@ func (v View) Status(ctx context.Context) (Status, error) {
 		return err
 	})
 	return s, err
+}
+
+func listRetries(t *tx, boxes []Mailbox) (list []RetryStatus, err error) {
+	for _, box := range boxes {
+		d, err := hostdb.DelayedIn(t, box.Name)
+		if err != nil {
+			return nil, err
+		}
+		if d.Count > 0 {
+			list = append(list, RetryStatus{Mailbox: box.Name, Tasks: d.Count, NextID: d.First, NextAt: time.UnixMilli(d.Until).UTC()})
+		}
+	}
+	return list, nil
 }
 
 // currentRelay returns the relay that a running daemon uses, or else the one that is set.

@@ -59,6 +59,22 @@ func Claimable(t *Tx, f ClaimFilter, limit int) ([]string, error) {
 	return Column[string](t, query, f.args(t, limit)...)
 }
 
+// Delayed describes a mailbox's open messages that wait for a retry.
+type Delayed struct {
+	Count int64
+	First string // the one whose delay ends first
+	Until int64  // the end of that delay
+}
+
+// DelayedIn returns the zero value if no message in the mailbox waits for a retry.
+func DelayedIn(t *Tx, mailbox string) (d Delayed, err error) {
+	// SQLite takes d.msg from the row that has the minimum.
+	_, err = t.Get("SELECT count(*), d.msg, min(value ->> 'until') FROM deliveries d CROSS JOIN facts f ON f.name = '"+mailPrefix+"' || d.msg || '"+leaseFact+`' || ?1
+		WHERE d.mailbox = ?1 AND `+openForWorkers+" AND "+isLeased("d.msg", leaseFact, "value ->> 'is_delay'")+" GROUP BY d.mailbox",
+		[]any{mailbox, t.Now}, &d.Count, &d.First, &d.Until)
+	return d, err
+}
+
 // ClaimCursor lets a worker's repeated checks of one mailbox pass over the mail that they skip.
 // It stores only what stays true unless host.db is restored. Use the zero value for the first check.
 type ClaimCursor struct {

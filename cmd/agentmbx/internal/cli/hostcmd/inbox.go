@@ -3,6 +3,7 @@ package hostcmd
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -122,6 +123,10 @@ func printInbox(e cmdutil.Streams, page inboxPage) error {
 	if err != nil {
 		return err
 	}
+	if i := slices.IndexFunc(page.Messages, func(m host.Message) bool { return !m.RetryAt.IsZero() }); i >= 0 {
+		id := page.Messages[i].ID
+		e.Advise(id + " waits for a retry; " + adviseRetry(page.Mailbox, id))
+	}
 	return noteMore(e, page.Page)
 }
 
@@ -132,7 +137,10 @@ func inboxRow(m host.Message) []string {
 	if m.Failed {
 		m.Kind += " (failed)"
 	}
-	if !m.LeasedUntil.IsZero() {
+	switch {
+	case !m.RetryAt.IsZero():
+		m.State += " (retry in " + timeUntil(m.RetryAt) + ")"
+	case !m.LeasedUntil.IsZero():
 		m.State += " (leased)"
 	}
 	if m.SenderRemoved {

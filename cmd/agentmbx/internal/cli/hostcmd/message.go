@@ -90,7 +90,10 @@ func printHeader(out io.Writer, m host.Message) error {
 	line("sent", m.SentAt)
 	line("mailbox", m.Mailbox)
 	line("state", m.State)
-	if !m.LeasedUntil.IsZero() {
+	switch {
+	case !m.RetryAt.IsZero():
+		line("retry", "at "+wire.FormatTime(m.RetryAt))
+	case !m.LeasedUntil.IsZero():
 		line("leased", "until "+wire.FormatTime(m.LeasedUntil))
 	}
 	if m.Claims > 1 {

@@ -98,6 +98,9 @@ func printStatus(e cmdutil.Streams, s statusOutput) error {
 			line("  running", fmt.Sprintf("%s from %s, started %s: %s", task.ID, task.From, timeAgo(task.StartedAt), task.Subject))
 		}
 	}
+	for _, r := range s.Retries {
+		line("retry", e.Suggest(describeRetries(r)))
+	}
 	for _, warning := range s.Warnings {
 		line("warning", warning)
 	}
@@ -113,12 +116,21 @@ func describeWorker(w worker.Status) string {
 	case w.Suspended:
 		state = "suspended"
 	case !w.PausedUntil.IsZero():
-		rest := max(time.Until(w.PausedUntil), time.Second).Round(time.Second)
-		state = "paused for another " + display.Duration(rest) + ". " + w.LastFailure
+		state = "paused for another " + timeUntil(w.PausedUntil) + ". " + w.LastFailure
 	case len(w.Running) > 0:
 		state = fmt.Sprintf("busy with %d of %s", len(w.Running), display.Plural(w.Jobs, "job"))
 	}
 	return fmt.Sprintf("%s, process %d, %s", w.Mailbox, w.PID, state)
+}
+
+func describeRetries(r host.RetryStatus) string {
+	return fmt.Sprintf("%s: %s for a retry, the next in %s; %s",
+		r.Mailbox, display.PluralOf(r.Tasks, "task waits", "tasks wait"), timeUntil(r.NextAt), adviseRetry(r.Mailbox, r.NextID))
+}
+
+// adviseRetry returns the command that ends a task's wait for a retry.
+func adviseRetry(mailbox, id string) string {
+	return fmt.Sprintf("to end its delay, run agentmbx read %s --mailbox %s --lease 0", id, mailbox)
 }
 
 func describeRelay(s host.Status) string {
@@ -153,3 +165,7 @@ func describePeers(peers []host.Peer) string {
 }
 
 func timeAgo(t time.Time) string { return display.Ago(time.Since(t).Round(time.Second)) }
+
+func timeUntil(t time.Time) string {
+	return display.Duration(max(time.Until(t), time.Second).Round(time.Second))
+}

@@ -43,7 +43,7 @@ MBX_TASK_ATTEMPT. Its standard output is the reply, and its standard error goes 
 
 If the command fails or exceeds --timeout, the reply is marked as failed. So is the reply
 to a task that three workers took and did not finish. Output that is too long or not UTF-8
-is kept in a file in the host's folder, and a failed reply names that file.
+is kept in a file in the host's folder, and a failed reply quotes its end and names the file.
 
 With --retries, a task whose command fails is first tried again, after delays that grow
 from 2 seconds to an hour. If several tasks fail in a row, the worker also pauses.
