@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // TestInterop exchanges mail and receipts between released and current processes.
@@ -69,6 +71,26 @@ func checkUnansweredRequest(t *testing.T, asking, old host, sync func()) {
 	if got := listAt(old.json("relay quarantine"), "items"); len(got) > 0 {
 		t.Errorf("quarantine at %s: got %v; want nothing", old.name, got)
 	}
+}
+
+// A released sender accepts the outcome of a task that a current worker is running after an early reply.
+func TestStopAfterAnEarlyReply(t *testing.T) {
+	eachRelease(t, releases[v0110:], func(t *testing.T, release build) {
+		old, studio := newHost(t, release, "old"), newHost(t, current, "studio")
+		pairOnLAN(old, studio)
+		const script = `"$0" reply "$MBX_TASK_ID" --body "On it."; exec /bin/sleep 1000`
+		worker := testkit.Start(t, studio.command("work --mailbox builder -- /bin/sh -c", script, current.binary))
+		worker.WaitForText("ready", 1)
+		task := textAt(old.json("send builder@studio --subject s --body b --wait-reply --timeout 1m"), "reply_to")
+		if got := old.json("cancel --stop --yes --timeout 1m", task); !matches(got, map[string]any{"tasks.0.outcome": "stopped", "tasks.0.problem": nil}) {
+			t.Errorf("got %v; want the outcome stopped", got)
+		}
+		worker.WaitForText("task stopped", 1)
+		worker.Stop()
+		if thread := listAt(studio.json("thread", task), "messages"); len(thread) != 2 {
+			t.Errorf("got the thread %v; want the task and one reply", thread)
+		}
+	})
 }
 
 // TestGroupThroughAnOldRelay forms a group beside a released host, which must get nothing but the

@@ -32,8 +32,9 @@ const (
 	// relay keeps those tasks as long.
 	stopRequestLife = 14 * 24 * time.Hour
 
-	// maxResponses limits the responses that wait for one peer. Further requests get none.
-	maxResponses = 16
+	// These limit the responses that wait for one peer. Further requests get none.
+	maxResponses     = 500
+	maxResponseBytes = 1 << 20
 )
 
 // Values of queryRequest.Type.
@@ -222,7 +223,8 @@ func (h *Host) receiveRequest(t *tx, from *hostdb.Peer, body []byte) error {
 	if err != nil {
 		return err
 	}
-	if waiting, err := hostdb.CountResponses(t, from.HostID); err != nil || waiting >= maxResponses {
+	waiting, size, err := hostdb.CountResponses(t, from.HostID)
+	if err != nil || waiting >= maxResponses || size >= maxResponseBytes {
 		return err
 	}
 	q := hostdb.NewQuery(t, from, request.ID, responseLife)

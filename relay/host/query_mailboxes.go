@@ -31,8 +31,12 @@ type MailboxListing struct {
 }
 
 // PeerMailboxes asks a peer for its mailboxes and their roles. A w.Timeout of zero means 30 seconds.
-// The error matches ErrNoPeer, ErrNoResponse or ErrDeclined if that is the cause.
+// This host's own name needs no daemon. The error matches ErrNoPeer, ErrNoResponse or ErrDeclined if that is the cause.
 func (v View) PeerMailboxes(ctx context.Context, name string, w Wait) (MailboxListing, error) {
+	if wire.FoldName(name) == wire.FoldName(v.host.Name()) {
+		r, err := hostdb.ReadValue(ctx, v.host.db, addressableMailboxes)
+		return MailboxListing{Host: v.host.Name(), Mailboxes: r.Mailboxes, Omitted: r.Omitted}, err
+	}
 	p, err := v.host.pairedPeer(ctx, name)
 	if err != nil {
 		return MailboxListing{}, err
@@ -41,13 +45,18 @@ func (v View) PeerMailboxes(ctx context.Context, name string, w Wait) (MailboxLi
 	if err := v.host.askPeers(ctx, []*peerQuery{q}, w); err != nil {
 		return MailboxListing{}, err
 	}
+	return q.mailboxListing()
+}
+
+// mailboxListing checks and returns the result of queryMailboxes.
+func (q *peerQuery) mailboxListing() (MailboxListing, error) {
 	if errors.Is(q.failure, ErrDeclined) {
 		return MailboxListing{}, fmt.Errorf("%w: ask its owner for the names", q.failure)
 	}
 	if q.failure != nil {
 		return MailboxListing{}, q.failure
 	}
-	listing := MailboxListing{Host: p.Name, Mailboxes: []PeerMailbox{}, Omitted: max(q.response.Omitted, 0)}
+	listing := MailboxListing{Host: q.peer.Name, Mailboxes: []PeerMailbox{}, Omitted: max(q.response.Omitted, 0)}
 	isInvalid := func(name string) bool { return !wire.ValidAgentName(name) }
 	for _, box := range q.response.Mailboxes {
 		if isInvalid(box.Name) || slices.ContainsFunc(box.Roles, isInvalid) {
@@ -58,11 +67,17 @@ func (v View) PeerMailboxes(ctx context.Context, name string, w Wait) (MailboxLi
 	return listing, nil
 }
 
-// listMailboxes lists the mailboxes that a peer can reach with *, so it reveals none that other peers' mail has created.
-func listMailboxes(t *tx) (r queryResponse, err error) {
+// listMailboxes returns the response to a peer's queryMailboxes.
+func listMailboxes(t *tx) (queryResponse, error) {
 	if off, err := hostdb.IsListingOff(t); err != nil || off {
 		return queryResponse{Refusal: refusalDeclined}, err
 	}
+	return addressableMailboxes(t)
+}
+
+// addressableMailboxes lists the mailboxes that * reaches, so it reveals none that peers' mail has created.
+func addressableMailboxes(t *tx) (r queryResponse, err error) {
+	r.Mailboxes = []PeerMailbox{}
 	boxes, all, err := hostdb.ListedMailboxes(t, maxListedMailboxes)
 	roleCount := 0
 	for _, box := range boxes {

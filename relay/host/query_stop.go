@@ -15,14 +15,13 @@ const MaxStoppedTasks = 100
 
 // Values of TaskStop.Outcome. All but OutcomeUnknown are also values in a response.
 const (
-	OutcomeStopped      = "stopped"       // a mailbox had not finished it, and has sent a failed reply instead
-	OutcomeFinished     = "finished"      // every mailbox had replied to it or acked it
+	OutcomeStopped      = "stopped"       // a mailbox had not finished it, and has sent a failed reply unless it had replied
+	OutcomeFinished     = "finished"      // every mailbox had acked it, or had replied and has no worker running it
 	OutcomeNotDelivered = "not-delivered" // it has reached no mailbox there, and will not
 	OutcomeUnknown      = "unknown"
 )
 
-// stoppedBySender is the "did" of the ack of a stopped task. It lets a repeated request get the same outcome.
-const stoppedBySender = "stopped by its sender"
+const stoppedBySender = hostdb.StoppedBySender
 
 // notInterrupted is the note of that ack if the task's agent could not be interrupted.
 const notInterrupted = "its agent was not interrupted"
@@ -68,19 +67,7 @@ func (s *TaskStop) setEffect(e stopEffect) {
 // It includes the messages with which [Host.Resend] has replaced them, and prevents further ones.
 // A w.Timeout of zero means 30 seconds. If an ID is unknown or is not that of a task, nothing changes.
 func (v View) StopTasks(ctx context.Context, ids []string, w Wait) ([]TaskStop, error) {
-	plan := &stopPlan{host: v.host, asked: map[*peerQuery][]int{}}
-	err := v.host.db.Write(ctx, func(t *tx) error {
-		tasks, err := v.loadTasks(t, ids)
-		if err != nil {
-			return err
-		}
-		for _, m := range tasks {
-			if err := plan.add(t, m); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	plan, err := hostdb.WriteValue(ctx, v.host.db, func(t *tx) (*stopPlan, error) { return v.beginStop(t, ids) })
 	if err != nil {
 		return nil, err
 	}
@@ -88,6 +75,21 @@ func (v View) StopTasks(ctx context.Context, ids []string, w Wait) ([]TaskStop, 
 		return nil, err
 	}
 	return plan.results, v.host.db.Write(context.WithoutCancel(ctx), plan.applyResponses)
+}
+
+// beginStop stops what this host can stop of some tasks, and plans the requests for the rest.
+func (v View) beginStop(t *tx, ids []string) (*stopPlan, error) {
+	tasks, err := v.loadTasks(t, ids)
+	if err != nil {
+		return nil, err
+	}
+	plan := &stopPlan{host: v.host, asked: map[*peerQuery][]int{}}
+	for _, m := range tasks {
+		if err := plan.add(t, m); err != nil {
+			return nil, err
+		}
+	}
+	return plan, nil
 }
 
 // PlanStop returns the messages and hosts for which StopTasks would return results, without outcomes.
@@ -340,29 +342,37 @@ func (h *Host) stopTask(t *tx, id string) (stopEffect, error) {
 	return effect, nil
 }
 
-// stopDelivery acks a message with a failed reply, unless the mailbox has finished it or it is no
-// task. It returns the message as it then is.
+// stopDelivery acks a message and stops the work on it, unless the mailbox has finished it or it is no
+// task. A task that has had a reply is finished unless a worker is still running it, and gets no
+// second reply. It returns the message as it then is.
 func (h *Host) stopDelivery(t *tx, mailbox, id string) (Message, error) {
 	m, origin, err := loadDelivery(t, mailbox, id)
 	if err != nil || m.State == StateAcked || !m.IsTask() {
 		return m, err
 	}
-	if answer, err := hostdb.AnswerTo(id, mailbox).Load(t); err != nil || answer.ID != "" {
+	answer, errAnswer := hostdb.AnswerTo(id, mailbox).Load(t)
+	lease, errLease := hostdb.LeaseOn(id, mailbox).Load(t)
+	if err := errors.Join(errAnswer, errLease); err != nil {
 		return m, err
+	}
+	hasWorker := h.canInterrupt(mailbox, id)
+	if answer.ID != "" && !hasWorker {
+		return m, nil
 	}
 	if origin != "" {
 		if isSender, err := isSenderPaired(t, m, origin); err != nil || !isSender { // a machine that had the peer's name sent it
 			return m, err
 		}
 	}
-	note, err := h.noteForStop(t, mailbox, id)
-	if err != nil {
-		return m, err
+	note := ""
+	wasTaken := lease.Until != 0 && !lease.IsDelay // an agent may go on after its lease has run out
+	if wasTaken && !hasWorker {
+		note = notInterrupted
 	}
 	if m, _, err = h.advanceDelivery(t, mailbox, id, StateAcked, note, stoppedBySender); err != nil {
 		return m, err
 	}
-	err = t.Savepoint(func() error {
+	err = t.Savepoint(func() error { // this sends nothing after an earlier reply
 		_, err := h.storeReply(t, mailbox, id, StateAcked, Draft{Body: "The task was stopped at its sender's request.\n", Failed: true})
 		return err
 	})
@@ -372,21 +382,14 @@ func (h *Host) stopDelivery(t *tx, mailbox, id string) (Message, error) {
 	return m, errors.Join(requestStop(t, mailbox, id), hostdb.Audit(t, "mail.stopped", id+" in "+mailbox))
 }
 
-// noteForStop returns notInterrupted if an agent has leased a task and will not notice that it is stopped.
-func (h *Host) noteForStop(t *tx, mailbox, id string) (string, error) {
-	lease, err := hostdb.LeaseOn(id, mailbox).Load(t)
-	if err != nil || lease.Until == 0 || lease.IsDelay { // an agent may go on after its lease has run out
-		return "", err
-	}
+// canInterrupt reports whether a task is known to be with a worker that will notice a stop.
+func (h *Host) canInterrupt(mailbox, id string) bool {
 	if h.opts.CanInterrupt == nil {
-		return notInterrupted, nil
+		return false
 	}
 	can, err := h.opts.CanInterrupt(mailbox, id)
-	if err != nil { // the task must be closed regardless
+	if err != nil { // the request must have a response regardless
 		h.log.Warn("cannot check whether a worker has the task", "id", id, "err", err)
 	}
-	if can {
-		return "", nil
-	}
-	return notInterrupted, nil
+	return can
 }

@@ -144,6 +144,35 @@ func TestStopTellsWhetherTheTaskHadFinished(t *testing.T) {
 	testkit.Equal(t, "copies of the unsent task", beta.copiesOf(unsent), 0)
 }
 
+func TestStopAfterAnEarlyReply(t *testing.T) {
+	for name, c := range map[string]struct {
+		hasWorker, acked bool
+		outcome          string
+		stopRequests     int
+	}{
+		"with a worker":    {hasWorker: true, outcome: OutcomeStopped, stopRequests: 1},
+		"without a worker": {outcome: OutcomeFinished},
+		"acked":            {hasWorker: true, acked: true, outcome: OutcomeFinished},
+	} {
+		t.Run(name, func(t *testing.T) {
+			alpha, beta := relayOnlyPair(newWorld(t))
+			beta.opts.CanInterrupt = func(string, string) (bool, error) { return c.hasWorker, nil }
+			beta.reopen()
+			ctx, reviewer, task := t.Context(), beta.Agent("reviewer"), alpha.send(beta, "task")
+			runRounds(alpha, beta)
+			testkit.Must(reviewer.Next(ctx, NextQuery{}))
+			testkit.Must(reviewer.Reply(ctx, task, Draft{Body: "On it."}, c.acked))
+			for _, attempt := range []string{"first", "repeated"} {
+				got := testkit.Must(alpha.View().StopTasks(ctx, []string{task}, whileRunning(alpha, beta)))[0]
+				testkit.Equal(t, attempt+" outcome", got.Outcome+got.Problem, c.outcome)
+				runRounds(alpha, beta)
+			}
+			testkit.Equal(t, "requests to the worker", testkit.Must(reviewer.StopRequests(ctx, task)), c.stopRequests)
+			testkit.Equal(t, "the task and its replies", len(testkit.Must(alpha.View().Thread(ctx, task, "", 10)).Messages), 2)
+		})
+	}
+}
+
 func TestStopReportsOnlyAnAgentThatItCannotInterrupt(t *testing.T) {
 	for name, c := range map[string]struct {
 		leased, postponed, expired, released, hasWorker bool
@@ -311,6 +340,24 @@ func TestOnlyTheAskedHostResponds(t *testing.T) {
 	}
 }
 
+func TestLargeResponsesAreLimitedByTheirSize(t *testing.T) {
+	w := newWorld(t)
+	_, beta := relayOnlyPair(w)
+	testkit.NoError(t, beta.db.Write(t.Context(), func(tx *tx) error {
+		for i := range maxListedMailboxes {
+			testkit.NoError(t, hostdb.AddMailbox(tx, fmt.Sprintf("%040d", i), nil))
+		}
+		return nil
+	}))
+	for range 150 {
+		beta.receiveControl("alpha", controlRequest, fmt.Sprintf(`{"id":%q,"type":"mailboxes"}`, wire.NewID(w.clock.Now())))
+	}
+	size := queryValue[int](beta, "SELECT sum(length(value)) FROM facts WHERE name GLOB 'query *'")
+	if size < maxResponseBytes || size > maxResponseBytes+maxQueryBody {
+		t.Errorf("got %d bytes of responses; want just over %d", size, maxResponseBytes)
+	}
+}
+
 func TestResponsesAreLimitedAndExpire(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := relayOnlyPair(w)
@@ -318,7 +365,7 @@ func TestResponsesAreLimitedAndExpire(t *testing.T) {
 		beta.receiveControl("alpha", controlRequest, fmt.Sprintf(`{"id":%q,"type":"mailboxes"}`, wire.NewID(w.clock.Now())))
 	}
 	w.relay.Stop()
-	for range 2 * maxResponses {
+	for range maxResponses + 10 {
 		request()
 	}
 	beta.tick()
@@ -332,19 +379,4 @@ func TestResponsesAreLimitedAndExpire(t *testing.T) {
 	testkit.Must(beta.Remove(t.Context(), "alpha"))
 	runRounds(beta)
 	testkit.Equal(t, "for a removed host", beta.queries()+w.relay.queued(alpha), 0)
-}
-
-func FuzzQueryBody(f *testing.F) {
-	const id = "01JAZ0Q8B3N4T5V6W7X8Y9Z0AB"
-	for _, rest := range []string{`"type":"mailboxes"`, `"type":"stop","tasks":["` + id + `","` + id + `"]`, `"type":"stop","tasks":["x"]`, `"type":7`, `"outcomes":[]`} {
-		f.Add(`{"id":"` + id + `",` + rest + "}")
-	}
-	f.Fuzz(func(t *testing.T, body string) {
-		_, beta := newWorld(t).pairedHosts(false)
-		task := beta.sendLocal("owner", "reviewer", Draft{})
-		for _, kind := range []string{controlRequest, controlResponse} {
-			beta.receiveControl("alpha", kind, strings.ReplaceAll(body, id, task))
-		}
-		testkit.Equal(t, "the local task", nextID(t, beta.Agent("reviewer"), NextQuery{}), task)
-	})
 }

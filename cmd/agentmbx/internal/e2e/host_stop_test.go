@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/host"
@@ -41,4 +42,35 @@ func TestStopReportsAnAgentThatItCannotInterrupt(t *testing.T) {
 		worker.WaitForText("task stopped", 1)
 		worker.Stop()
 	}
+}
+
+// The recipient's daemon is stopped until all the requests are on their way, so it gets them at once.
+//
+//test:slow
+func TestHundredStopsAtOnceHaveHundredOutcomes(t *testing.T) {
+	t.Parallel()
+	const tasks = 100
+	home, work := homesOnRelay(t, serve(t, t.TempDir()))
+	var ids []string
+	for range tasks {
+		ids = append(ids, strings.Fields(home.run("send", "worker@work", "--subject", "s", "--body", "b"))[0])
+	}
+	testkit.WaitUntil(t, "the delivery", func() bool {
+		return len(column[int](work, "SELECT 1 FROM deliveries WHERE mailbox = 'worker'")) == tasks
+	})
+	work.daemon.Stop()
+	var askers sync.WaitGroup
+	defer askers.Wait()
+	for _, id := range ids {
+		cmd := home.command("cancel", id, "--stop", "--yes", "--timeout", testkit.Timeout.String())
+		askers.Go(func() {
+			if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "stopped on work") {
+				t.Errorf("stop %s: %v: %s", id, err, out)
+			}
+		})
+	}
+	testkit.WaitUntil(t, "the requests", func() bool {
+		return len(column[int](home, "SELECT 1 FROM facts WHERE name GLOB 'query *' AND value ->> 'sent'")) == tasks
+	})
+	work.start("--no-lan")
 }

@@ -26,7 +26,7 @@ func (in responseArgs) wait() host.Wait {
 }
 
 type mailboxesArgs struct {
-	Host string `json:"host" jsonschema:"a paired host, as listed by mbx_whoami"`
+	Host string `json:"host" jsonschema:"your own host or a paired one, as listed by mbx_whoami"`
 	responseArgs
 	sizeArg
 }

@@ -6,6 +6,8 @@ import (
 	"io"
 	"net"
 	"path/filepath"
+	"runtime/pprof"
+	"strings"
 	"testing"
 	"time"
 
@@ -91,6 +93,45 @@ func TestAbandonedWaitGivesItsMessageBack(t *testing.T) {
 			testkit.Equal(t, "claims", testkit.Must(a.Next(t.Context(), host.NextQuery{})).Claims, 1)
 		})
 	}
+}
+
+func TestCancelledCallGetsNoResponse(t *testing.T) {
+	a := newHost(t).Agent("owner")
+	began := make(chan struct{})
+	open := func(ctx context.Context, fn func(host.Agent) error) error {
+		close(began)
+		<-ctx.Done()
+		return fn(a)
+	}
+	client, server := net.Pipe()
+	var written testkit.Buffer
+	served := make(chan error, 1)
+	go func() { served <- Serve(t.Context(), open, "1", server, io.MultiWriter(&written, server)) }()
+	session := testkit.Must(mcp.NewClient(&mcp.Implementation{Name: "test"}, nil).Connect(t.Context(), &mcp.IOTransport{Reader: client, Writer: client}, nil))
+	before := written.String()
+
+	callCtx, cancel := context.WithCancel(t.Context())
+	go session.CallTool(callCtx, &mcp.CallToolParams{Name: "mbx_wait"})
+	testkit.Receive(t, "the call", began)
+	isHandling := func() bool { // the SDK writes any response in the goroutine of the call
+		var stacks strings.Builder
+		testkit.NoError(t, pprof.Lookup("goroutine").WriteTo(&stacks, 1))
+		return strings.Contains(stacks.String(), "handleAsync")
+	}
+	testkit.Equal(t, "the call is running", isHandling(), true)
+	cancel()
+	testkit.WaitUntil(t, "the call ends", func() bool { return !isHandling() })
+	testkit.Equal(t, "written after the call", strings.TrimPrefix(written.String(), before), "")
+	testkit.Must(session.ListTools(t.Context(), nil))
+	testkit.NoError(t, client.Close(), testkit.Receive(t, "the end of the server", served))
+}
+
+func TestMailboxesOfTheOwnHost(t *testing.T) {
+	h := newHost(t) // without a daemon
+	testkit.NoError(t, h.AddMailbox(t.Context(), "reviewer", []string{"review"}), h.SetListsMailboxes(t.Context(), false))
+	got := connect(t, h).call("mbx_mailboxes", `{"host":"Alpha"}`).text
+	testkit.Contains(t, "result", got, `"verified_host":"alpha"`)
+	testkit.Contains(t, "result", got, `[{"name":"owner","roles":[]},{"name":"reviewer","roles":["review"]}]`)
 }
 
 func FuzzCutPart(f *testing.F) {

@@ -33,9 +33,9 @@ func (s *server) addTools() error {
 			"Mark a message as done without answering it. The result has changed: false if it was acked before."),
 		addTool(s, "mbx_stop", stopsWork, stopTask,
 			"Stop a task that you sent and no longer need, even if it is running on another host. The result says whether it was stopped or had finished. "+
-				"A stopped task gets a failed reply. Repeating the call is safe."),
+				"A stopped task gets a failed reply, unless it has had a reply. Repeating the call is safe."),
 		addTool(s, "mbx_mailboxes", readsMail, peerMailboxes,
-			"Ask a paired host for its mailboxes and their roles, to find a recipient. Unlike mail to *, this starts no work there."+untrusted),
+			"List the mailboxes and roles of your own host or a paired one, to find a recipient. Unlike mail to *, this starts no work there."+untrusted),
 	)
 }
 

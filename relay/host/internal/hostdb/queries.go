@@ -131,10 +131,11 @@ func splitQueries(t *Tx, prefix string) (current []Query, expired []string, err 
 	return current, expired, nil
 }
 
-// CountResponses counts the responses that wait to be sent to a host.
-func CountResponses(t *Tx, hostID string) (int, error) {
+// CountResponses counts the responses that wait to be sent to a host, and their stored bytes.
+func CountResponses(t *Tx, hostID string) (count, size int, err error) {
 	prefix := Query{HostID: hostID, IsResponse: true}.name()
-	return Value[int](t, "SELECT count(*) FROM facts WHERE name > ?1 AND name < ?1 || '~'", prefix)
+	_, err = t.Get("SELECT count(*), coalesce(sum(octet_length(value)), 0) FROM facts WHERE name > ?1 AND name < ?1 || '~'", []any{prefix}, &count, &size)
+	return count, size, err
 }
 
 // IsListingOff reports whether this host declines to list its mailboxes.

@@ -39,6 +39,18 @@ func FindWaiting(t *Tx, msg, hostID string) ([]WaitingRoute, error) {
 	return waitingRoutes(t, "r.msg = ? AND r.fold = ?", msg, hostID)
 }
 
+// StoppedBySender is the "did" of the ack of a stopped task. It lets a repeated request get the same outcome.
+const StoppedBySender = "stopped by its sender"
+
+// answersStoppedTask is an SQL condition on the message m and its route r.
+const answersStoppedTask = "EXISTS (SELECT 1 FROM deliveries d WHERE d.msg = " + parentID + " AND d.did = '" + StoppedBySender + `'
+	AND (SELECT origin FROM messages WHERE id = d.msg) = r.fold)`
+
+// WaitingForStopped returns the waiting routes of the replies to tasks that a host has sent and then stopped.
+func WaitingForStopped(t *Tx, hostID string) ([]WaitingRoute, error) {
+	return waitingRoutes(t, "r.fold = ? AND "+answersStoppedTask, hostID)
+}
+
 // waitingRoutes returns the waiting routes that match where. A v2 push always stores its bytes
 // first. An attempt over the LAN or v1 leaves no record while it runs, so one is assumed
 // wherever it is possible.
@@ -125,9 +137,10 @@ func NotAckedBySender(t *Tx, hostID string) ([]SenderCount, error) {
 	return notAckedBySender(t, hostID, "true")
 }
 
-// NotAckedWorkBySender is like NotAckedBySender, but leaves out progress notes, which ask for nothing.
+// NotAckedWorkBySender is like NotAckedBySender, but leaves out progress notes, which ask for nothing,
+// and the replies to tasks that their sender has stopped.
 func NotAckedWorkBySender(t *Tx, hostID string) ([]SenderCount, error) {
-	return notAckedBySender(t, hostID, "NOT ("+isProgressNote+" AND "+parentID+" IS NOT NULL)")
+	return notAckedBySender(t, hostID, "NOT ("+isProgressNote+" AND "+parentID+" IS NOT NULL) AND NOT "+answersStoppedTask)
 }
 
 func notAckedBySender(t *Tx, hostID, where string) ([]SenderCount, error) {

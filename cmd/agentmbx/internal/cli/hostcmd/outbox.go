@@ -38,10 +38,10 @@ also selects the message with which "agentmbx resend" has replaced it.
 
 If an ID or the recipient has no waiting mail, nothing changes and the exit code is 4.
 
-With --stop, the command also asks each host that may have one of the messages to close it
-with a failed reply, which stops a worker's command. It reports whether the task was stopped
-or had finished, and says if its agent could not be interrupted. The exit code is 6 if a host
-does not respond within --timeout.`,
+With --stop, the command also asks each host that may have one of the messages to close it,
+which stops a worker's command. A task that has had no reply gets a failed one. The command
+reports whether the task was stopped or had finished, and says if its agent could not be
+interrupted. The exit code is 6 if a host does not respond within --timeout.`,
 		Example: `  agentmbx cancel --all --dry-run
   agentmbx cancel --to reviewer@desktop --yes
   agentmbx cancel 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB
