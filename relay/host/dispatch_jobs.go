@@ -200,7 +200,7 @@ func (d *dispatcher) startUpkeep(ctx context.Context) {
 		if d.relay.sessions.current() == nil { // no more notices are coming for now
 			err = errors.Join(err, d.reportDiscards(ctx))
 		}
-		err = errors.Join(err, d.catchUpOnRemovals(ctx))
+		err = errors.Join(err, d.catchUpOnRemovals(ctx), d.forgetWithdrawn(ctx))
 		err = errors.Join(err, d.reportLinkEvents(ctx), d.reportRevocations(ctx), d.enforceDeadlines(ctx, started, &report))
 		return report, err
 	}, func(report Report) {

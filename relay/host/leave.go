@@ -51,7 +51,7 @@ func (h *Host) planDeparture(t *tx) (d Departure, err error) {
 }
 
 // Leave notifies every peer, ends the enrolment, removes the peers, and stops using the relay. It first
-// fetches the mail that waits there and sends its receipts. It acks nothing, and deletes no mail or file.
+// fetches the mail that waits there, and sends its receipts and its requests to stop tasks. It acks nothing, and deletes no mail or file.
 // If the relay is unusable, it returns ErrCannotNotify and removes nothing, unless force is set. If only
 // the enrolment cannot be ended, the result says so, and a later call tries again.
 func (h *Host) Leave(ctx context.Context, force bool) (Departure, error) {
@@ -79,9 +79,8 @@ func (h *Host) Leave(ctx context.Context, force bool) (Departure, error) {
 
 // depart removes the peers last, so that it can still accept the mail that arrives meanwhile.
 func (x *relayExit) depart(ctx context.Context, hasPeers, force bool) (d Departure, err error) {
-	var notified []string
 	if hasPeers {
-		notified, err = x.notifyPeers(ctx, force)
+		err = x.notifyPeers(ctx, force)
 	} else {
 		err = x.open(ctx)
 	}
@@ -94,7 +93,7 @@ func (x *relayExit) depart(ctx context.Context, hasPeers, force bool) (d Departu
 			return d, err
 		}
 	}
-	d, err = x.removeAllPeers(ctx, notified)
+	d, err = x.removeAllPeers(ctx, x.notified)
 	d.Enrolment, d.Quarantined = outcome, x.fetched.Quarantined
 	if problem != nil {
 		d.Problem = problem.Error()
@@ -134,66 +133,6 @@ func (h *Host) removeAllPeers(ctx context.Context, notified []string) (d Departu
 		return hostdb.Audit(t, "host.left", "")
 	})
 	return d, err
-}
-
-// notifyPeers returns the names of the peers that it has notified, through the relay or over the LAN.
-func (x *relayExit) notifyPeers(ctx context.Context, force bool) (notified []string, err error) {
-	notified, err = withCurrentKey(ctx, x.Host, func() ([]string, error) { return x.notifyThroughRelay(ctx) })
-	if err != nil && !force {
-		return nil, fmt.Errorf("%w: %w", ErrCannotNotify, err)
-	}
-	if err != nil {
-		x.log.Warn("leaving without the relay: mail that waits there for this host is not counted", "err", err)
-	}
-	peers, err := hostdb.ReadValue(ctx, x.db, hostdb.AllPeers)
-	for _, p := range peers {
-		if slices.Contains(notified, p.Name) { // if it unpaired now, it would quarantine the mail that is still at the relay
-			continue
-		}
-		x.sendLastReceiptsOverLAN(ctx, p)
-		if x.notifyOverLAN(ctx, p) {
-			notified = append(notified, p.Name)
-		}
-	}
-	return notified, err
-}
-
-func (x *relayExit) notifyThroughRelay(ctx context.Context) (notified []string, err error) {
-	if x.url == "" {
-		return nil, nil
-	}
-	if err := x.reopen(ctx); err != nil || x.session.v1 {
-		return nil, err
-	}
-	if err := x.fetchMail(ctx); err != nil {
-		return nil, err
-	}
-	paired, err := hostdb.ReadValue(ctx, x.db, hostdb.AllPeers)
-	if err != nil {
-		return nil, err
-	}
-	x.pushLastResends(ctx, paired)
-	x.pushLastReceipts(ctx, paired)
-	peers, err := x.Peers(ctx)
-	if err != nil {
-		return nil, err
-	}
-	var notices []*controlMail
-	for _, p := range peers {
-		notices = append(notices, x.newLeaveNotice(p))
-	}
-	if err := x.session.pushControl(ctx, notices); err != nil {
-		return nil, err
-	}
-	for _, m := range notices {
-		switch m.fault {
-		case hostdb.NoFault:
-			notified = append(notified, m.peer)
-		case hostdb.FaultPush, hostdb.FaultRate:
-			err = errors.New(m.relayError)
-		}
-	}
-	return notified, err
 }
 
 // newLeaveNotice returns mail for a peer's owner, which hosts of every version can deliver.

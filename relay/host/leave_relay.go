@@ -47,6 +47,8 @@ type relayExit struct {
 	session *session // nil if openErr is set
 	openErr error
 	fetched RelayReport
+
+	notified []string // the peers that have been sent the notice
 }
 
 // open opens a session, and then stops the daemon from using the relay: a peer would quarantine
@@ -152,7 +154,8 @@ func (x *relayExit) confirmNotEnrolled(ctx context.Context, caller relayclient.C
 	return cmp.Or(err, errIdentity)
 }
 
-// emptyQueue makes the relay refuse further mail for this host, and fetches what it has.
+// emptyQueue makes the relay refuse further mail for this host, and fetches what it has. That may be
+// the member list of an introducer that has only just admitted this host, and so lacks its notice.
 func (x *relayExit) emptyQueue(ctx context.Context) error {
 	if x.session == nil { // this host is still enrolled, so it may renew its session
 		if err := x.reopen(ctx); err != nil {
@@ -162,5 +165,11 @@ func (x *relayExit) emptyQueue(ctx context.Context) error {
 	if err := x.session.publishSenders(ctx, nil); err != nil {
 		return err
 	}
-	return x.fetchMail(ctx)
+	if err := x.fetchMail(ctx); err != nil {
+		return err
+	}
+	if err := x.pushNotices(ctx, func(p Peer) bool { return p.Introducer }); err != nil { // the result lists it as not notified
+		x.log.Warn("cannot notify an introducer", "err", err)
+	}
+	return nil
 }

@@ -43,6 +43,9 @@ type Draft struct {
 	// MustFit refuses a message that is too large for the relay with ErrBadMail, unless all
 	// its hosts have a LAN address. Otherwise it is queued with a warning.
 	MustFit bool
+
+	// MustFitRelay is like MustFit, but ignores LAN addresses, which may be out of reach.
+	MustFitRelay bool
 }
 
 func (d Draft) checkBodySize() error {
@@ -161,7 +164,8 @@ func (h *Host) queueMessage(t *tx, d Draft) (Sent, error) {
 		return s, err
 	}
 	needsRelay := slices.ContainsFunc(plan.hosts, func(p *hostdb.Peer) bool { return p.Addr == "" })
-	if d.MustFit && needsRelay {
+	cannotLeave := d.MustFit && needsRelay
+	if cannotLeave || d.MustFitRelay {
 		return Sent{}, fmt.Errorf("%w: it is over the relay's limit of %s once it is encrypted", ErrBadMail, display.Size(l.MaxItemBytes))
 	}
 	s.Warnings = append(s.Warnings, describeOversize(len(sealed), l.MaxItemBytes))

@@ -21,7 +21,7 @@ const LinkLife = 24 * time.Hour
 var (
 	ErrBadLinkLife   = errors.New("a pairing link's lifetime must be between 1s and 7d")
 	ErrBadLinkUses   = fmt.Errorf("a group link must have 1 to %d uses: for more hosts, make another link after these have joined", wire.MaxLinkUses)
-	ErrTooManyLinks  = errors.New("too many unused pairing links: use one, or run agentmbx pair --cancel")
+	ErrTooManyLinks  = errors.New("too many unused pairing links, so no use is free: use one, or run agentmbx pair --cancel")
 	ErrNoRelay       = errors.New("this host has no relay: run agentmbx join with the operator's invite, or agentmbx relay set URL")
 	ErrGroupFull     = fmt.Errorf("a group has at most %d hosts", group.MaxSize)
 	ErrNotIntroducer = errors.New("only a group's introducer can replace a member")
@@ -171,11 +171,26 @@ func checkSpace(t *tx, p *hostdb.Pairings, g *group.State, link *wire.LinkHost) 
 	if _, replacesMember := g.Own.Named(wire.FoldName(link.Replaces)); !replacesMember && link.Uses > max(space, 0) {
 		return fmt.Errorf("%w, and with its unused links this one has space for %d more: remove a member, or run agentmbx pair --cancel", ErrGroupFull, max(space, 0))
 	}
-	const keptForReplies = 5
-	if links >= maxTokens || p.OpenOffers(t.Now)+max(link.Uses, 1) > wire.MaxPairSlots-keptForReplies {
+	switch free := maxOpenUses - p.OpenOffers(t.Now); {
+	case links >= maxTokens, free <= 0:
 		return ErrTooManyLinks
+	case link.Uses > free:
+		return tooManyUsesError{free}
 	}
 	return nil
+}
+
+// maxOpenUses limits the uses that a host's links have left together. The other slots keep replies.
+const maxOpenUses = wire.MaxPairSlots - 5
+
+// tooManyUsesError is ErrTooManyLinks for a link that would fit with fewer uses.
+type tooManyUsesError struct{ free int }
+
+func (e tooManyUsesError) Unwrap() error { return ErrTooManyLinks }
+
+func (e tooManyUsesError) Error() string {
+	return fmt.Sprintf("too many unused pairing links: only %s of %d %s free; pass --uses %d, or end the other links with agentmbx pair --cancel",
+		display.Plural(e.free, "use"), maxOpenUses, display.Agree(e.free, "is", "are"), e.free)
 }
 
 // offersFor returns an offer for each use of a link, and for a group link one more, which only

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/group"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
@@ -175,7 +176,7 @@ func (s *session) startJoin(ctx context.Context, join hostdb.PairJoin) (confirme
 		return false, err
 	}
 	refused := result != "" && result != wire.PairAccepted
-	err = h.commitTrust(ctx, func(t *tx, p *hostdb.Pairings, g *group.State) error {
+	err = h.commitTrust(context.WithoutCancel(ctx), func(t *tx, p *hostdb.Pairings, g *group.State) error {
 		if !refused {
 			if err := h.saveJoin(t, p, join); err != nil || result == "" {
 				return err
@@ -252,7 +253,7 @@ func (s *session) requestPairing(ctx context.Context, join *hostdb.PairJoin) (re
 // because that name was taken, continues in another slot.
 func (s *session) requestUse(ctx context.Context, key wire.LinkKey) (result string, err error) {
 	for retry := range 1 + maxNameRetries {
-		reply, err := s.client.RequestPairing(ctx, s.relayCaller(), key)
+		reply, err := s.sendRequest(ctx, key)
 		if retry > 0 && slotRefusal(err) == wire.CodeLinkUnknown { // a host before 0.9.0 offers no retry
 			return "", &relayclient.StatusError{Status: http.StatusConflict, Code: wire.CodeLinkUsed}
 		}
@@ -271,6 +272,25 @@ func (s *session) requestUse(ctx context.Context, key wire.LinkKey) (result stri
 		key = key.ForRetry()
 	}
 	return wire.CodeLinkUsed, nil
+}
+
+// requestGrace is how long a pairing request may still take after its context has ended.
+const requestGrace = time.Second
+
+// sendRequest sends one request. If ctx ends meanwhile, it still awaits the response for a moment,
+// because the other host would accept a request of which this one had no record.
+func (s *session) sendRequest(ctx context.Context, key wire.LinkKey) (wire.PairReply, error) {
+	if err := ctx.Err(); err != nil {
+		return wire.PairReply{}, err
+	}
+	requestCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(requestGrace, cancel) })()
+	reply, err := s.client.RequestPairing(requestCtx, s.relayCaller(), key)
+	if err != nil && requestCtx.Err() != nil {
+		return reply, ctx.Err()
+	}
+	return reply, err
 }
 
 // syncJoin repeats the request for a link that this host has used, until there is a reply.

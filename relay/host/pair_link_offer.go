@@ -119,7 +119,7 @@ func (s *session) syncOffers(ctx context.Context) error {
 		return err
 	}
 	var forged error
-	replied := false
+	var decided []wire.LinkKey
 	for _, slot := range slots {
 		i := slices.IndexFunc(published, func(o wire.PairSlot) bool { return o.ID == slot.ID })
 		if i < 0 || slot.Request.IsZero() || !offers[i].Reply.IsZero() {
@@ -129,16 +129,16 @@ func (s *session) syncOffers(ctx context.Context) error {
 			forged = errForgedPairing
 			continue
 		}
-		if err := s.lookUpRotations(ctx, !replied); err != nil { // the request may be from a peer with a new key
+		if err := s.lookUpRotations(ctx, len(decided) == 0); err != nil { // the request may be from a peer with a new key
 			return err
 		}
 		if err := s.transport.host.decideRequest(ctx, offers[i].LinkKey, slot); err != nil {
 			return err
 		}
-		replied = true
+		decided = append(decided, offers[i].LinkKey)
 	}
-	if replied {
-		if err := s.publishReplies(ctx); err != nil {
+	if len(decided) > 0 {
+		if err := s.publishReplies(ctx, decided); err != nil {
 			return err
 		}
 	}
@@ -146,16 +146,21 @@ func (s *session) syncOffers(ctx context.Context) error {
 	return forged
 }
 
-func (s *session) publishReplies(ctx context.Context) error {
+// publishReplies publishes the offers after this host has decided on the requests for some of them.
+func (s *session) publishReplies(ctx context.Context, decided []wire.LinkKey) error {
 	// The joining host sends its mail when it gets the reply, so the relay must admit it first.
 	if err := s.admitNewPeers(ctx); err != nil {
 		return err
 	}
 	offers, err := hostdb.ReadValue(ctx, s.db, currentOffers)
-	if err == nil {
-		_, err = s.client.OfferPairings(ctx, s.relayCaller(), slotsOf(offers))
+	if err != nil {
+		return err
 	}
-	return err
+	slots, err := s.client.OfferPairings(ctx, s.relayCaller(), slotsOf(offers))
+	if err != nil {
+		return err
+	}
+	return s.markWithdrawn(ctx, decided, slots)
 }
 
 // decideRequest stores the reply to the verified request in a slot, if it is the slot's first.
@@ -251,7 +256,7 @@ func (d linkDecision) accept(paired bool, replaced *hostdb.Peer) error {
 			return err
 		}
 		event = fmt.Sprintf(" replaced the host with the key %s. Have the relay's operator revoke that key.", replaced.Key.Fingerprint())
-		if removal.Links > 0 {
+		if removal.FromGroup && cancelLinks(d.t, d.pairings, d.groups, hostdb.PairLink.IsForNewMember) > 0 {
 			event += " Unused group links were cancelled."
 		}
 	}

@@ -38,60 +38,77 @@ func (h *Host) RemovePeer(ctx context.Context, name string) (undelivered int, er
 // Remove unpairs a host, and notifies it if it is reachable over the LAN. It gives up on the mail
 // for that host and alerts the senders. No group's list adds the host again, and workers are
 // no longer offered its open mail. For that purpose, name may be a host that has left by itself.
+// If it was a member of this host's group, Remove also cancels the group links.
 func (h *Host) Remove(ctx context.Context, name string) (r Removal, err error) {
+	return h.remove(ctx, name, false)
+}
+
+// RemoveKeepingLinks is like [Host.Remove], but cancels no link. Anyone who has one can still join.
+func (h *Host) RemoveKeepingLinks(ctx context.Context, name string) (Removal, error) {
+	return h.remove(ctx, name, true)
+}
+
+func (h *Host) remove(ctx context.Context, name string, keepLinks bool) (r Removal, err error) {
 	defer h.requestTick()
 	p, err := h.pairedPeer(ctx, name)
-	if errors.Is(err, ErrNoPeer) {
-		return h.removeDeparted(ctx, name)
-	}
-	if err != nil {
+	if err != nil && !errors.Is(err, ErrNoPeer) {
 		return r, err
 	}
-	h.notifyOverLAN(ctx, p)
-	err = h.commitTrust(ctx, func(t *tx, pairings *hostdb.Pairings, g *group.State) error {
-		current, err := hostdb.PeerWithKey(t, p.Key) // it may have rotated its key, or been replaced
-		if err != nil || current == nil {
-			return cmp.Or(err, fmt.Errorf("%s: %w", name, ErrNoPeer))
+	isPaired := err == nil
+	if isPaired {
+		h.notifyOverLAN(ctx, p)
+	}
+	err = h.commitTrust(ctx, func(t *tx, pairings *hostdb.Pairings, g *group.State) (err error) {
+		if isPaired {
+			r, err = h.removeIfPaired(t, pairings, g, p)
+		} else {
+			r, err = h.removeDeparted(t, g, name)
 		}
-		r, err = h.removePeer(t, pairings, g, current, "peer.removed")
+		if r.FromGroup && !keepLinks {
+			r.Links = cancelLinks(t, pairings, g, hostdb.PairLink.IsForNewMember)
+		}
 		return err
 	})
 	return r, err
 }
 
+func (h *Host) removeIfPaired(t *tx, pairings *hostdb.Pairings, g *group.State, p *hostdb.Peer) (Removal, error) {
+	current, err := hostdb.PeerWithKey(t, p.Key) // it may have rotated its key, or been replaced
+	if err != nil || current == nil {
+		return Removal{}, cmp.Or(err, fmt.Errorf("%s: %w", p.Name, ErrNoPeer))
+	}
+	return h.removePeer(t, pairings, g, current, "peer.removed")
+}
+
 // removeDeparted removes a host that is no longer paired, because a thief can send tasks and then
 // leave. It returns ErrNoPeer if that changes nothing.
-func (h *Host) removeDeparted(ctx context.Context, name string) (r Removal, err error) {
+func (h *Host) removeDeparted(t *tx, g *group.State, name string) (r Removal, err error) {
 	notPaired := fmt.Errorf("%s: %w", display.Line(name), ErrNoPeer)
 	if !wire.ValidHostName(name) { // this host's own mail has the origin ""
 		return r, notPaired
 	}
-	err = h.commitTrust(ctx, func(t *tx, pairings *hostdb.Pairings, g *group.State) error {
-		former, err := hostdb.LoadFormerPeer(t, wire.FoldName(name))
-		if err != nil {
-			return err
-		}
-		former.Name = cmp.Or(former.Name, name)
-		logged, err := hostdb.FindDeparture(t, wire.FoldName(name))
-		if err != nil {
-			return err
-		}
-		leftByItself := former.Serial != 0 || logged.Left
-		r.FromGroup = former.WasMember && leftByItself
-		if r.FromGroup {
-			r.Links = cancelLinks(t, pairings, g, hostdb.PairLink.IsForNewMember)
-			g.ExpelDeparted(wire.FoldName(name), former.Serial)
-			g.RemovedAt = t.Now
-		}
-		if r.Withheld, err = h.expelDeparted(t, former); err != nil {
-			return err
-		}
-		if r.Withheld == 0 && !r.FromGroup && !former.Malformed {
-			return notPaired
-		}
-		return nil
-	})
-	return r, err
+	former, err := hostdb.LoadFormerPeer(t, wire.FoldName(name))
+	if err != nil {
+		return r, err
+	}
+	former.Name = cmp.Or(former.Name, name)
+	logged, err := hostdb.FindDeparture(t, wire.FoldName(name))
+	if err != nil {
+		return r, err
+	}
+	leftByItself := former.Serial != 0 || logged.Left
+	r.FromGroup = former.WasMember && leftByItself
+	if r.FromGroup {
+		g.ExpelDeparted(wire.FoldName(name), former.Serial)
+		g.RemovedAt = t.Now
+	}
+	if r.Withheld, err = h.expelDeparted(t, former); err != nil {
+		return r, err
+	}
+	if r.Withheld == 0 && !r.FromGroup && !former.Malformed {
+		return r, notPaired
+	}
+	return r, nil
 }
 
 // expelDeparted withholds the mail of a host that has left, but not that of a later peer with its name.
@@ -123,7 +140,7 @@ func (h *Host) notifyOverLAN(ctx context.Context, p *hostdb.Peer) bool {
 	return err == nil
 }
 
-// removePeer removes a peer that the owner no longer trusts.
+// removePeer removes a peer that the owner no longer trusts. The caller cancels the group links.
 func (h *Host) removePeer(t *tx, pairings *hostdb.Pairings, g *group.State, p *hostdb.Peer, event string) (r Removal, err error) {
 	peers, err := listPeers(t)
 	if err != nil {
@@ -148,7 +165,6 @@ func (h *Host) removePeer(t *tx, pairings *hostdb.Pairings, g *group.State, p *h
 	if member, found := g.Own.Named(p.HostID); found {
 		r.FromGroup = true
 		g.Expel(member.Serial)
-		r.Links = cancelLinks(t, pairings, g, hostdb.PairLink.IsForNewMember)
 	}
 	if err := (hostdb.FormerPeer{Name: p.Name, WasMember: r.FromGroup}).Save(t); err != nil {
 		return r, err
@@ -183,6 +199,9 @@ func (h *Host) forgetPeer(t *tx, p *hostdb.Peer, event string) error {
 		if err := errors.Join(former.Save(t), hostdb.ForgetOldDepartures(t)); err != nil {
 			return err
 		}
+		if err := cancelRepliesToStopped(t, p); err != nil {
+			return err
+		}
 		if origin.Malformed { // a later removal from its group could not be matched with it
 			_, _, err = h.expelPeer(t, p, event)
 			return err
@@ -190,6 +209,16 @@ func (h *Host) forgetPeer(t *tx, p *hostdb.Peer, event string) error {
 		_, err = h.dropPeer(t, p, event)
 		return err
 	})
+}
+
+// cancelRepliesToStopped cancels the replies to the tasks that a leaving peer has stopped. Otherwise
+// every cancelled CI job would cause an alert here, and a warning in doctor.
+func cancelRepliesToStopped(t *tx, p *hostdb.Peer) error {
+	replies, err := hostdb.WaitingForStopped(t, p.HostID)
+	if err == nil && len(replies) > 0 {
+		_, err = cancelBatch(t, waitingMail(replies))
+	}
+	return err
 }
 
 // dropPeer deletes a peer. It gives up on outstanding mail to the peer, alerts the senders,

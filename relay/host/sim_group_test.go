@@ -144,11 +144,17 @@ func (g *groupSim) join(m *simMachine) {
 }
 
 func (g *groupSim) remove(m *simMachine) {
-	if g.home.peers[m] {
-		testkit.Must(g.home.Remove(g.t.Context(), m.Name()))
-		m.ended, g.usesLeft = "removed", 0
-		g.observe(g.home)
+	if !g.home.peers[m] {
+		return
 	}
+	if g.steps%3 == 0 { // later machines then join with the same link
+		testkit.Must(g.home.RemoveKeepingLinks(g.t.Context(), m.Name()))
+	} else {
+		testkit.Must(g.home.Remove(g.t.Context(), m.Name()))
+		g.usesLeft = 0
+	}
+	m.ended = "removed"
+	g.observe(g.home)
 }
 
 func (g *groupSim) replace(m *simMachine) {

@@ -101,7 +101,7 @@ func (c *checker) checkContents(ctx context.Context, t *hostdb.Tx) error {
 	checkRelay := func(t *hostdb.Tx) error { return c.checkRelay(ctx, t) }
 	for _, check := range []func(*hostdb.Tx) error{
 		c.checkClock, c.checkDaemon, c.checkIdentity, checkRelay, c.checkSession, c.checkClone, c.checkRelayedMail, c.checkQuarantine,
-		c.checkRotations, checkRevoked, c.checkPeers, c.checkPeerRecords, c.checkGroups, c.checkTokens,
+		c.checkRotations, checkRevoked, c.checkPeers, c.checkPeerRecords, c.checkGroups, c.checkTokens, c.checkJobLink,
 		c.checkMailboxes, c.checkOutbox, c.checkReceipts, c.checkStuck,
 	} {
 		if err := check(t); err != nil {

@@ -46,6 +46,8 @@ type PairOffer struct {
 	ReplacedKey wire.PublicKey `json:"replaced_key,omitzero"` // zero if that peer was removed before the link was made
 	Retries     int            `json:"retries,omitzero"`      // earlier slots of this use
 	Excess      bool           `json:"excess,omitzero"`       // it follows the last use, and admits no host
+
+	WithdrawnAt int64 `json:"withdrawn_at,omitzero"` // when the accepted host was found to have left the relay, until it is removed
 }
 
 // PairJoin is a link that this host used, and whose host has not replied yet.

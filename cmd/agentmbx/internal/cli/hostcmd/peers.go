@@ -113,15 +113,27 @@ has left by itself, remove it too.
 
 On a group's introducer, this removes the host on every member, and cancels the unused
 group links. On a member, it applies only there, and no list adds the host again. If you
-remove the introducer, its lists no longer apply, and the hosts that it introduced stay.`,
-		Example: `  agentmbx peers remove studio`,
-		Args:    cmdutil.NArgs(1, 1, "the name of a host"),
+remove the introducer, its lists no longer apply, and the hosts that it introduced stay.
+
+To remove a CI job that was killed, add --keep-links, so that later jobs can still join.
+Anyone who has a link can then join again, so do not use it for a stolen host.`,
+		Example: `  agentmbx peers remove studio
+  agentmbx peers remove job-4711 --keep-links`,
+		Args: cmdutil.NArgs(1, 1, "the name of a host"),
 	}
+	keepLinks := cmd.Flags().Bool("keep-links", false, "do not cancel the unused group links")
 	log := e.NewLog("text", e.Err, e.Err) // reports a host that could not be notified
 	return onLoggingHost(e, cmd, log).Report(func(ctx context.Context, h *host.Host, args []string) (*cmdutil.Result, error) {
-		removal, err := h.Remove(ctx, args[0])
+		remove := h.Remove
+		if *keepLinks {
+			remove = h.RemoveKeepingLinks
+		}
+		removal, err := remove(ctx, args[0])
 		if err != nil {
 			return nil, err
+		}
+		if *keepLinks && removal.FromGroup {
+			e.Advise("warning: anyone who has an unused group link can join again; to prevent that, run agentmbx pair --cancel")
 		}
 		out := removePeerOutput{Removed: args[0], Removal: removal}
 		if removal.FromGroup {
