@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // attachValues returns the command line with "--flag value" as "--flag=value" for flags
@@ -96,6 +98,9 @@ func explainFlagError(cmd *cobra.Command, err error) error {
 		if unknown := cmd.ValidateArgs(words); unknown != nil {
 			return errkind.Usage(flagError{unknown})
 		}
+	}
+	if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok && strings.Contains(invalid.GetValue(), wire.LinkPrefix) {
+		err = fmt.Errorf("--%s does not take a link", invalid.GetFlag().Name) // a link is secret
 	}
 	return errkind.Usage(flagError{fmt.Errorf("%w: see %s -h", err, cmd.CommandPath())})
 }

@@ -10,11 +10,8 @@ import (
 	"fmt"
 	"io"
 	"log"
-	"os"
-	"os/signal"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -31,7 +28,7 @@ import (
 //
 // An interrupt or SIGTERM cancels the command's context. A second one ends the process at once.
 func Main(args []string, in io.Reader, out, errw io.Writer) int {
-	ctx, stop := signalContext()
+	ctx, stop := cmdutil.SignalContext()
 	defer stop()
 
 	// net/http logs unsolicited responses to the standard logger. Keep that untrusted text
@@ -115,34 +112,4 @@ func wantsJSON(cmd *cobra.Command, args []string, err error) bool {
 		}
 	}
 	return false
-}
-
-// signalContext returns a context that is cancelled by an interrupt or SIGTERM. A second
-// signal, however soon it follows, kills the process as if there were no handler.
-func signalContext() (ctx context.Context, stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	signals := make(chan os.Signal, 2)
-	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
-	stopped := make(chan struct{})
-	go func() {
-		select {
-		case <-signals:
-			cancel()
-		case <-stopped:
-			return
-		}
-		select {
-		case s := <-signals:
-			signal.Reset(s)
-			if self, err := os.FindProcess(os.Getpid()); err != nil || self.Signal(s) != nil {
-				os.Exit(cmdutil.CodeFailed)
-			}
-		case <-stopped:
-		}
-	}()
-	return ctx, func() {
-		signal.Stop(signals)
-		close(stopped)
-		cancel()
-	}
 }

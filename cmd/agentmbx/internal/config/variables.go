@@ -14,6 +14,7 @@ var otherVariables = []variable{
 	{"MBX_CONTEXT", "relay admin", "name of the context that selects the relay; same as --context"},
 	{"MBX_HOME", "host", "the host's folder; same as --home (default ~/.agentmbx)"},
 	{EnvAgent, "host", "the mailbox that mail commands, workers and the MCP server act as; same as --mailbox, or --from for send"},
+	{EnvLink, "host", "the pairing link with which send --join joins"},
 	{"MBX_RELAY_URL", "host", "relay URL; overrides the one saved by agentmbx relay set"},
 	{EnvTokenCommand, "host", "command that prints an account token; replaces agentmbx login"},
 	{EnvTokenFile, "host", "file with an account token, read each time one is needed"},
@@ -40,3 +41,6 @@ const (
 
 // EnvAgent names the default mailbox of the mail commands.
 const EnvAgent = "MBX_AGENT"
+
+// EnvLink holds the pairing link of a CI job.
+const EnvLink = "MBX_LINK"

@@ -21,7 +21,7 @@ import (
 
 const ciJobsAtOnce = 5
 
-// The manual's CI job gets its reply, and leaves nothing behind on any member.
+// The manual's CI job gets its reply, and leaves nothing behind on any member. So does the job of 0.11.0's manual.
 func TestCIRecipe(t *testing.T) {
 	t.Parallel()
 	for _, introducer := range []string{"studio", "desk"} { // the worker is on studio
@@ -108,8 +108,8 @@ func newCIGroup(t *testing.T, introducer string) *ciGroup {
 }
 
 // newAgedLink returns a link that the introducer takes to be an hour old, and so checks only now and then.
-func (g *ciGroup) newAgedLink(uses int) string {
-	link := g.introducer.run("pair", "--group", "--uses", fmt.Sprint(uses), "--ttl", "168h")
+func (g *ciGroup) newAgedLink(uses int, flags ...string) string {
+	link := g.introducer.run(append([]string{"pair", "--group", "--uses", fmt.Sprint(uses), "--ttl", "168h"}, flags...)...)
 	db := testkit.Must(sql.Open("sqlite", "file:"+filepath.Join(g.introducer.dir, "host.db")+"?_pragma=busy_timeout(10000)"))
 	defer db.Close()
 	const fact, saved = " WHERE name = 'pairings with terms'", "(value ->> '$.offers[#-1].saved')"
@@ -121,26 +121,49 @@ func (g *ciGroup) newAgedLink(uses int) string {
 
 var ciRecipe = regexp.MustCompile("(?s)### Send from a CI job.*?```sh\n(.*?)```")
 
-// runJobs runs the manual's script n times with one link.
-func (g *ciGroup) runJobs(first, n int) {
-	t := g.t
+// manualRecipe returns the manual's script for a CI job.
+func manualRecipe(t *testing.T) string {
 	recipe := ciRecipe.FindStringSubmatch(readFile(t, "../../../../docs/hosts/mail.md"))
 	if recipe == nil {
 		t.Fatal("docs/hosts/mail.md has no script for a CI job")
 	}
-	link, bin := g.newAgedLink(n), t.TempDir()
+	return recipe[1]
+}
+
+// releasedRecipe is the script in the manual of 0.11.0.
+const releasedRecipe = `MBX_HOME=$(mktemp -d) && export MBX_HOME || exit 1
+trap 'agentmbx leave --yes' EXIT
+trap 'exit 1' INT TERM
+agentmbx join "$LINK" --name "job-$JOB_ID" &&
+  agentmbx send reviewer@studio --subject "Please review" --body-file report.txt --wait-sent --wait-reply --timeout 30m
+`
+
+// ciStep returns a command that runs a recipe in a new folder, which is also its TMPDIR.
+func ciStep(t *testing.T, recipe, link string, id int, report string) *exec.Cmd {
+	dir, bin := t.TempDir(), t.TempDir()
 	testkit.NoError(t, os.Symlink(testkit.Program(t), filepath.Join(bin, "agentmbx")))
+	writeFile(t, filepath.Join(dir, "report.txt"), report)
+	cmd := exec.CommandContext(t.Context(), "sh", "-c", recipe)
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "TMPDIR="+dir, "LINK="+link, fmt.Sprint("JOB_ID=", id))
+	return cmd
+}
+
+// runJobs runs n jobs with one link. Every third uses the released recipe.
+func (g *ciGroup) runJobs(first, n int) {
+	t, link := g.t, g.newAgedLink(n)
 	var jobs errgroup.Group
 	jobs.SetLimit(ciJobsAtOnce)
 	for id := first; id < first+n; id++ {
-		dir, report := t.TempDir(), fmt.Sprintf("the report of job %d.", id)
-		writeFile(t, filepath.Join(dir, "report.txt"), report)
-		cmd := exec.CommandContext(t.Context(), "sh", "-c", recipe[1])
-		cmd.Dir, cmd.Env = dir, append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "TMPDIR="+dir, "LINK="+link, fmt.Sprint("JOB_ID=", id))
+		recipe, farewell := manualRecipe(t), fmt.Sprintf("job-%d has left", id)
+		if id%3 == 2 {
+			recipe, farewell = releasedRecipe, "the name is free"
+		}
+		report := fmt.Sprintf("the report of job %d.", id)
+		cmd := ciStep(t, recipe, link, id, report)
 		jobs.Go(func() error {
 			out, err := cmd.CombinedOutput()
 			text := string(out)
-			leftCleanly := strings.Contains(text, "the name is free") && !strings.Contains(text, "not notified")
+			leftCleanly := strings.Contains(text, farewell) && !strings.Contains(text, "not notified")
 			if err != nil || strings.Count(text, "the report of job") != 1 || !strings.Contains(text, report) || !leftCleanly {
 				return fmt.Errorf("job %d: got %v and\n%s\nwant its answer once, and a clean departure", id, err, text)
 			}

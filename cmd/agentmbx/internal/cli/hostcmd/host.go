@@ -23,8 +23,9 @@ import (
 
 // homeFlag is the --home flag, which selects the host's folder.
 type homeFlag struct {
-	dir string
-	cmd *cobra.Command
+	dir       string
+	cmd       *cobra.Command
+	temporary bool // dir is a temporary home, and not the flag's value
 }
 
 // bindHome adds the --home flag to cmd.
@@ -52,9 +53,12 @@ func (f *homeFlag) hostOptions() (host.Options, error) {
 		return host.Options{}, errkind.Usage(err)
 	}
 	o := host.Options{Version: cmdutil.Version}
+	if f.reportsWaits() {
+		o.OnLockWait = func() { f.cmd.PrintErrln("waiting for another process that is writing to host.db") }
+	}
 	dir := f.dir
 	var err error
-	if f.cmd.Flags().Changed("home") {
+	if f.temporary || f.cmd.Flags().Changed("home") {
 		if dir == "" {
 			return o, errkind.Usage(errors.New("--home is empty: expected a folder"))
 		}
@@ -101,12 +105,9 @@ func (f *homeFlag) withHost(ctx context.Context, log *slog.Logger, fn func(h *ho
 	if err != nil {
 		return err
 	}
-	o.Log = log
+	o.Log, o.UseSIGIO = log, true
 	o.IsOwnTask = func(mailbox, id string) (bool, error) { return worker.IsOwnTask(o.Home, mailbox, id) }
 	o.CanInterrupt = func(mailbox, id string) (bool, error) { return worker.HasTask(o.Home, mailbox, id) }
-	if f.reportsWaits() {
-		o.OnLockWait = func() { f.cmd.PrintErrln("waiting for another process that is writing to host.db") }
-	}
 	h, err := host.Open(ctx, o)
 	if err != nil {
 		return hostError(fmt.Errorf("%s: %w", o.Home, err))

@@ -32,10 +32,10 @@ has the name, the sending mailbox gets an alert. The command warns if the daemon
 not running, if TO is the name of a host, or if the body is empty.
 
 With --wait-sent, the command succeeds only once the relay or the recipient's host
-has the message. It needs no daemon, so it suits a CI job. On a host that is joining a
-group, it first waits for the member list if the recipients may depend on it. If that
-times out, it takes up to 30 more seconds to send the message to the hosts that it
-knows, and exits with 6. If TO names an unknown host, nothing is sent.
+has the message. It needs no daemon. On a host that is joining a group, it first waits
+for the member list if the recipients may depend on it. If that times out, it takes up to
+30 more seconds to send the message to the hosts that it knows, and exits with 6. If TO
+names an unknown host, nothing is sent.
 
 With --wait-reply, the command prints the first reply that is not a progress note
 (--kind status). It then acks the reply, unless that asks for an answer itself. It
@@ -43,10 +43,16 @@ exits with 1 if the reply is marked as failed, or if nobody can answer any more.
 both flags, it needs no daemon either.
 
 Both exit with 6 after --timeout. A message that was stored is not withdrawn, and
-"agentmbx next --thread" gets a late reply.`,
+"agentmbx next --thread" gets a late reply.
+
+--join is for a CI job, and implies --wait-sent. The command joins with the link in
+MBX_LINK as a temporary host, sends, waits and leaves. It exits with 1 if the message never
+left. If its wait for a reply times out or is interrupted, it stops the task. After a
+signal it ends within 7 seconds. If it cannot leave, it prints the name to remove.`,
 		Example: `  agentmbx send reviewer@studio --subject "Ready" --body "The branch is pushed."
   git diff | agentmbx send role:reviewer --subject "Please review" --kind request --wait-reply
-  agentmbx send owner@laptop --subject "Build passed" --body-file report.txt --wait-sent --timeout 1m`,
+  agentmbx send owner@laptop --subject "Build passed" --body-file report.txt --wait-sent --timeout 1m
+  MBX_LINK=$LINK agentmbx send reviewer@studio --join --subject "Please review" --body-file report.txt --wait-reply`,
 		Args: recipientArgs,
 	}
 	cmdutil.Takes(cmd, cmdutil.Mailbox)
@@ -61,15 +67,17 @@ Both exit with 6 after --timeout. A message that was stored is not withdrawn, an
 		d.To = args
 		return nil
 	})
-	return sendCommand(e, cmd, &d, "message", func(ctx context.Context, h *host.Host, _ []string) (host.Agent, host.Sent, error) {
+	s := bindSender(e, cmd, &d, "message", func(ctx context.Context, h *host.Host, _ []string) (host.Agent, host.Sent, error) {
 		name, err := from.name()
 		if err != nil {
 			return host.Agent{}, host.Sent{}, err
 		}
 		a := h.Agent(cmp.Or(name, "owner"))
-		s, err := a.Send(ctx, d)
-		return a, s, err
+		sent, err := a.Send(ctx, d)
+		return a, sent, err
 	})
+	bindJob(s, from)
+	return cmd
 }
 
 // recipientArgs requires a recipient. Several words without --subject probably include the text.
@@ -109,7 +117,7 @@ and stays in the inbox.`,
 	mailbox := bindMailbox(e, cmd, elseHolder)
 	ack := cmd.Flags().Bool("ack", false, "also mark the message as done")
 	cmd.Flags().BoolVar(&d.Failed, "failed", false, "report that the task failed, so that the sender's --wait-reply exits with 1")
-	return sendCommand(e, cmd, &d, "reply", func(ctx context.Context, h *host.Host, args []string) (host.Agent, host.Sent, error) {
+	bindSender(e, cmd, &d, "reply", func(ctx context.Context, h *host.Host, args []string) (host.Agent, host.Sent, error) {
 		a, err := mailbox.orHolder(ctx, h, args[0])
 		if err != nil {
 			return a, host.Sent{}, err
@@ -117,85 +125,138 @@ and stays in the inbox.`,
 		s, err := a.Reply(ctx, args[0], d, *ack)
 		return a, s, err
 	})
+	return cmd
 }
 
 // A sendFunc sends a command's draft, and returns the agent that sent it.
 type sendFunc func(ctx context.Context, h *host.Host, args []string) (host.Agent, host.Sent, error)
 
-// sendCommand completes a command that sends mail. It adds the flags for the content of d,
-// with kind as the default kind, and calls send once d has its body.
-func sendCommand(e cmdutil.Streams, cmd *cobra.Command, d *host.Draft, kind string, send sendFunc) *cobra.Command {
-	f := cmd.Flags()
+// sender holds the flags and the draft of a command that sends mail.
+type sender struct {
+	cmdutil.Streams
+	cmd      *cobra.Command
+	draft    *host.Draft
+	send     sendFunc
+	home     *homeFlag
+	bodyFile *string
+	wait     *waitFlags
+	format   messageFormat
+
+	agent    host.Agent // these are set once the message is stored
+	sent     host.Sent
+	answered bool
+}
+
+// bindSender completes a command that sends mail. It adds the flags for the content of d,
+// with kind as the default kind. The command calls send once d has its body.
+func bindSender(e cmdutil.Streams, cmd *cobra.Command, d *host.Draft, kind string, send sendFunc) *sender {
+	s, f := &sender{Streams: e, cmd: cmd, draft: d, send: send}, cmd.Flags()
 	f.StringVar(&d.Body, "body", "", "message body")
-	bodyFile := cmdutil.File.Flag(cmd, "body-file", "", "`file` with the body, - for standard input")
+	s.bodyFile = cmdutil.File.Flag(cmd, "body-file", "", "`file` with the body, - for standard input")
 	cmdutil.Choice(wire.MailKinds()...).FlagVar(cmd, &d.Kind, "kind", kind, "one of "+strings.Join(wire.MailKinds(), ", "))
 	f.BoolVar(&d.NeedsReply, "needs-reply", false, "ask for a reply")
 	f.StringArrayVar(&d.Refs, "ref", nil, "reference to related material, such as a URL; may be repeated")
 	f.StringArrayVar(&d.Tags, "tag", nil, "tag to add to the message; may be repeated")
 	cmd.MarkFlagsMutuallyExclusive("body", "body-file")
-	wait := bindSendWaits(cmd)
-	format := bindMessageFormat(cmd, "with --wait-reply, print only the reply's exact body")
-	requireWith(cmd, "raw", "wait-reply", &wait.on)
-	return onHost(e, cmd).Run(func(ctx context.Context, h *host.Host, args []string) (err error) {
-		if !f.Changed("body") {
-			if d.Body, err = readBody(e, *bodyFile); err != nil {
-				return err
-			}
-		}
-		if !utf8.ValidString(d.Subject) || !utf8.ValidString(d.Body) {
-			return errkind.Usage(errors.New("subject and body must be UTF-8 text: share other data another way, and mention it with --ref"))
-		}
-		if !utf8.ValidString(strings.Join(slices.Concat(d.Refs, d.Tags, []string{d.Thread, d.ReplyTo}), " ")) {
-			return errkind.Usage(errors.New("--ref, --tag, --thread and --reply-to must be UTF-8 text"))
-		}
-		lacksMembers, err := awaitMembers(ctx, e, h, d.To, wait)
-		if err != nil {
+	s.wait = bindSendWaits(cmd)
+	s.format = bindMessageFormat(cmd, "with --wait-reply, print only the reply's exact body")
+	requireWith(cmd, "raw", "wait-reply", &s.wait.on)
+	s.home = bindHome(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error { return s.run(cmd.Context(), args) }
+	return s
+}
+
+func (s *sender) run(ctx context.Context, args []string) error {
+	return s.home.withHost(ctx, nil, func(h *host.Host, _ string) error {
+		if err := s.completeDraft(); err != nil {
 			return err
 		}
-		d.NeedsReply = d.NeedsReply || wait.on
-		d.AwaitReply = wait.on && !lacksMembers // a reservation would hide the late reply from next
-		a, s, err := send(ctx, h, args)
-		if lacksMembers && errors.Is(err, host.ErrNoPeer) {
-			return fmt.Errorf("nothing was sent: %w", wait.missingListError())
-		}
-		if errors.Is(err, host.ErrBadSubject) {
-			return errkind.Usage(fmt.Errorf("--%w", host.ErrBadSubject)) // names the flag
-		}
-		if err != nil {
-			return err
-		}
-		for _, w := range s.Warnings {
-			e.Advise("warning: " + cmdutil.Printable(w))
-		}
-		if isNew := !s.Repeated && !s.NotSent; isNew {
-			warnOfEmptyBody(e, *d)
-		}
-		if s.Repeated {
-			fmt.Fprintln(e.Err, "the message was already answered and acked: nothing was sent; for a further reply, omit --ack")
-		}
-		switch {
-		case s.NotSent && wait.on:
-			return fmt.Errorf("no reply can arrive: %w", host.ErrNoPeer)
-		case s.NotSent && wait.untilSent:
-			return fmt.Errorf("the reply was not sent: %w", host.ErrNoPeer)
-		case s.NotSent:
-			return cmdutil.Lines(s).Write(e, *format.json)
-		case lacksMembers:
-			failure := sentWait{e, h, a, s.ID, wait}.sendToKnownHosts(ctx, s)
-			return cmdutil.Lines(s).FailWith(failure).Write(e, *format.json)
-		case wait.on:
-			return sentWait{e, h, a, s.ID, wait}.printReply(ctx, format)
-		case wait.untilSent:
-			if err := (sentWait{e, h, a, s.ID, wait}).awaitDeparture(ctx); err != nil {
-				return err
-			}
-			return cmdutil.Lines(s, s.ID+"  "+destinationText(s, "sent to")).Write(e, *format.json)
-		}
-		if len(s.Hosts) > 0 && !s.Repeated {
-			warnOfDelay(ctx, e, h)
-		}
-		return cmdutil.Lines(s, s.ID+"  "+destinationText(s, "queued for")).Write(e, *format.json)
+		return s.deliver(ctx, h, args)
 	})
+}
+
+// completeDraft reads the body, and checks that the draft is text.
+func (s *sender) completeDraft() (err error) {
+	d := s.draft
+	if !s.cmd.Flags().Changed("body") {
+		if d.Body, err = readBody(s.Streams, *s.bodyFile); err != nil {
+			return err
+		}
+	}
+	if !utf8.ValidString(d.Subject) || !utf8.ValidString(d.Body) {
+		return errkind.Usage(errors.New("subject and body must be UTF-8 text: share other data another way, and mention it with --ref"))
+	}
+	if !utf8.ValidString(strings.Join(slices.Concat(d.Refs, d.Tags, []string{d.Thread, d.ReplyTo}), " ")) {
+		return errkind.Usage(errors.New("--ref, --tag, --thread and --reply-to must be UTF-8 text"))
+	}
+	return nil
+}
+
+// deliver sends the draft, waits as the flags require, and prints the result.
+func (s *sender) deliver(ctx context.Context, h *host.Host, args []string) error {
+	d, wait := s.draft, s.wait
+	lacksMembers, err := awaitMembers(ctx, s.Streams, h, d.To, wait)
+	if err != nil {
+		return err
+	}
+	d.NeedsReply = d.NeedsReply || wait.on
+	d.AwaitReply = wait.on && !lacksMembers // a reservation would hide the late reply from next
+	s.agent, s.sent, err = s.send(ctx, h, args)
+	if lacksMembers && errors.Is(err, host.ErrNoPeer) {
+		return fmt.Errorf("nothing was sent: %w", wait.missingListError())
+	}
+	if err != nil {
+		return explainBadSubject(err)
+	}
+	s.printWarnings()
+	sent, asJSON := s.sent, *s.format.json
+	waiting := sentWait{s.Streams, h, s.agent, sent.ID, wait}
+	switch {
+	case sent.NotSent && wait.on:
+		return fmt.Errorf("no reply can arrive: %w", host.ErrNoPeer)
+	case sent.NotSent && wait.untilSent:
+		return fmt.Errorf("the reply was not sent: %w", host.ErrNoPeer)
+	case sent.NotSent:
+		return cmdutil.Lines(sent).Write(s.Streams, asJSON)
+	case lacksMembers:
+		return cmdutil.Lines(sent).FailWith(waiting.sendToKnownHosts(ctx, sent)).Write(s.Streams, asJSON)
+	case wait.on:
+		reply, err := waiting.awaitReply(ctx)
+		if err != nil {
+			return err
+		}
+		s.answered = true
+		return waiting.printReply(ctx, reply, s.format)
+	case wait.untilSent:
+		if err := waiting.awaitDeparture(ctx); err != nil {
+			return err
+		}
+		return cmdutil.Lines(sent, sent.ID+"  "+destinationText(sent, "sent to")).Write(s.Streams, asJSON)
+	}
+	if len(sent.Hosts) > 0 && !sent.Repeated {
+		warnOfDelay(ctx, s.Streams, h)
+	}
+	return cmdutil.Lines(sent, sent.ID+"  "+destinationText(sent, "queued for")).Write(s.Streams, asJSON)
+}
+
+// explainBadSubject names the flag if err is about the subject.
+func explainBadSubject(err error) error {
+	if errors.Is(err, host.ErrBadSubject) {
+		return errkind.Usage(fmt.Errorf("--%w", host.ErrBadSubject))
+	}
+	return err
+}
+
+func (s *sender) printWarnings() {
+	for _, w := range s.sent.Warnings {
+		s.Advise("warning: " + cmdutil.Printable(w))
+	}
+	if isNew := !s.sent.Repeated && !s.sent.NotSent; isNew {
+		warnOfEmptyBody(s.Streams, *s.draft)
+	}
+	if s.sent.Repeated {
+		fmt.Fprintln(s.Err, "the message was already answered and acked: nothing was sent; for a further reply, omit --ack")
+	}
 }
 
 // destinationText lists the hosts and local mailboxes that a message was sent to.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/host"
 )
 
@@ -31,13 +32,21 @@ func awaitMembers(ctx context.Context, e cmdutil.Streams, h *host.Host, to []str
 	if err != nil && !timedOut {
 		return false, fmt.Errorf("nothing was sent: %w", flags.explain(err, ""))
 	}
-	flags.timeout = max(flags.timeout-time.Since(began), min(flags.timeout, minSendWait)) // zero, for no limit, stays zero
+	flags.deduct(time.Since(began))
 	return timedOut, nil
+}
+
+// deduct shortens --timeout by the time that was spent before the message is sent.
+func (w *waitFlags) deduct(spent time.Duration) {
+	w.timeout = max(w.timeout-spent, min(w.timeout, minSendWait)) // zero, for no limit, stays zero
 }
 
 // missingListError is the error of a command whose wait for the member list has timed out.
 func (w *waitFlags) missingListError() error {
 	timeout := w.explain(host.ErrNoMail, memberList+" did not arrive")
+	if w.isJob {
+		return fmt.Errorf("%w: the introducer's daemon must be running", timeout)
+	}
 	return noteSandbox(fmt.Errorf("%w: the introducer's daemon must be running; see agentmbx doctor", timeout))
 }
 
@@ -72,7 +81,10 @@ func (w sentWait) awaitDeparture(ctx context.Context) error {
 		waitErr = errors.New("interrupted before " + w.id + " had left this host")
 	}
 	progress, err := w.progress(context.WithoutCancel(ctx))
-	waitErr = fmt.Errorf("%w: %s; it stays queued here for a daemon to send", w.flags.explain(waitErr, w.id+" did not leave this host"), progress)
+	if !w.flags.isJob {
+		progress += "; it stays queued here for a daemon to send"
+	}
+	waitErr = fmt.Errorf("%w: %s", w.flags.explain(waitErr, w.id+" did not leave this host"), progress)
 	return errors.Join(noteSandbox(waitErr), err)
 }
 
@@ -85,8 +97,8 @@ func (w sentWait) sendToKnownHosts(ctx context.Context, s host.Sent) error {
 	return fmt.Errorf("%s was %s, but members may be missing: %w", s.ID, destinationText(s, "sent to"), w.flags.missingListError())
 }
 
-// printReply waits for the reply. It acks the reply only after printing it, so that a crash cannot lose it.
-func (w sentWait) printReply(ctx context.Context, format messageFormat) error {
+// awaitReply waits for the reply, and claims it.
+func (w sentWait) awaitReply(ctx context.Context) (host.Message, error) {
 	a := w.agent
 	describe := func() (string, error) {
 		progress, errProgress := w.progress(ctx)
@@ -98,24 +110,44 @@ func (w sentWait) printReply(ctx context.Context, format messageFormat) error {
 	}
 	reply, err := a.WaitForReply(ctx, w.id, *w.flags.start(w.streams, describe))
 	if errors.Is(err, host.ErrUnanswerable) {
-		return fmt.Errorf("%s: %w", w.id, err)
+		return reply, fmt.Errorf("%s: %w", w.id, err)
 	}
 	if err != nil {
 		advice, errAdvice := w.adviseOnSilence(context.WithoutCancel(ctx))
-		return errors.Join(fmt.Errorf("%w: %s", w.flags.explain(err, "no reply arrived"), advice), errAdvice)
+		return reply, errors.Join(fmt.Errorf("%w: %s", w.flags.explain(err, "no reply arrived"), advice), errAdvice)
 	}
+	return reply, nil
+}
+
+// printReply acks the reply only after printing it, so that a crash cannot lose it.
+func (w sentWait) printReply(ctx context.Context, reply host.Message, format messageFormat) error {
+	a := w.agent
 	if !reply.NeedsReply {
 		reply.LeasedUntil = time.Time{} // the ack below ends the lease
 	}
-	err = printClaimed(ctx, a, []host.Message{reply}, func() error { return format.print(w.streams, reply) })
+	err := printClaimed(ctx, a, []host.Message{reply}, func() error { return w.print(ctx, reply, format) })
 	if err == nil && !reply.NeedsReply {
 		_, err = a.Ack(ctx, reply.ID, "", "")
 	}
-	if w.flags.untilSent {
+	if w.flags.untilSent && !w.flags.isJob { // a job sends them as it leaves
 		w.sendReceipts(ctx)
 	}
 	if err == nil && reply.Failed {
 		return fmt.Errorf("the task failed at %s: see the reply %s", reply.From, reply.ID)
+	}
+	return err
+}
+
+// print prints a reply. A job must leave after a signal, even if nothing reads its output.
+func (w sentWait) print(ctx context.Context, reply host.Message, format messageFormat) error {
+	if !w.flags.isJob {
+		return format.print(w.streams, reply)
+	}
+	const grace = 500 * time.Millisecond
+	write := func(context.Context) (struct{}, error) { return struct{}{}, format.print(w.streams, reply) }
+	_, err := fault.Isolate(ctx, nil, write).Wait(ctx, grace)
+	if err != nil && ctx.Err() != nil {
+		return errors.New("interrupted while printing the reply")
 	}
 	return err
 }
@@ -134,7 +166,11 @@ func (w sentWait) sendReceipts(ctx context.Context) {
 }
 
 // adviseOnSilence returns the next step after a wait that ended while a reply could still arrive.
+// A job has none, so it only gets the message's progress.
 func (w sentWait) adviseOnSilence(ctx context.Context) (string, error) {
+	if w.flags.isJob {
+		return w.progress(ctx)
+	}
 	lateReply := fmt.Sprintf("to get a late reply, run agentmbx next --wait --thread %s --mailbox %s", w.id, w.agent.Mailbox())
 	if w.flags.untilSent {
 		lateReply = "keep a daemon running, and " + lateReply

@@ -19,6 +19,7 @@ import (
 type waitFlags struct {
 	on          bool // wait for mail
 	untilSent   bool // do the daemon's work if necessary, until the command's mail has left
+	isJob       bool // the host is temporary, so nothing can be sent or received after the command
 	timeoutText string
 	timeout     time.Duration
 }
@@ -53,7 +54,7 @@ func (w *waitFlags) bindTimeout(cmd *cobra.Command, flags string) {
 	})
 }
 
-func (w *waitFlags) waits() bool { return w.on || w.untilSent }
+func (w *waitFlags) waits() bool { return w.on || w.untilSent || w.isJob }
 
 // requireWith refuses flag unless the flag other, whose value is isOn, is set.
 func requireWith(cmd *cobra.Command, flag, other string, isOn *bool) {

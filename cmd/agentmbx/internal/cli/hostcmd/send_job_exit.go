@@ -1,0 +1,98 @@
+package hostcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/host"
+)
+
+const (
+	jobStopTimeout  = 10 * time.Second // for the outcome of a stop
+	jobLeaveTimeout = 30 * time.Second // covers a restart of the relay
+	jobLeavePause   = time.Second
+)
+
+// jobExit cleans up after a job. Its failures are warnings, because the job already has its result.
+type jobExit struct {
+	cmdutil.Streams
+	host       *host.Host
+	introducer string
+}
+
+// stopTask stops the job's task, because the job will not receive its reply. It waits for the outcome
+// until ctx ends. Without an outcome, it queues the request for leave to send.
+func (x jobExit) stopTask(ctx, exitCtx context.Context, id string) {
+	view := x.host.View()
+	if ctx.Err() == nil {
+		tasks, err := view.StopTasks(ctx, []string{id}, host.Wait{Timeout: jobStopTimeout, Sync: true})
+		isUnconfirmed := func(task host.TaskStop) bool { return task.Err != nil }
+		if err == nil && !slices.ContainsFunc(tasks, isUnconfirmed) {
+			for _, task := range tasks {
+				fmt.Fprintln(x.Err, cmdutil.Printable("the task: "+describeStop(task)))
+			}
+			return
+		}
+	}
+	if err := view.QueueStop(exitCtx, []string{id}); err != nil {
+		x.Advise("warning: cannot stop the task: " + cmdutil.OneLine(err))
+		return
+	}
+	fmt.Fprintln(x.Err, "stopping the task")
+}
+
+// leave leaves, and prints what remains to do if that fails. jobErr is the job's result.
+func (x jobExit) leave(ctx context.Context, jobErr error) {
+	ctx, cancel := context.WithTimeout(ctx, jobLeaveTimeout)
+	defer cancel()
+	introducer, errPeer := findPeer(context.WithoutCancel(ctx), x.host, x.introducer)
+	hasAsked := introducer.Name != "" || errPeer != nil
+	neverConnected := errors.Is(jobErr, host.ErrRelayUnusable) || errors.Is(jobErr, host.ErrOtherRelay)
+	if neverConnected && !hasAsked {
+		return
+	}
+	d, err := x.leaveWithRetries(ctx)
+	isEnrolled := d.Relay != "" && d.Enrolment != host.EnrolmentEnded && d.Enrolment != host.EnrolmentDenied
+	isWithdrawn := introducer.Pending && !isEnrolled // the relay drops the request of a host that has left
+	lacksNotice := slices.Contains(d.NotNotified, x.introducer) && !isWithdrawn
+	if err == nil && lacksNotice {
+		err = errors.New(x.introducer + " was not notified")
+	}
+	name := x.host.Name()
+	remove := fmt.Sprintf("run this on %s: agentmbx peers remove %s --keep-links", x.introducer, name)
+	switch {
+	case err != nil && hasAsked:
+		fmt.Fprintf(x.Err, "warning: %s could not leave, and its task may still run: %s\n", name, cmdutil.Printable(cmdutil.OneLine(err)))
+		fmt.Fprintln(x.Err, "to remove it, "+remove)
+	case err != nil, isEnrolled:
+		fmt.Fprintf(x.Err, "warning: %s may still be enrolled: the relay's operator can run agentmbx relay admin hosts revoke %s --reason left\n",
+			name, x.host.Key().Fingerprint())
+		if mayHaveAsked := !hasAsked && !errors.Is(jobErr, host.ErrLinkRefused); mayHaveAsked { // the relay's response may be lost
+			fmt.Fprintln(x.Err, "if it becomes a member, "+remove)
+		}
+	case hasAsked:
+		fmt.Fprintln(x.Err, name+" has left")
+	}
+}
+
+// leaveWithRetries repeats an attempt to leave that the relay has failed, until ctx ends.
+func (x jobExit) leaveWithRetries(ctx context.Context) (d host.Departure, err error) {
+	for {
+		d, err = x.host.Leave(ctx, false)
+		mayRecover := errors.Is(err, host.ErrCannotNotify) && !errors.Is(err, host.ErrNotEnrolled)
+		if !mayRecover || backoff.Sleep(ctx, jobLeavePause) != nil {
+			break
+		}
+	}
+	for err == nil && d.Enrolment == host.EnrolmentFailed && backoff.Sleep(ctx, jobLeavePause) == nil {
+		if again, err := x.host.Leave(ctx, false); err == nil { // only the first result lists the peers
+			d.Enrolment = again.Enrolment
+		}
+	}
+	return d, err
+}

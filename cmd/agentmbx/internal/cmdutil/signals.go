@@ -1,0 +1,65 @@
+package cmdutil
+
+import (
+	"context"
+	"os"
+	"os/signal"
+	"sync/atomic"
+	"syscall"
+)
+
+// survivesKey is the context key of the flag that SurviveSignals sets.
+type survivesKey struct{}
+
+// SignalContext returns a context that is cancelled by an interrupt or SIGTERM. A second signal,
+// however soon it follows, kills the process as if there were no handler, unless the command has
+// called [SurviveSignals].
+func SignalContext() (ctx context.Context, stop func()) {
+	var survives atomic.Bool
+	ctx, cancel := context.WithCancel(context.WithValue(context.Background(), survivesKey{}, &survives))
+	signals := make(chan os.Signal, 2)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	stopped := make(chan struct{})
+	go func() {
+		select {
+		case <-signals:
+			cancel()
+		case <-stopped:
+			return
+		}
+		select {
+		case s := <-signals:
+			if survives.Load() {
+				return
+			}
+			signal.Reset(s)
+			if self, err := os.FindProcess(os.Getpid()); err != nil || self.Signal(s) != nil {
+				os.Exit(CodeFailed)
+			}
+		case <-stopped:
+		}
+	}()
+	return ctx, func() {
+		signal.Stop(signals)
+		close(stopped)
+		cancel()
+	}
+}
+
+// SurviveSignals is for a command that must clean up, and that limits the time for that itself.
+// Further signals and a broken pipe no longer kill the process, and a hang-up cancels the context.
+func SurviveSignals(parent context.Context) (ctx context.Context, stop func()) {
+	if survives, ok := parent.Value(survivesKey{}).(*atomic.Bool); ok {
+		survives.Store(true)
+	}
+	ctx, cancel := parent, context.CancelFunc(func() {})
+	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
+		ctx, cancel = signal.NotifyContext(parent, syscall.SIGHUP)
+	}
+	brokenPipe := make(chan os.Signal, 1)
+	signal.Notify(brokenPipe, syscall.SIGPIPE)
+	return ctx, func() {
+		signal.Stop(brokenPipe)
+		cancel()
+	}
+}
