@@ -3,9 +3,11 @@ package offsite
 import (
 	"bytes"
 	"compress/gzip"
+	"fmt"
 	"io"
 	"net/http"
 	"reflect"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -56,6 +58,36 @@ func TestSegmentOpensOnlyAsItWasWritten(t *testing.T) {
 	for n := 0; n < len(sealed); n += 7 {
 		wantError("cut short", "a/1", sealed[:n], ids, ErrMailDamaged)
 	}
+}
+
+func FuzzParseSegmentName(f *testing.F) {
+	for _, name := range []string{"000000001-base-0", "999999999-new-999999999999999", "000000000-end-1", "1-new-1"} {
+		f.Add(name)
+	}
+	f.Fuzz(func(t *testing.T, name string) {
+		s, ok := parseSegmentName(name)
+		if !ok {
+			return
+		}
+		testkit.HasPrefix(t, "name", name, fmt.Sprintf("%09d-%s-", s.n, s.part))
+		again, ok := parseSegmentName(s.objectName())
+		testkit.Equal(t, "its own name gives the same segment", ok && reflect.DeepEqual(again, s), true)
+	})
+}
+
+func FuzzParseGenerationName(f *testing.F) {
+	for _, name := range []string{"001700000000000-1600000000000-a.b-c", "000000000000001-0-a/b", "1-1-a"} {
+		f.Add(name)
+	}
+	f.Fuzz(func(t *testing.T, name string) {
+		g, ok := parseGenerationName(name)
+		if !ok {
+			return
+		}
+		testkit.HasPrefix(t, "name", name, fmt.Sprintf("%015d-", g.number))
+		testkit.Equal(t, "the end of the name", strings.HasSuffix(name, fmt.Sprintf("%d-%s", g.storeCreated.UnixMilli(), g.writer)), true)
+		testkit.Equal(t, "it names another folder", strings.Contains(name, "/"), false)
+	})
 }
 
 func FuzzDecodeItems(f *testing.F) {

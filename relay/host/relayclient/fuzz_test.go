@@ -3,9 +3,13 @@ package relayclient
 import (
 	"bytes"
 	"errors"
+	"io"
+	"net/http"
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/relay/internal/progress"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -221,5 +225,32 @@ func FuzzParseRotations(f *testing.F) {
 		if checkParsed(t, doc, err) && (len(records) > maxChain || more && len(records) == 0) {
 			t.Errorf("accepted %d records with more = %v", len(records), more)
 		}
+	})
+}
+
+// The reader must report each line feed up to the limit, and leave every other byte for the page.
+func FuzzSkipKeepAlives(f *testing.F) {
+	for _, body := range []string{"", "\n", "{}", "\n\n{}\n", "\r\n{}", "\n\n\n\n{}"} {
+		f.Add([]byte(body), uint8(3))
+	}
+	f.Fuzz(func(t *testing.T, body []byte, limit uint8) {
+		ctx, watchdog := progress.Watch(t.Context(), testkit.Timeout, 0)
+		defer watchdog.Stop()
+		reports := map[bool]int{}
+		call := request{operation: "pull", keepAlives: int(limit), onData: func(keepAlive bool) error {
+			reports[keepAlive]++
+			return nil
+		}}
+		res := &http.Response{Body: io.NopCloser(bytes.NewReader(body))}
+		err := call.skipKeepAlives(ctx, res, watchdog)
+		skipped := min(len(body)-len(bytes.TrimLeft(body, "\n")), int(limit))
+		testkit.Equal(t, "keep-alives", reports[true], skipped)
+		if skipped == len(body) && skipped < int(limit) {
+			testkit.ErrorIs(t, "a body without a page", err, ErrUnreachable)
+			return
+		}
+		testkit.NoError(t, err)
+		testkit.Equal(t, "reports of the page", reports[false], 1)
+		testkit.Equal(t, "the page", string(testkit.Must(io.ReadAll(res.Body))), string(body[skipped:]))
 	})
 }
