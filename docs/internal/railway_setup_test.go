@@ -35,10 +35,11 @@ func TestRailwaySetupTakesAtMost13Commands(t *testing.T) {
 // A pasted block must not go on after a command has failed.
 func TestRailwayBlocksStopAtTheFirstFailure(t *testing.T) {
 	t.Parallel()
-	for _, name := range []string{"docs/deploy/railway.md", "docs/deploy/railway-recovery.md", "docs/reference/railway.md"} {
+	for _, name := range []string{"docs/deploy/railway.md", "docs/deploy/railway-recovery.md", "docs/reference/railway.md", "docs/deploy/older-versions.md"} {
 		for _, b := range read(t, name).blocks {
 			joined := strings.NewReplacer("\\\n", " ", "&&\n", " ").Replace(strings.TrimSpace(b.text))
-			if b.lang == "sh" && strings.Contains(joined, "\n") {
+			forServers := b.section == "Roll back" // in older-versions.md
+			if b.lang == "sh" && !forServers && strings.Contains(joined, "\n") {
 				t.Errorf("%s: join the commands under %q with &&", name, b.section)
 			}
 		}

@@ -101,7 +101,7 @@ var docPath = regexp.MustCompile(`(?:^|[^\w/-]|\\n|\.\./|doc/agentmbx/)(docs/[\w
 // otherDocPaths lists the files whose paths are not meant for this version of the manual.
 var otherDocPaths = []string{
 	".ci/compat/metrics_test.go", // reads the manuals of releases
-	"docs/links_test.go",
+	"docs/internal/links_test.go",
 	"relay/wire/testdata/vectors/envelope.json", // the text of a signed message
 }
 

@@ -87,7 +87,7 @@ func newSession(t *testing.T) *session {
 		t.Fatal(err)
 	}
 	// Go's test cache does not see which files the shell reads, only those that the test opens.
-	for _, name := range []string{"Makefile", ".ci/test", "docs/testdata/bin", "relay/store/sqlite/testdata/typescript-relay"} {
+	for _, name := range []string{"Makefile", ".ci/test", "docs/internal/testdata/bin", "relay/store/sqlite/testdata/typescript-relay"} {
 		f, err := os.Open(filepath.Join(tree, name))
 		testkit.NoError(t, err)
 		testkit.NoError(t, f.Close())

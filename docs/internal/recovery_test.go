@@ -112,6 +112,8 @@ configure
 agentmbx relay restore "$COPY" --key-lost`),
 		{page: "docs/deploy/upgrade.md", scenes: []scene{
 			{"Upgrade", "the relay is running", "check_rekeyed"},
+		}},
+		{page: "docs/deploy/older-versions.md", sections: []string{"Roll back"}, scenes: []scene{
 			{"Roll back", "a newer release has served the store", `
 check_kind "$BEFORE"
 systemctl stop agentmbx-relay
@@ -162,6 +164,7 @@ systemctl enable --now agentmbx-relay
 [[ $(agentmbx relay log --op restore --json) == *s3://* ]]`},
 		}},
 		{page: "docs/troubleshoot/bucket.md"},
+		{page: "docs/troubleshoot/two-relays.md"},
 		afterScene(relayKeyPage, "If both key and store are lost", "the volume and the relay key are lost", `
 lose_store
 lose_key

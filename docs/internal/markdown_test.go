@@ -11,7 +11,7 @@ import (
 )
 
 // root is the repository's root, relative to this package.
-const root = ".."
+const root = "../.."
 
 // A page is a Markdown document, split into prose and code blocks.
 type page struct {
