@@ -144,7 +144,10 @@ filter to reach the rest.
 | ':q' | quit |
 `, "'", "`")
 
-// docsViews lists the screenshots in docsFile, each with the keys that lead to it.
+// picturedViews are the titles of the views that docsFile also shows as a screenshot.
+var picturedViews = []string{"1 Overview", "A dialog"}
+
+// docsViews lists the views whose keys are in docsFile, each with the keys that lead to it.
 var docsViews = []struct{ title, keys, text string }{
 	{"1 Overview", "1", "What needs you, whether mail is moving, and whether the relay could be recovered. `!` marks an\nalarm. `enter` opens the selected queue, or the screen for the selected entry's next step. `in`\ncounts accepted items and `out` acked ones. `o` shows what `agentmbx relay status --details` prints."},
 	{"2 Queues", "2", "Queued mail by target. `QUOTA` is the share of its limit that a queue uses, and `SEEN` is the time\nsince its host's last request, or `gone` if the host is revoked. Open a queue for its items, and\nan item for its metadata. Bodies are never shown."},
@@ -157,7 +160,7 @@ var docsViews = []struct{ title, keys, text string }{
 	{"4 Quarantine", "4", "Unconfirmed and failed alerts, held items, and refused pushes. A sender's held items share one\nrow: `l` and `x` apply to all of them, and `enter` lists them. With `MBX_EVIDENCE`, events that\ncannot be projected are listed too. The tab counts these items, alerts and events."},
 	{"One alert", "4 enter", "An unconfirmed alert is never resent automatically. Check whether it arrived, then\nmark it delivered or resend it."},
 	{"5 Backups", "5", "Each backup has one row, with the places of its copies and the result of its last drill. `BAD COPY`\nmeans that one copy has failed a check and another is good. Below are the latest 60 drills. Like\n`agentmbx relay drill`, `d` uses the bucket's copy if there is one; its dialog can choose another."},
-	{"6 Jobs", "6", ""},
+	{"6 Jobs", "6", "The relay's jobs, with their schedules and last runs."},
 	{"7 Log", "7", "The relay log. `!` marks a crash or the start of a condition. Open a row for the full entry.\nTo see what happened last night, enter `:log since:yesterday 22:00`."},
 }
 
@@ -178,7 +181,9 @@ func docs(t *testing.T, relay showcase) string {
 		if v.text != "" {
 			b.WriteString(v.text + "\n\n")
 		}
-		b.WriteString("```\n" + blankLines.ReplaceAllString(screenshot(s), "\n\n") + "```\n")
+		if slices.Contains(picturedViews, v.title) {
+			b.WriteString("```\n" + blankLines.ReplaceAllString(screenshot(s), "\n\n") + "```\n\n")
+		}
 		var own []key.Binding
 		for _, k := range s.app.currentKeys() {
 			if !slices.ContainsFunc(slices.Concat(listKeys, own), func(listed key.Binding) bool { return listed.Help() == k.Help() }) {
@@ -186,10 +191,10 @@ func docs(t *testing.T, relay showcase) string {
 			}
 		}
 		if len(own) > 0 {
-			b.WriteString("\n" + keyLines(own))
+			b.WriteString(keyLines(own))
 		}
 	}
-	return b.String()
+	return blankLines.ReplaceAllString(b.String(), "\n\n")
 }
 
 var blankLines = regexp.MustCompile(`\n{3,}`)

@@ -10,8 +10,9 @@ import (
 func TestRollbackNotesNameNewSettings(t *testing.T) {
 	t.Parallel()
 	builds := append(selected(releases[v0100:]), current)
-	upgradePage := readFile(t, current.source, "docs/deploy/upgrade.md")
-	railwayGuide := readFile(t, current.source, "docs/deploy/railway.md")
+	olderVersions := readFile(t, current.source, "docs/deploy/older-versions.md")
+	upgradePage := readFile(t, current.source, "docs/deploy/upgrade.md") + olderVersions
+	railwayGuide := readFile(t, current.source, "docs/deploy/railway.md") + olderVersions
 	for i, newer := range builds[1:] {
 		version := textAt(newSandbox(t, newer).json("version"), "version")
 		_, notes, _ := strings.Cut(upgradePage, "\n### Roll back from "+version+"\n")
@@ -25,10 +26,10 @@ func TestRollbackNotesNameNewSettings(t *testing.T) {
 				}
 			}
 			if !strings.Contains(notes, "`"+name+"`") {
-				t.Errorf("upgrade.md does not name %s under \"Roll back from %s\"", name, version)
+				t.Errorf("the manual does not name %s under \"Roll back from %s\"", name, version)
 			}
 			if isVariable && !strings.Contains(railwayGuide, "railway variable delete "+name) {
-				t.Errorf("railway.md does not delete %s for a rollback from %s", name, version)
+				t.Errorf("the manual does not delete %s on Railway for a rollback from %s", name, version)
 			}
 		}
 	}

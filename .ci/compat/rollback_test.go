@@ -33,7 +33,7 @@ func (f *fixture) upgradeCopy(pattern, line string, args ...string) string {
 	return added[0]
 }
 
-// rollBack follows docs/deploy/upgrade.md, and leaves the oldest release installed.
+// rollBack follows docs/deploy/older-versions.md, and leaves the oldest release installed.
 func (f *fixture) rollBack(file string) {
 	f.t.Helper()
 	f.binary = releases[v060].binary

@@ -18,6 +18,7 @@ func TestQuotedMessages(t *testing.T) {
 	source := programText(t)
 	checkQuotedMessages(t, source, read(t, "docs/troubleshoot/README.md"), 15)
 	checkQuotedMessages(t, source, read(t, "docs/troubleshoot/conditions.md"), 0)
+	checkQuotedMessages(t, source, read(t, "docs/troubleshoot/tasks.md"), 5)
 
 	replicas := read(t, "docs/operate/replicas.md")
 	_, section, _ := strings.Cut(replicas.text, "\n## Troubleshoot\n")

@@ -14,8 +14,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
-// guidePages are the pages whose blocks the tests run. Releases up to 0.10.0 have only the first.
-var guidePages = []string{"docs/deploy/railway.md", "docs/deploy/railway-recovery.md", "docs/reference/railway.md"}
+// guidePages are the pages whose blocks the tests run. Earlier releases lack some of them.
+var guidePages = []string{"docs/deploy/railway.md", "docs/deploy/railway-recovery.md", "docs/reference/railway.md", "docs/deploy/older-versions.md"}
 
 func readPages(t *testing.T, source string) (text string) {
 	for _, page := range guidePages {
