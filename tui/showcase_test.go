@@ -101,8 +101,17 @@ func newBusyShowcase(t *testing.T) showcase {
 	return s
 }
 
+// currentVersion returns the changelog's first version, so that the pictures show this release.
+func currentVersion(t *testing.T) string {
+	heading := regexp.MustCompile(`(?m)^## \[(\d+\.\d+\.\d+)\]`).FindSubmatch(testkit.Must(os.ReadFile("../docs/CHANGELOG.md")))
+	if heading == nil {
+		t.Fatal("the changelog has no heading with a version")
+	}
+	return string(heading[1])
+}
+
 func newShowcaseRelay(t *testing.T, change func(*admin.Options)) *realRelay {
-	const version = "0.10.0"
+	version := currentVersion(t)
 	r := newRealRelayWith(t, func(o *relay.Options) { o.RequireApproval, o.Version = true, version }, func(o *admin.Options) {
 		o.Version, o.Backups.Version, o.BackupSchedule, o.DrillSchedule = version, version, "17 3 * * *", "43 4 * * 0"
 		o.Setup, o.Diagnostics = showcaseSetup, showcaseDiagnostics
