@@ -22,6 +22,10 @@ var maxOutput int64 = 256 << 20
 // minFree is the free disk space that output leaves for the mail, including the reply that names its file.
 const minFree = 16 << 20
 
+// maxHostReserve is the most disk space that a host sets aside for pruning. It counts as free here,
+// so that the reserve does not cut off output.
+const maxHostReserve = 8 << 20
+
 // maxExcerpt is how many bytes of its end a reply quotes, if the whole output cannot be in it.
 const maxExcerpt = 4 << 10
 
@@ -82,7 +86,7 @@ func (o *output) excerpt() string {
 // checkSpace fails if the file should not grow: it may take half of the free disk space, and none of minFree.
 func (o *output) checkSpace() error {
 	free, err := safefile.Free(filepath.Dir(o.dir))
-	if err == nil && free < max(minFree, o.size) {
+	if err == nil && free+maxHostReserve < max(minFree, o.size) {
 		return errors.New("too little free disk space")
 	}
 	return err

@@ -160,7 +160,21 @@ func TestEndlessOutputLeavesDiskSpaceForMail(t *testing.T) {
 	for range 3 {
 		testkit.Contains(t, "reply", r.replyTo(r.send(host.Draft{})).Body, "too little free disk space")
 	}
-	testkit.Equal(t, "space is left", testkit.Must(safefile.Free(r.Home)) > minFree/2, true)
+	testkit.Equal(t, "space is left", testkit.Must(safefile.Free(r.Home)) > (minFree-maxHostReserve)/2, true)
+}
+
+// 0.11.0 saved output while 16 MiB were free, and its host made no reserve.
+func TestHostsReserveLeavesTheSameSpaceForOutput(t *testing.T) {
+	r := newRigIn(t, testkit.SmallVolume(t, 48), "head -c 2000000 /dev/zero")
+	for range 30 {
+		testkit.Must(r.lead.Send(t.Context(), host.Draft{To: []string{"owner"}, Subject: "s", Body: strings.Repeat("x", 200_000)}))
+	}
+	reserve := testkit.Must(os.Stat(filepath.Join(r.Home, "prune.reserve"))).Size()
+	testkit.Equal(t, "the reserve", reserve, maxHostReserve)
+	filler := make([]byte, testkit.Must(safefile.Free(r.Home))+reserve-19<<20)
+	testkit.NoError(t, os.WriteFile(filepath.Join(r.Home, "filler"), filler, 0o600))
+	r.start()
+	testkit.Contains(t, "reply", r.replyTo(r.send(host.Draft{})).Body, "is too long for a reply")
 }
 
 func TestRemovedMailboxStopsTheCommandAndTheWorker(t *testing.T) {
