@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -177,4 +178,24 @@ func TestNextWorkerStopsLeftoversWithoutVariables(t *testing.T) {
 		testkit.NoError(t, syscall.Kill(server, syscall.SIGKILL))
 		second.Stop()
 	}
+}
+
+// systemd's ProcSubset=pid hides the boot's ID in the same way.
+func TestWorkerWithoutTheBootIDWarnsOnce(t *testing.T) {
+	t.Parallel()
+	if out, err := exec.Command("unshare", "-rm", "true").CombinedOutput(); err != nil {
+		t.Skipf("no mount namespace: %v: %s", err, out)
+	}
+	h := newHome(t, "desk")
+	work := programIn(t, "", "work", "--home", h.dir, "--mailbox", "worker", "--", "cat")
+	const hideBootID = `mount -t tmpfs none /proc/sys/kernel/random; exec "$@"`
+	cmd := exec.Command("unshare", append([]string{"-rm", "sh", "-ec", hideBootID, "sh"}, work.Args...)...)
+	cmd.Env = work.Env
+	worker := testkit.Start(t, cmd)
+	worker.WaitForText("ready", 1)
+	for _, body := range []string{"one", "two", "three"} {
+		testkit.Equal(t, "reply", h.ask("worker@desk", body).out, body)
+	}
+	worker.Stop()
+	testkit.Equal(t, "warnings", strings.Count(worker.Output.String(), "may outlast this worker's death"), 1)
 }

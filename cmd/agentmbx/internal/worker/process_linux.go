@@ -89,7 +89,10 @@ func parseStartTime(stat []byte) (int64, error) {
 func systemID() (string, error) {
 	boot, errBoot := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	namespace, errNamespace := os.Readlink("/proc/self/ns/pid")
-	return string(bytes.TrimSpace(boot)) + " " + namespace, errors.Join(errBoot, errNamespace)
+	if err := errors.Join(errBoot, errNamespace); err != nil {
+		return "", err
+	}
+	return string(bytes.TrimSpace(boot)) + " " + namespace, nil
 }
 
 // hasVariable reports whether the process was started with a NAME=VALUE. It is false if that cannot be read.

@@ -30,12 +30,14 @@ const maxRecordSize = 1 << 10
 
 // recordCommand stores the record of a command that has started. Call end once cmd.Wait has returned.
 func (t *task) recordCommand() (end func()) {
-	r := commandRecord{Session: t.session, Standby: t.worker.death.id}
-	var errSystem, errStart, errLock error
-	r.System, errSystem = systemID()
+	if t.worker.system == "" { // Run has logged the cause
+		return func() {}
+	}
+	r := commandRecord{Session: t.session, System: t.worker.system, Standby: t.worker.death.id}
+	var errStart, errLock error
 	r.Started, errStart = startTime(int(t.session))
 	t.record, errLock = tryLock(lockName{commandLocks, t.Mailbox, t.ID}.pathIn(t.worker.Home))
-	err := errors.Join(errSystem, errStart, errLock)
+	err := errors.Join(errStart, errLock)
 	if err == nil {
 		err = r.writeTo(t.record)
 	}

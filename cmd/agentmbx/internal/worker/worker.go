@@ -43,6 +43,7 @@ type Worker struct {
 	StderrFile *os.File
 
 	problems []string // of the daemon, as last logged
+	system   string   // from systemID; "" if that failed
 	cursor   host.NextCursor
 	death    deathFile
 	status   *statusFile
@@ -69,6 +70,9 @@ func (w *Worker) Run(ctx context.Context) (err error) {
 		w.Log.Warn("cannot create the standby's file, so a command's children may outlast this worker's death", "err", err)
 	}
 	defer func() { err = errors.Join(err, w.death.release()) }()
+	if w.system, err = systemID(); err != nil {
+		w.Log.Warn("cannot identify this boot, so a command's children may outlast this worker's death", "err", err)
+	}
 	if w.stderr, err = w.newStderrPipe(); err != nil {
 		return err
 	}
