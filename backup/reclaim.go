@@ -89,7 +89,7 @@ func (r *Reclaimer) FreeForBackup(ctx context.Context, src Source) (olderInBucke
 	if err != nil {
 		return false, err
 	}
-	d := r.free(ctx, r.Folder.Dir, func(disk int64) spaceNeed { return copySpace(size, disk) })
+	d := r.free(ctx, r.Folder.existingDir(), func(disk int64) spaceNeed { return copySpace(size, disk) })
 	if d.need > 0 || d.goal <= 0 { // the backup fails or fits whatever the bucket has
 		return false, nil
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -110,6 +112,20 @@ func TestOnlyCopiesThatTheBucketReturnsAreDropped(t *testing.T) {
 			})
 		}
 	}
+}
+
+// sizedSource is a store that can only report its size.
+type sizedSource struct{ Source }
+
+func (sizedSource) Size(context.Context) (store.Size, error) { return store.Size{Data: mib}, nil }
+
+// After a lost volume, the first backup creates the folder.
+func TestMissingFolderCausesNoWarning(t *testing.T) {
+	var log testkit.Buffer
+	f := fakeFolder(t, 7)
+	f.Dir, f.Log = filepath.Join(f.Dir, "backups"), slog.New(slog.NewTextHandler(&log, nil))
+	testkit.Must((&Reclaimer{Folder: f}).FreeForBackup(t.Context(), sizedSource{}))
+	testkit.Equal(t, "log", log.String(), "")
 }
 
 func TestAdviceNamesBackupsBeforeALargerVolume(t *testing.T) {
