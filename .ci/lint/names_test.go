@@ -54,7 +54,7 @@ func TestSecretsAreIgnored(t *testing.T) {
 	if out, err := exec.Command("git", "init", "-q", dir).CombinedOutput(); err != nil {
 		t.Fatalf("git init: %v\n%s", err, out)
 	}
-	found := make(map[string]bool)
+	found := map[string]bool{"studio/keys.json": true} // the tutorial creates that home in the working folder
 	for _, p := range readAll(t, isPage) {
 		for _, m := range secretFile.FindAllStringSubmatch(p.text, -1) {
 			found[m[1]] = true
@@ -65,7 +65,7 @@ func TestSecretsAreIgnored(t *testing.T) {
 			t.Errorf(".gitignore lacks %s: %v", name, err)
 		}
 	}
-	if len(found) < 4 {
+	if len(found) < 5 {
 		t.Errorf("got %v; want the relay's key and the tokens", found)
 	}
 }
