@@ -62,6 +62,21 @@ func TestRoundTripsDoNotGrowWithItems(t *testing.T) {
 		t.Errorf("an ack of items from 20 senders took %d round trips; want at most 8", n)
 	}
 
+	watchFormerKeys := func(n int) int64 {
+		var former []wire.PublicKey
+		for range n {
+			former = append(former, wiretest.NewHost("unknown").Pub())
+		}
+		return roundTrips(func(r *relay.Relay) error {
+			lookup, err := r.WatchPeers(t.Context(), sender, nil, former)
+			testkit.Equal(t, "the lookup has a tag", lookup.PeersTag != "", true)
+			return err
+		})
+	}
+	if few, many := watchFormerKeys(2), watchFormerKeys(100); many != few {
+		t.Errorf("a lookup of 100 former keys took %d round trips; want the %d of 2 keys", many, few)
+	}
+
 	// The copies of a v1 envelope for many hosts are sent in parts, not all kept in memory.
 	var to []string
 	for _, h := range hosts[1:] {
