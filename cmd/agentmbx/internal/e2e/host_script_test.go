@@ -5,6 +5,7 @@ import (
 	"io"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -43,7 +44,7 @@ func startScript(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	path, err := exec.LookPath("agentmbx")
 	ts.Check(err)
-	cmd := exec.Command(path, args[1:]...)
+	cmd := exec.Command(path, withReservedPorts(ts, args[1:])...)
 	cmd.Dir = ts.MkAbs(".")
 	for _, name := range []string{"HOME", "PATH", "MBX_HOME", "MBX_RELAY_URL", "MBX_RELAY_KEY_FILE", "MBX_LOG_FORMAT", "GORACE", wordingReport, config.EnvTokenCommand, config.EnvTokenFile} {
 		if v := ts.Getenv(name); v != "" {
@@ -58,6 +59,21 @@ func startScript(ts *testscript.TestScript, neg bool, args []string) {
 	if admin := adminReadyLine.FindStringSubmatch(p.Output.String()); admin != nil {
 		ts.Setenv(args[0]+"_admin", admin[1])
 	}
+}
+
+// withReservedPorts replaces port 0 with a reserved port. After the process has ended, its address then
+// refuses connections, instead of leading to the server of another test.
+func withReservedPorts(ts *testscript.TestScript, args []string) []string {
+	args = slices.Clone(args)
+	for i := 1; i < len(args); i++ {
+		switch args[i-1] + " " + args[i] {
+		case "--port 0", "--lan-port 0":
+			args[i] = quietPort(testOf(ts))
+		case "--listen 127.0.0.1:0":
+			args[i] = "127.0.0.1:" + quietPort(testOf(ts))
+		}
+	}
+	return args
 }
 
 func endScript(ts *testscript.TestScript, neg bool, args []string) {

@@ -52,7 +52,7 @@ func start(t testing.TB, dir string, env ...string) *process {
 // startAs is like start, but runs the relay as the given user. Nil means the current user.
 func startAs(t testing.TB, who *syscall.Credential, dir string, env ...string) *process {
 	t.Helper()
-	cmd := program(t, "relay", "serve", "--store-dir", dir, "--port", "0")
+	cmd := program(t, "relay", "serve", "--store-dir", dir, "--port", quietPort(t))
 	cmd.Env = append(cmd.Env, env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: who}
 	return startRelay(t, cmd)
@@ -108,7 +108,7 @@ func (p *process) hangUp(text string) {
 }
 
 // quietPort returns a port that is reserved until the test ends, so that no connection and no
-// other test takes it before a process starts or while it restarts.
+// other test takes it before a process starts, while it restarts or after it has stopped.
 func quietPort(t testing.TB) string {
 	t.Helper()
 	return testkit.ReservePort(t).String()
