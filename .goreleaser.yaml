@@ -5,7 +5,7 @@ version: 2
 project_name: agentmbx
 
 env:
-  - GOTOOLCHAIN=go1.26.12 # the same as in railway/Dockerfile
+  - GOTOOLCHAIN=go1.27.5 # the same as in railway/Dockerfile
 
 before:
   hooks:

@@ -4,7 +4,7 @@
 # Images are pinned by version. If you can look up their digests, pin those too:
 # FROM golang:VERSION-alpine@sha256:…
 
-FROM golang:1.26.12-alpine AS build
+FROM golang:1.27.5-alpine AS build
 WORKDIR /src
 # Download modules first, so that their layer stays cached when the code changes.
 COPY go.mod go.sum ./

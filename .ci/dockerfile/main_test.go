@@ -12,7 +12,7 @@ import (
 func TestRun(t *testing.T) {
 	tests := []struct{ name, file, want string }{
 		{"good", "FROM alpine:3.22\nRUN true\nCMD [\"sh\"]\n", ": ok"},
-		{"two stages", "FROM golang:1.26.8-alpine AS build\nRUN true\nFROM alpine:3.22\nCOPY --from=build /bin/sh /sh\n", ": ok"},
+		{"two stages", "FROM golang:1.27.5-alpine AS build\nRUN true\nFROM alpine:3.22\nCOPY --from=build /bin/sh /sh\n", ": ok"},
 		{"no image", "# nothing\n", "file with no instructions"},
 		{"no instruction", "FROM alpine:3.22\nRUNN true\n", "unknown instruction: RUNN"},
 		{"no stage of the name", "FROM alpine:3.22\nCOPY --from=buidl /a /b\n", "buidl"},

@@ -1,5 +1,5 @@
 module github.com/agentmbx/agentmbx/ci/lint
 
-go 1.26.0
+go 1.27.0
 
-require go.yaml.in/yaml/v3 v3.0.5
+require go.yaml.in/yaml/v3 v3.0.6

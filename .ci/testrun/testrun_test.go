@@ -29,7 +29,7 @@ func wantText(t *testing.T, got string, parts ...string) {
 // newTree writes the module m with these files, and returns its folder.
 func newTree(t *testing.T, files map[string]string) string {
 	root := t.TempDir()
-	check(t, os.WriteFile(filepath.Join(root, "go.mod"), []byte("module m\n\ngo 1.26\n"), 0o600))
+	check(t, os.WriteFile(filepath.Join(root, "go.mod"), []byte("module m\n\ngo 1.27\n"), 0o600))
 	for name, text := range files {
 		check(t, os.MkdirAll(filepath.Join(root, filepath.Dir(name)), 0o700))
 		check(t, os.WriteFile(filepath.Join(root, name), []byte(text), 0o700))

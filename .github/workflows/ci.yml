@@ -22,7 +22,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 200 # .ci/run stops earlier, and says which step hangs
     container:
-      image: golang:1.26-bookworm # the tests use Debian 12's servers
+      image: golang:1.27-bookworm # the tests use Debian 12's servers
       # They also use mounts, FUSE and network namespaces, and run programs from /dev/shm.
       options: --privileged --init --tmpfs /dev/shm:rw,exec,size=8g
     env:

@@ -1,12 +1,11 @@
 package input
 
 import (
+	"encoding/json/v2"
 	"errors"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/go-json-experiment/json"
 )
 
 type document struct {

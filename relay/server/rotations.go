@@ -2,10 +2,9 @@ package server
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"net/http"
 	"strconv"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"

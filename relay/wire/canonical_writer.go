@@ -2,9 +2,8 @@ package wire
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"slices"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // canonicalWriter validates a document and writes its canonical form in one

@@ -3,13 +3,12 @@ package wire_test
 import (
 	"encoding/base64"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
-
-	jsonv2 "github.com/go-json-experiment/json"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"

@@ -3,12 +3,11 @@ package jwks
 import (
 	"cmp"
 	"context"
+	"encoding/json/jsontext"
 	"errors"
 	"net/url"
 	"slices"
 	"strings"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/loopback"

@@ -2,9 +2,8 @@ package jwks
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"errors"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
 )

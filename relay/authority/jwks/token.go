@@ -2,12 +2,11 @@ package jwks
 
 import (
 	"encoding/base64"
+	"encoding/json/jsontext"
 	"math"
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"

@@ -3,9 +3,8 @@ package embedded
 import (
 	"encoding/base64"
 	"encoding/hex"
+	"encoding/json/jsontext"
 	"strconv"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
 )

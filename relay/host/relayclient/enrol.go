@@ -2,8 +2,7 @@ package relayclient
 
 import (
 	"context"
-
-	"github.com/go-json-experiment/json/jsontext"
+	"encoding/json/jsontext"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
 )

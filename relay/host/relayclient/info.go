@@ -2,11 +2,10 @@ package relayclient
 
 import (
 	"context"
+	"encoding/json/jsontext"
 	"math"
 	"slices"
 	"time"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
 )

@@ -2,9 +2,8 @@ package relayclient
 
 import (
 	"context"
+	"encoding/json/jsontext"
 	"net/url"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
 )

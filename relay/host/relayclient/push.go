@@ -3,9 +3,8 @@ package relayclient
 import (
 	"context"
 	"encoding/base64"
-
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
 )

@@ -7,10 +7,9 @@
 package relayclient
 
 import (
+	"encoding/json/jsontext"
 	"errors"
 	"time"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
