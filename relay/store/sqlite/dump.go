@@ -63,14 +63,7 @@ func (f *File) Dump(ctx context.Context, t dump.Table, each func(dump.Row) error
 func tableSource(c *conn) dump.Source {
 	return func(ctx context.Context, t dump.Table, each func(dump.Row) error) error {
 		return c.During(ctx, func() error {
-			return c.Query(func(r row) error {
-				for i, v := range r {
-					if b, ok := v.([]byte); ok && b == nil { // the driver's empty blob
-						r[i] = []byte{}
-					}
-				}
-				return each(r)
-			}, t.Query())
+			return c.Query(func(r row) error { return each(r) }, t.Query())
 		})
 	}
 }
