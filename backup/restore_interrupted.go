@@ -102,8 +102,8 @@ func (job *restoreJob) restoreSidecars(dir string) error {
 		return err
 	}
 	for _, e := range entries {
-		if i := strings.LastIndex(e.Name(), ".db-"); i >= 0 {
-			if err := os.Rename(filepath.Join(dir, e.Name()), job.dbPath+e.Name()[i+len(".db"):]); err != nil {
+		if _, suffix, ok := strings.CutLast(e.Name(), ".db-"); ok {
+			if err := os.Rename(filepath.Join(dir, e.Name()), job.dbPath+"-"+suffix); err != nil {
 				return err
 			}
 		}

@@ -83,11 +83,7 @@ func FoldName(s string) string {
 
 // SplitAddress splits name@host at its last @. ok is false if addr has none.
 func SplitAddress(addr string) (name, host string, ok bool) {
-	i := strings.LastIndexByte(addr, '@')
-	if i < 0 {
-		return addr, "", false
-	}
-	return addr[:i], addr[i+1:], true
+	return strings.CutLast(addr, "@")
 }
 
 // NewID returns a new envelope ID, which is a ULID for the time now.

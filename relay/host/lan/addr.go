@@ -23,12 +23,12 @@ func NormalizeAddr(addr string) (string, error) {
 		return joinIP(ip, DefaultPort)
 	}
 	host, port := addr, uint16(DefaultPort)
-	if i := strings.LastIndexByte(addr, ':'); i >= 0 && !strings.HasSuffix(addr, "]") {
-		n, ok := parsePort(addr[i+1:])
+	if before, after, found := strings.CutLast(addr, ":"); found && !strings.HasSuffix(addr, "]") {
+		n, ok := parsePort(after)
 		if !ok {
 			return "", errAddr
 		}
-		host, port = addr[:i], n
+		host, port = before, n
 	}
 	if inner, ok := strings.CutPrefix(host, "["); ok {
 		inner, ok = strings.CutSuffix(inner, "]")
