@@ -20,8 +20,7 @@ import (
 // Once a relay has served with encrypted backups, a command refuses to write an unencrypted
 // one without --plain. The settings of the serving relay decide.
 func TestUnencryptedBackupOfAnEncryptedStore(t *testing.T) {
-	identity, err := age.GenerateX25519Identity()
-	testkit.NoError(t, err)
+	identity := testkit.AgeIdentity()
 	var o admin.Options
 	r := newRig(t, func(x *admin.Options) { o = *x })
 	command := r.Local

@@ -63,9 +63,9 @@ func TestShareWithFixedModes(t *testing.T) {
 	} {
 		t.Run(options, func(t *testing.T) {
 			dir, _ := sharetest.Mount(t, t.TempDir(), strings.Fields(options)...)
-			id, err := age.GenerateX25519Identity()
+			id := testkit.AgeIdentity()
 			idFile := filepath.Join(t.TempDir(), "identity")
-			testkit.NoError(t, err, os.WriteFile(idFile, []byte(id.String()), 0o600))
+			testkit.NoError(t, os.WriteFile(idFile, []byte(id.String()), 0o600))
 			var partial string
 			r := newRig(t, func(o *admin.Options) {
 				o.Backups.Dir, o.Backups.Keep, o.Backups.Recipients = dir, 1, []age.Recipient{id.Recipient()}

@@ -18,8 +18,7 @@ import (
 // report of the checks.
 func TestVerifyJob(t *testing.T) {
 	t.Parallel()
-	identity, err := age.GenerateX25519Identity()
-	testkit.NoError(t, err)
+	identity := testkit.AgeIdentity()
 	sealed := false
 	var folder *backup.Folder
 	r := newRig(t, func(o *admin.Options) { folder = o.Backups })

@@ -27,7 +27,7 @@ func newRestartableRig(t *testing.T) *restartableRig {
 }
 
 func withNewIdentity(o *admin.Options) {
-	identity, folder := testkit.Must(age.GenerateX25519Identity()), *o.Backups
+	identity, folder := testkit.AgeIdentity(), *o.Backups
 	folder.Recipients = []age.Recipient{identity.Recipient()}
 	o.Backups, o.Identities, o.AllowUnencrypted = &folder, []age.Identity{identity}, false
 }
@@ -70,7 +70,7 @@ func TestIdentityThatCannotRestore(t *testing.T) {
 	write(r.options.Identities[0])
 	r.restart(func(o *admin.Options) { o.Identities, o.IdentityFile = nil, file })
 	r.wantConditions()
-	write(testkit.Must(age.GenerateX25519Identity()))
+	write(testkit.AgeIdentity())
 	r.wantConditions("bucket-identity")
 	testkit.NoError(t, os.Remove(file))
 	r.wantConditions("backup-identity-missing")
@@ -109,7 +109,7 @@ func TestDrillWithAnotherIdentityFailsOnlyItsRequest(t *testing.T) {
 	t.Parallel()
 	r := newRestartableRig(t)
 	file := filepath.Join(t.TempDir(), "old.key")
-	testkit.NoError(t, os.WriteFile(file, []byte(testkit.Must(age.GenerateX25519Identity()).String()), 0o600))
+	testkit.NoError(t, os.WriteFile(file, []byte(testkit.AgeIdentity().String()), 0o600))
 	testkit.Equal(t, "the drill's code", r.RunJob(admin.JobDrill, admin.DrillArgs{Identity: file}).Code, "UNHEALTHY")
 	r.wantConditions()
 }

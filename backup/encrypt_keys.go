@@ -29,6 +29,7 @@ func ParseRecipients(s string) ([]age.Recipient, error) {
 		if strings.HasPrefix(strings.ToUpper(word), "AGE-SECRET-KEY-") {
 			return nil, fmt.Errorf("age recipient %d is a secret key: use its public key, age1…", i+1)
 		}
+		//lint:ignore SA1019 classic recipients must keep working
 		r, err := age.ParseRecipients(strings.NewReader(strings.ToLower(word)))
 		if err != nil {
 			return nil, fmt.Errorf("age recipient %d is invalid: expected a public key, age1…", i+1)

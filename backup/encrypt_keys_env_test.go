@@ -5,14 +5,12 @@ import (
 	"strings"
 	"testing"
 
-	"filippo.io/age"
-
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestIdentitiesInAnEnvironmentFile(t *testing.T) {
 	t.Parallel()
-	id := testkit.Must(age.GenerateX25519Identity()).String()
+	id := testkit.AgeIdentity().String()
 	const others = "# saved by init\nMBX_RELAY_KEY=s3cret\nAWS_SECRET_ACCESS_KEY=s3cret\n"
 	for line, want := range map[string]int{
 		"MBX_BACKUP_AGE_IDENTITY=<id>\n":                          1,

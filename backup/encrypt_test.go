@@ -15,15 +15,13 @@ import (
 	"filippo.io/age"
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func identity(t testing.TB) *age.X25519Identity {
 	t.Helper()
-	id, err := age.GenerateX25519Identity()
-	if err != nil {
-		t.Fatal(err)
-	}
+	id := testkit.AgeIdentity()
 	return id
 }
 

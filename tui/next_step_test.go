@@ -190,7 +190,7 @@ func TestAlarmOfADamagedStoreSaysWhatARestoreNeeds(t *testing.T) {
 	r.press("5", "b", "y").sees("verified")
 	enter(damagedRelay{r.local}).reads("To restore, stop the relay")
 
-	identity := testkit.Must(age.GenerateX25519Identity())
+	identity := testkit.AgeIdentity()
 	s = newScriptedRestore(t, func(o *admin.Options) { o.Backups.Recipients = []age.Recipient{identity.Recipient()} })
 	enter(damagedRelay{s.local}).sees("The backup is encrypted").press("enter").types(identity.String()).press("enter", "y").sees("this restore is forced")
 	if a := <-s.planned; a.Name != admin.LatestBackup || !strings.Contains(a.Identity, identity.String()) {

@@ -142,7 +142,7 @@ func TestRestoreIsNotOffered(t *testing.T) {
 
 func TestRestoreAsksForTheIdentity(t *testing.T) {
 	t.Parallel()
-	identity := testkit.Must(age.GenerateX25519Identity())
+	identity := testkit.AgeIdentity()
 	key, file := identity.String(), filepath.Join(t.TempDir(), "identity.txt")
 	testkit.NoError(t, os.WriteFile(file, []byte("\ufeff# from Notepad\r\n"+key+"\r\n"), 0o600))
 	s := newScriptedRestore(t, func(o *admin.Options) { o.Backups.Recipients = []age.Recipient{identity.Recipient()} })

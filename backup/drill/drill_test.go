@@ -163,7 +163,7 @@ func TestDrillOfAnEmptyStore(t *testing.T) {
 // an error, not a failed check.
 func TestDrillOfAnEncryptedBackup(t *testing.T) {
 	s := newSite(t)
-	id, other := testkit.Must(age.GenerateX25519Identity()), testkit.Must(age.GenerateX25519Identity())
+	id, other := testkit.AgeIdentity(), testkit.AgeIdentity()
 	f := s.folder()
 	f.Recipients = []age.Recipient{id.Recipient()}
 	receipt := testkit.Must(f.Create(t.Context(), s.store, "", func(string, int64, int64) {}))

@@ -35,7 +35,7 @@ func testItems() (items []store.Item) {
 
 func TestSegmentOpensOnlyAsItWasWritten(t *testing.T) {
 	t.Parallel()
-	key, identity := testkit.Must(wire.GenerateKey()), testkit.Must(age.GenerateX25519Identity())
+	key, identity := testkit.Must(wire.GenerateKey()), testkit.AgeIdentity()
 	f, ids := new(Client).Folder(prefix, key.Public()), []age.Identity{identity}
 	seal := func(key wire.PrivateKey, to ...age.Recipient) []byte {
 		return testkit.Must(sealSegment(key, segmentHeader{Name: "a/1"}, testItems(), to))
@@ -54,7 +54,7 @@ func TestSegmentOpensOnlyAsItWasWritten(t *testing.T) {
 	wantError("under another name", "a/2", sealed, ids, ErrMailDamaged)
 	wantError("signed by another key", "a/1", seal(testkit.Must(wire.GenerateKey())), ids, ErrMailDamaged)
 	wantError("without an identity", "a/1", sealed, nil, backup.ErrEncrypted)
-	wantError("with another identity", "a/1", sealed, []age.Identity{testkit.Must(age.GenerateX25519Identity())}, backup.ErrOtherIdentity)
+	wantError("with another identity", "a/1", sealed, []age.Identity{testkit.AgeIdentity()}, backup.ErrOtherIdentity)
 	for n := 0; n < len(sealed); n += 7 {
 		wantError("cut short", "a/1", sealed[:n], ids, ErrMailDamaged)
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-var identity = testkit.Must(age.GenerateX25519Identity())
+var identity = testkit.AgeIdentity()
 
 // record stores a record in which each letter is a revoked host. The last denial id
 // identifies the record.
@@ -56,7 +56,7 @@ func TestRecords(t *testing.T) {
 	if _, _, err := r.Records(t.Context(), created, nil); !errors.Is(err, backup.ErrEncrypted) {
 		t.Errorf("without an identity: got %v; want ErrEncrypted", err)
 	}
-	if _, _, err := r.Records(t.Context(), created, []age.Identity{testkit.Must(age.GenerateX25519Identity())}); err == nil {
+	if _, _, err := r.Records(t.Context(), created, []age.Identity{testkit.AgeIdentity()}); err == nil {
 		t.Error("with another identity: got no error")
 	}
 

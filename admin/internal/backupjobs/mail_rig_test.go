@@ -54,7 +54,7 @@ type mailWorld struct {
 func newMailWorld(t *testing.T) *mailWorld {
 	t.Parallel()
 	w := &mailWorld{t: t, server: s3test.Start(t), clock: testkit.NewClock(time.Now()),
-		key: testkit.Must(wire.GenerateKey()), identity: testkit.Must(age.GenerateX25519Identity())}
+		key: testkit.Must(wire.GenerateKey()), identity: testkit.AgeIdentity()}
 	w.server.SetFault(func(out http.ResponseWriter, q *http.Request, next http.Handler) {
 		if strings.Contains(q.URL.String(), "-mail") {
 			w.mu.Lock()

@@ -82,6 +82,7 @@ func (s *Store) identityForCopy(schema int, o UpgradeOptions) (*age.X25519Identi
 	} else if err != nil {
 		return nil, err
 	}
+	//lint:ignore SA1019 age before 1.3, which Debian 12 has, opens only classic keys
 	return age.GenerateX25519Identity()
 }
 

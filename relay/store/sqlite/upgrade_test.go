@@ -15,6 +15,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -98,10 +99,7 @@ func TestOpenSavesACopyBeforeMigrating(t *testing.T) {
 
 func TestUpgradeCopyFollowsTheEncryptionRule(t *testing.T) {
 	t.Parallel()
-	id, err := age.GenerateX25519Identity()
-	if err != nil {
-		t.Fatal(err)
-	}
+	id := testkit.AgeIdentity()
 	const require = "INSERT INTO state (name, value) VALUES ('backups_encrypted', 'true')"
 	before := contentAt(t, storeWithWAL(t, schema6, require), nil)
 	wantEncrypted := func(path string, id age.Identity) {

@@ -10,7 +10,7 @@ import (
 )
 
 func TestMixedAgeKeys(t *testing.T) {
-	classic, hybrid := testkit.Must(age.GenerateX25519Identity()), testkit.Must(age.GenerateHybridIdentity())
+	classic, hybrid := testkit.AgeIdentity(), testkit.Must(age.GenerateHybridIdentity())
 	const identity, recipient = "MBX_BACKUP_AGE_IDENTITY", "MBX_BACKUP_AGE_RECIPIENT"
 	both := classic.String() + "\n" + hybrid.String()
 	type env = map[string]string

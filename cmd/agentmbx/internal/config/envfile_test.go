@@ -11,6 +11,8 @@ import (
 
 	"filippo.io/age"
 	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestParseEnvFile(t *testing.T) {
@@ -177,8 +179,8 @@ func TestStoreEnvFile(t *testing.T) {
 }
 
 func TestRecipientIsDerived(t *testing.T) {
-	id, _ := age.GenerateX25519Identity()
-	other, _ := age.GenerateX25519Identity()
+	id := testkit.AgeIdentity()
+	other := testkit.AgeIdentity()
 	hybrid, _ := age.GenerateHybridIdentity()
 	file := func(ids ...fmt.Stringer) (path string) {
 		var text string

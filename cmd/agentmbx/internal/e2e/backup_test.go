@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"filippo.io/age"
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // With the relay stopped, `relay backup` does not see a recipient that was set only in the
@@ -13,10 +13,7 @@ import (
 // recipient in the store's configuration file works for both.
 func TestBackupBesideAnEncryptingRelay(t *testing.T) {
 	t.Parallel()
-	id, err := age.GenerateX25519Identity()
-	if err != nil {
-		t.Fatal(err)
-	}
+	id := testkit.AgeIdentity()
 	dir, elsewhere := t.TempDir(), filepath.Join(t.TempDir(), "backups")
 	take := func(code int, wantText string, more ...string) {
 		t.Helper()

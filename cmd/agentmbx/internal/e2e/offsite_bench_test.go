@@ -15,8 +15,6 @@ import (
 	"testing"
 	"time"
 
-	"filippo.io/age"
-
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -31,11 +29,7 @@ func BenchmarkOffsite(b *testing.B) {
 	if err != nil {
 		mib = 64
 	}
-	key, keyErr := wire.GenerateKey()
-	id, err := age.GenerateX25519Identity()
-	if err != nil || keyErr != nil {
-		b.Fatal(err, keyErr)
-	}
+	key, id := testkit.Must(wire.GenerateKey()), testkit.AgeIdentity()
 	dir := filepath.Join(b.TempDir(), "volume")
 	fillStore(b, dir, key.Public(), mib)
 	env := append(s3test.Start(b).Env(), "MBX_RELAY_DIR="+dir, "MBX_RELAY_PORT=0", "MBX_RELAY_KEY="+key.Seed(),

@@ -52,10 +52,7 @@ func newBucketRelay(t *testing.T, env ...string) *bucketRelay {
 }
 
 func newIdentity(t testing.TB) *age.X25519Identity {
-	id, err := age.GenerateX25519Identity()
-	if err != nil {
-		t.Fatal(err)
-	}
+	id := testkit.AgeIdentity()
 	return id
 }
 

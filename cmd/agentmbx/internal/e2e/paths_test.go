@@ -43,10 +43,7 @@ func TestPathsAreTheCallers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			id, err := age.GenerateX25519Identity()
-			if err != nil {
-				t.Fatal(err)
-			}
+			id := testkit.AgeIdentity()
 			dir, served, mine := t.TempDir(), t.TempDir(), t.TempDir()
 			file, identity := filepath.Join(mine, "a.db.age"), filepath.Join(mine, "id")
 			if err := os.WriteFile(identity, []byte(id.String()), 0o600); err != nil {

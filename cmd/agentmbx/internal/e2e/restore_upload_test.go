@@ -8,8 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"filippo.io/age"
-
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
@@ -175,7 +173,7 @@ func TestUploadToADamagedStore(t *testing.T) {
 
 func TestUploadOfAnEncryptedCopyToAnEmptyRelay(t *testing.T) {
 	t.Parallel()
-	id, home := testkit.Must(age.GenerateX25519Identity()), t.TempDir()
+	id, home := testkit.AgeIdentity(), t.TempDir()
 	r := newUploadRelay(t, "MBX_BACKUP_AGE_RECIPIENT="+id.Recipient().String())
 	file, identity := filepath.Join(home, "copy.db.age"), filepath.Join(home, "backup.key")
 	writeFile(t, identity, id.String())

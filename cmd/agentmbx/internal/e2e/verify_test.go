@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"filippo.io/age"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 // An encrypted backup verifies with its identity. With the wrong identity, verify must not
@@ -18,10 +20,7 @@ func TestVerifyEncrypted(t *testing.T) {
 	var files []string
 	var ids []*age.X25519Identity
 	for _, name := range []string{"mine.txt", "others.txt"} {
-		id, err := age.GenerateX25519Identity()
-		if err != nil {
-			t.Fatal(err)
-		}
+		id := testkit.AgeIdentity()
 		files, ids = append(files, filepath.Join(keys, name)), append(ids, id)
 		if err := os.WriteFile(files[len(files)-1], []byte(id.String()), 0o600); err != nil {
 			t.Fatal(err)

@@ -32,6 +32,7 @@ type KeyFile struct {
 // from given, or else is generated. Nothing is written.
 func (c Changes) LoadKeys(given config.Settings) (files []KeyFile, err error) {
 	key, keyErr := wire.GenerateKey()
+	//lint:ignore SA1019 age before 1.3, which Debian 12 has, opens only classic keys
 	identity, identityErr := age.GenerateX25519Identity()
 	if err := errors.Join(keyErr, identityErr); err != nil {
 		return nil, err

@@ -44,6 +44,7 @@ type bucket struct {
 // startBucket returns an empty bucket, which stopAll closes.
 func (b *bench) startBucket() (*bucket, error) {
 	backend := s3mem.New()
+	//lint:ignore SA1019 the benchmark uses the default kind of key
 	id, err := age.GenerateX25519Identity()
 	if err := errors.Join(err, backend.CreateBucket("bench")); err != nil {
 		return nil, err

@@ -177,6 +177,7 @@ func completeSettings(r *config.Reader) (s config.Settings, _ wire.PublicKey, er
 	if errors.Is(err, relay.ErrKeyLost) {
 		key, err = wire.GenerateKey()
 	}
+	//lint:ignore SA1019 age before 1.3, which Debian 12 has, opens only classic keys
 	identity, identityErr := age.GenerateX25519Identity()
 	if err = errors.Join(err, identityErr); err != nil {
 		return s, wire.PublicKey{}, err

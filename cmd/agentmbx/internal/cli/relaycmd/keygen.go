@@ -55,6 +55,7 @@ func generateAgeKey(postQuantum bool) (identity, recipient fmt.Stringer, err err
 		}
 		return id, id.Recipient(), nil
 	}
+	//lint:ignore SA1019 age before 1.3, which Debian 12 has, opens only classic keys
 	id, err := age.GenerateX25519Identity()
 	if err != nil {
 		return nil, nil, err
