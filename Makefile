@@ -96,9 +96,13 @@ RACE_UNWATCHED = modernc.org/sqlite/lib modernc.org/libc modernc.org/memory gola
 
 RACE_FLAGS = -race $(RACE_UNWATCHED:%=-gcflags='%=-race=false -dwarf=false')
 
+# Without this setting, the uninstrumented packages allocate through functions that do not
+# notify the detector, so reused memory causes false reports. .ci/race-program sets it too.
+RACE_ENV = CGO_ENABLED=1 GOEXPERIMENT=nosizespecializedmalloc
+
 # Crash tests inspect the files of a killed process, so they run only without the detector.
 RACE_KINDS = !crash && !norace
-RACE_TEST  = CGO_ENABLED=1 $(TEST) --in-memory $(SHORT) $(RACE_FLAGS) $(PARALLEL) -timeout $(RACE_TIMEOUT)
+RACE_TEST  = $(RACE_ENV) $(TEST) --in-memory $(SHORT) $(RACE_FLAGS) $(PARALLEL) -timeout $(RACE_TIMEOUT)
 
 # The scripts start hundreds of processes, so each waits 0.1 s for race reports at exit
 # instead of the default 1 s.
@@ -121,7 +125,7 @@ test-build:
 	$(GO) list -trimpath -export -deps -test -f '' -tags integration ./... >/dev/null
 
 race-build:
-	CGO_ENABLED=1 $(GO) list -trimpath $(RACE_FLAGS) -export -deps -test -f '' \
+	$(RACE_ENV) $(GO) list -trimpath $(RACE_FLAGS) -export -deps -test -f '' \
 		$$($(GO) -C .ci/testrun run . list 'race$(if $(KINDS), && ($(KINDS)))' | awk '!/^\.ci|^relay\/bench\/nats/ {print "./" $$1}' | uniq) >/dev/null
 
 fuzz: ## fuzz every Fuzz function for FUZZTIME each (default 5s; FUZZ_PACKAGES=./relay/wire picks some)
