@@ -62,6 +62,7 @@ and docs/reference/cli, also lists the tools for testing and integration.
 		root.AddCommand(newCompletion(e), newGenerate(e))
 	}
 	cmdutil.HideUnlisted(root)
+	shortenBooleanFlags(root)
 	root.SetHelpCommand(newHelp())
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.SilenceErrors = true // Main prints them

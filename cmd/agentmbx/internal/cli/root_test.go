@@ -42,6 +42,9 @@ func TestEveryCommandHasHelp(t *testing.T) {
 			if code != 0 || errw.Len() > 0 || !strings.Contains(out.String(), cmd.Example) {
 				t.Errorf("%v: got code %d, stderr %q, stdout %q; want 0 and the example on stdout", args, code, errw.String(), out.String())
 			}
+			if !strings.Contains(out.String(), "-h, --help  ") || strings.Contains(out.String(), "[=true") {
+				t.Errorf("%v: got %q; want boolean flags listed by their names alone", args, out.String())
+			}
 		}
 	})
 }
