@@ -38,7 +38,7 @@ func (f *fakeService) StartJob(_ context.Context, q jobs.Request) (r jobs.Run, e
 	f.nextID++
 	r = jobs.Run{ID: 9000 + f.nextID, Job: q.Job, AskedBy: q.By, StartedAt: clock, Progress: &jobs.Progress{Stage: "copying", Done: 1, Total: 4}}
 	f.runs = append([]jobs.Run{r}, f.runs...)
-	f.calls = append(f.calls, fmt.Sprintf("start %s by %s confirm=%v args=%s", q.Job, q.By, q.Confirm, q.Args))
+	f.calls = append(f.calls, fmt.Sprintf("start %s by %s confirm=%v args=%s", q.Job, q.By, q.Confirm, string(q.Args)))
 	return r, nil
 }
 
