@@ -34,6 +34,6 @@ HEALTHCHECK --interval=30s --timeout=5s --start-period=2m CMD wget -q -O /dev/nu
 
 # There is no USER, because Railway mounts volumes owned by root and only root can
 # change their owner. The entrypoint does that and then switches to uid 10001. If it
-# starts as another user (RAILWAY_RUN_UID, docker run --user), it changes nothing.
+# starts as another user (RAILWAY_RUN_UID, docker run --user), it does neither.
 ENTRYPOINT ["/usr/local/bin/agentmbx-entrypoint"]
 CMD ["agentmbx", "relay", "serve"]
