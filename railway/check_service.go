@@ -112,7 +112,7 @@ func (c *checker) checkMonitoring() {
 		c.warn("heartbeat", "there is no heartbeat (MBX_HEARTBEAT_URL), so nobody is notified if the relay is down; Railway checks it only during a deploy", fix)
 	}
 	if c.Settings.PublicMetrics {
-		c.warn("metrics", "/metrics is public: anyone can read it at the relay's URL", "set MBX_METRICS=admin, or require a token with MBX_METRICS_TOKEN_SHA256")
+		c.warn("metrics", "/metrics is public: anyone can read it at the relay's URL", "unset MBX_METRICS, or require a token with MBX_METRICS_TOKEN_SHA256")
 	}
 }
 

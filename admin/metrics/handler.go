@@ -113,12 +113,19 @@ func RequireToken(h http.Handler, token [sha256.Size]byte) http.Handler {
 		sum := sha256.Sum256([]byte(given))
 		if subtle.ConstantTimeCompare(sum[:], token[:]) != 1 {
 			w.Header().Set("WWW-Authenticate", "Bearer")
-			w.Header().Set("Cache-Control", "no-store")
-			w.Header().Set("X-Content-Type-Options", "nosniff")
-			writeError(w, http.StatusUnauthorized, "REFUSED", "missing or wrong metrics token: send it as a bearer token")
+			Refuse("missing or wrong metrics token: send the token of MBX_METRICS_TOKEN_SHA256 as a bearer token").ServeHTTP(w, r)
 			return
 		}
 		h.ServeHTTP(w, r)
+	})
+}
+
+// Refuse returns a handler that responds with 401 and the reason.
+func Refuse(reason string) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Cache-Control", "no-store")
+		w.Header().Set("X-Content-Type-Options", "nosniff")
+		writeError(w, http.StatusUnauthorized, "REFUSED", reason)
 	})
 }
 

@@ -55,7 +55,7 @@ echo "$DOCS_HEARTBEAT_URL" >heartbeat-url
 agentmbx() {
 	AWS_ACCESS_KEY_ID=` + s3test.AccessKeyID + ` AWS_SECRET_ACCESS_KEY=` + s3test.SecretAccessKey + ` command agentmbx "$@" \
 		--public-url https://relay.example --bucket s3://my-bucket/relay --s3-endpoint https://s3.example.com --s3-region us-east-1 \
-		--private-metrics --alert slack --alert-url-file alert-url --heartbeat-url-file heartbeat-url
+		--alert slack --alert-url-file alert-url --heartbeat-url-file heartbeat-url
 }`},
 		{"5. Start the relay", "the reader has saved the keys, and clients trust Caddy's own authority", `
 unset -f agentmbx

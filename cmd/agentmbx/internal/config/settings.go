@@ -104,10 +104,27 @@ type MetricsSettings struct {
 
 // Values of MetricsSettings.Serve.
 const (
+	metricsToken = "token"
 	MetricsOpen  = "open"
 	metricsAdmin = "admin"
 	MetricsOff   = "off"
 )
+
+// MayUseMailPort reports whether a token would give access to the metrics on the relay's own port.
+func (m MetricsSettings) MayUseMailPort() bool {
+	return m.Serve == metricsToken || m.Serve == MetricsOpen
+}
+
+// HasToken reports whether a metrics token is set.
+func (m MetricsSettings) HasToken() bool { return m.Token != api.TokenHash{} }
+
+// OnMailPort reports whether the relay's own port serves the metrics.
+func (m MetricsSettings) OnMailPort() bool {
+	if m.Serve == metricsToken {
+		return m.HasToken()
+	}
+	return m.Serve == MetricsOpen
+}
 
 // RelayEvidence configures the evidence that a relay records about itself.
 type RelayEvidence struct {

@@ -154,8 +154,8 @@ func (s *Settings) Table() []Setting {
 		{Key: "admin.trust_proxy", Env: []string{"MBX_ADMIN_TRUST_PROXY"}, value: proxyMode(&s.Admin.TrustProxy),
 			doc: "serve the admin API behind a proxy that provides TLS, and read the client's address from that proxy's header"},
 
-		{Key: "metrics.serve", Env: []string{"MBX_METRICS"}, value: choice(&s.Metrics.Serve, MetricsOpen, metricsAdmin, MetricsOff), def: MetricsOpen,
-			doc: "open: serve GET /metrics on the relay's port and the admin API; admin: on the admin API only"},
+		{Key: "metrics.serve", Env: []string{"MBX_METRICS"}, value: choice(&s.Metrics.Serve, metricsToken, MetricsOpen, metricsAdmin, MetricsOff), def: metricsToken,
+			doc: "token: serve GET /metrics on the admin API, and on the relay's port if a metrics token is set; open: on the relay's port even without one; admin: on the admin API only"},
 		{Key: "metrics.token_sha256", Env: []string{"MBX_METRICS_TOKEN_SHA256"}, value: tokenHash(&s.Metrics.Token), protects: true, secret: true, reloadable: true,
 			doc: "hash of the bearer token required for metrics on the relay's port"},
 		{Key: "alerts", Env: []string{"MBX_ALERTS"}, value: document(&s.Alerts.JSON), secret: true, reloadable: true,

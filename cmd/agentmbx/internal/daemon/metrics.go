@@ -16,8 +16,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// metricsHooks connects a relay to its metrics. If metrics are off, all of its hooks and
-// handlers are nil.
+// metricsHooks connects a relay to its metrics. If metrics are off, its hooks and
+// the admin API's handler are nil.
 type metricsHooks struct {
 	metrics  *metrics.Metrics // nil if disabled
 	settings config.MetricsSettings
@@ -27,8 +27,8 @@ type metricsHooks struct {
 
 func newMetricsHooks(s config.Settings, log *processLog) metricsHooks {
 	h := metricsHooks{settings: s.Metrics, token: new(atomic.Pointer[api.TokenHash])}
-	if h.settings.Serve != config.MetricsOpen && h.settings.Token != (api.TokenHash{}) {
-		log.Warn("MBX_METRICS_TOKEN_SHA256 has no effect: metrics are not served on the relay's port; set MBX_METRICS=open, or unset the token", "MBX_METRICS", h.settings.Serve)
+	if h.settings.HasToken() && !h.settings.MayUseMailPort() {
+		log.Warn("MBX_METRICS_TOKEN_SHA256 has no effect: metrics are not served on the relay's port; unset MBX_METRICS or the token", "MBX_METRICS", h.settings.Serve)
 	}
 	if h.settings.Serve != config.MetricsOff {
 		h.metrics = metrics.New(metrics.Options{Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Log: log.Logger, DroppedLines: log.writer.Dropped})
@@ -43,13 +43,13 @@ func (h metricsHooks) applySettings(s config.Settings) {
 		return
 	}
 	h.metrics.SetRetention(time.Duration(s.Limits.RetentionDays) * 24 * time.Hour)
-	switch token := s.Metrics.Token; {
-	case token != api.TokenHash{}:
-		h.token.Store(&token)
-	case s.Metrics.Serve == config.MetricsOpen:
+	switch {
+	case s.Metrics.HasToken():
+		h.token.Store(new(s.Metrics.Token))
+	case s.Metrics.Serve == config.MetricsOpen, h.settings.Serve != config.MetricsOpen:
 		h.token.Store(nil)
 	case h.token.Load() != nil:
-		// The token was removed along with the endpoint, which stays until a restart.
+		// The token was removed along with "open", which stays until a restart.
 		// Refuse every scrape instead of making the metrics public.
 		h.token.Store(new(api.TokenHash))
 	}
@@ -89,15 +89,18 @@ func (h metricsHooks) attachRelay(local *admin.Local, r *relay.Relay) {
 	}
 }
 
-// publicHandler returns the metrics handler for the relay's own port, or nil.
+// publicHandler returns the handler of /metrics on the relay's own port.
 func (h metricsHooks) publicHandler() http.Handler {
-	if h.settings.Serve != config.MetricsOpen {
-		return nil
+	if !h.settings.MayUseMailPort() {
+		return metrics.Refuse("metrics are not served on this port, because MBX_METRICS is " + h.settings.Serve)
 	}
+	closed := metrics.Refuse("metrics are not served on this port: set MBX_METRICS_TOKEN_SHA256 to serve them with a token, or MBX_METRICS=open to serve them to anyone")
 	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
-		var handler http.Handler = h.metrics
+		handler := closed
 		if token := h.token.Load(); token != nil {
-			handler = metrics.RequireToken(handler, *token)
+			handler = metrics.RequireToken(h.metrics, *token)
+		} else if h.settings.Serve == config.MetricsOpen {
+			handler = h.metrics
 		}
 		handler.ServeHTTP(rw, r)
 	})

@@ -6,7 +6,6 @@ import (
 	"strconv"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 )
 
@@ -16,7 +15,7 @@ func (lr *liveRelay) setup() admin.Setup {
 	_, onRailway := config.Platform()
 	return admin.Setup{
 		PublicURL: s.PublicURL, Listen: cmp.Or(lr.address, net.JoinHostPort(s.Bind, strconv.Itoa(s.Port))), TLS: s.TLSCert != "",
-		Metrics: s.Metrics.Serve == config.MetricsOpen, MetricsToken: s.Metrics.Token != api.TokenHash{}, AdminListen: s.Admin.Listen,
+		Metrics: s.Metrics.OnMailPort(), MetricsToken: s.Metrics.HasToken(), AdminListen: s.Admin.Listen,
 		AlertChannels: m.channels, Heartbeat: m.heartbeatURL != "", Rehearsal: m.rehearsal,
 		Railway: onRailway, RestoresByRestart: s.DatabaseURL == "", AgeIdentity: s.AgeIdentity != "" || s.AgeIdentityFile != "",
 	}

@@ -34,6 +34,9 @@ func schedulesFor(args []string) []string {
 // checkPublicURL is off unless a test sets it, because most public URLs are not on loopback.
 const checkPublicURL = "MBX_RELAY_CHECK_PUBLIC_URL"
 
+// openMetrics lets a test scrape a relay's own port.
+const openMetrics = "MBX_METRICS=open"
+
 // The schedules of a relay whose test sets none.
 var backupSchedule, drillSchedule = testkit.DistantCron()
 

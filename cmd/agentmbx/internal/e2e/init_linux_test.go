@@ -83,7 +83,7 @@ func TestRelayInitKeepsItsAnswers(t *testing.T) {
 		{"https://relay.example: ", o.url + "\n"}, {"(empty for none): ", bucketURL + "\n"}, {"Amazon S3): ", bucket.URL + "\n"}, {"default): ", "\n"},
 		{"ID (not shown): ", "mistyped\n"}, {"key (not shown): ", s3test.SecretAccessKey + "\n"},
 		{"(empty for none): ", "webhook\n"}, {"channel (not shown): ", hookURL + "\n"},
-		{"none (not shown): ", "\n"}, {"invites): ", "\n"}, {"for no): ", "yes\n"},
+		{"none (not shown): ", hookURL + "\n"}, {"invites): ", "\n"},
 	}...)
 	kept := filepath.Join(o.dir, ".init-answers")
 	if info, err := os.Stat(kept); code != 5 || err != nil || info.Mode().Perm() != 0o600 {
@@ -95,7 +95,7 @@ func TestRelayInitKeepsItsAnswers(t *testing.T) {
 	code, output = o.answerInit(t, [][2]string{
 		{"[" + o.url + "]: ", "\n"}, {"[" + bucketURL + "]: ", "\n"}, {"[" + bucket.URL + "]: ", "\n"}, {"default): ", "\n"},
 		{"ID (not shown) [as before]: ", s3test.AccessKeyID + "\n"}, {"key (not shown) [as before]: ", "\n"}, {"[webhook]: ", "-\n"},
-		{"none (not shown): ", "\x04"},
+		{"none (not shown) [as before]: ", "\x04"},
 	}...)
 	if _, err := os.Stat(kept); code != 0 || err == nil {
 		t.Fatalf("got exit code %d, %v; want 0 and the answers removed:\n%s", code, err, output)
@@ -103,7 +103,7 @@ func TestRelayInitKeepsItsAnswers(t *testing.T) {
 	if got := o.run(nil, "config", "show", "--only-set"); !strings.Contains(got.out, bucketURL) || strings.Contains(got.out, "alerts") || strings.Contains(got.out, "bind") {
 		t.Errorf("got\n%s\nwant the bucket, no alert channel and no default", got.out)
 	}
-	o.run(nil, "config", "show", "--only-set").want(t, 0, "metrics.serve")
+	o.run(nil, "config", "show", "--only-set").want(t, 0, "heartbeat_url")
 }
 
 func TestExistingRelayStartsDespiteAFailedInit(t *testing.T) {
@@ -123,13 +123,13 @@ func TestRelayInitAsksAll(t *testing.T) {
 	code, output := answerInitWith(t, []string{"--store-dir", o.dir, "--port", o.url[strings.LastIndex(o.url, ":")+1:]}, [][2]string{
 		{"https://relay.example: ", "https://relay.example\n"}, {"PREFIX (empty for none): ", "\n"}, {"webhook (empty for none): ", "\n"},
 		{"(not shown): ", "s3cret\n"}, {"(not shown): ", "http://127.0.0.1:1/s3cret\n"},
-		{"invites): ", "\n"}, {"for no): ", "No\n"}, {"for no): ", "y\n"},
+		{"invites): ", "\n"}, {"for no): ", "No\n"},
 	})
 	got := o.run(nil, "config", "show", "--only-set").out
 	if code != 0 || strings.Contains(got, "cloudflare") {
 		t.Fatalf("got exit code %d and\n%s\nwant 0 and no proxy:\n%s", code, got, output)
 	}
-	wantSubstrings(t, got, "heartbeat_url", "metrics.serve", "approval")
+	wantSubstrings(t, got, "heartbeat_url", "approval")
 }
 
 func TestRelayInitDefaultsMatchAScript(t *testing.T) {
@@ -140,7 +140,7 @@ func TestRelayInitDefaultsMatchAScript(t *testing.T) {
 	for _, steps := range [][][2]string{
 		nil,
 		append(first, [2]string{"(not shown): ", "\x04"}),
-		append(first, [][2]string{{"(not shown): ", "\n"}, {"invites): ", "\n"}, {"port? (yes or no; empty for no): ", "\n"}}...),
+		append(first, [][2]string{{"(not shown): ", "\n"}, {"invites): ", "\n"}}...),
 	} {
 		dir := filepath.Join(t.TempDir(), "relay")
 		flags := []string{"--store-dir", dir}

@@ -149,7 +149,7 @@ func TestRailwayInit(t *testing.T) {
 	f.init(bucket.Env(), args...).want(t, 0, "until the issuer works")
 	files, first := f.files(), f.variables()
 	f.wantVariables(map[string]string{"MBX_RELAY_KEY": files["relay.key"], "MBX_BACKUP_AGE_IDENTITY": files["backup.key"],
-		"MBX_RELAY_AUTHORITY": "jwks", "MBX_METRICS": "admin", "MBX_RELAY_TRUST_PROXY": "cloudflare", "MBX_HEARTBEAT_URL": hookURL,
+		"MBX_RELAY_AUTHORITY": "jwks", "MBX_RELAY_TRUST_PROXY": "cloudflare", "MBX_HEARTBEAT_URL": hookURL,
 		"MBX_RELAY_RESTORE_IF_EMPTY": "true", "AWS_SECRET_ACCESS_KEY": s3test.SecretAccessKey})
 	for _, name := range []string{"relay.key", "backup.key"} {
 		if info, err := os.Stat(filepath.Join(f.dir, name)); err != nil || info.Mode() != 0o600 {
@@ -213,7 +213,7 @@ func TestRailwaySetupConsultsTheDeployments(t *testing.T) {
 		key        = `"MBX_RELAY_KEY": null`
 		encryption = "BACKUP_AGE_IDENTITY BACKUP_AGE_RECIPIENT "
 		asked      = "RELAY_PUBLIC_URL"
-		all        = "METRICS RELAY_AUTHORITY RELAY_INIT RELAY_KEY " + asked
+		all        = "RELAY_AUTHORITY RELAY_INIT RELAY_KEY " + asked
 	)
 	forEachRailwaySetup(t, func(t *testing.T, setUp railwaySetup) {
 		for _, tt := range []struct{ listing, deployments, flag, set, output string }{
@@ -227,9 +227,9 @@ func TestRailwaySetupConsultsTheDeployments(t *testing.T) {
 			{keep, "null", "", "", "lists no key"},
 			{keep, "[]", "", all, ""},
 			{`"MBX_RELAY_RESTORE_FROM": "latest"`, "[]", "", "", "lists no key"},
-			{key, "[]", "", "METRICS RELAY_AUTHORITY " + asked, "set MBX_RELAY_INIT"},
+			{key, "[]", "", "RELAY_AUTHORITY " + asked, "set MBX_RELAY_INIT"},
 			{key, "[" + failed + "]", "", asked, ""},
-			{key + `, "MBX_BACKUP_AGE_IDENTITY": null`, "[]", "--bucket=backups", "BACKUP_URL METRICS RELAY_AUTHORITY " + asked + " RELAY_RESTORE_IF_EMPTY", ""},
+			{key + `, "MBX_BACKUP_AGE_IDENTITY": null`, "[]", "--bucket=backups", "BACKUP_URL RELAY_AUTHORITY " + asked + " RELAY_RESTORE_IF_EMPTY", ""},
 			{accounts + `, "MBX_METRICS": "off"`, "[]", "", "RELAY_INIT RELAY_KEY " + asked, ""},
 			{accounts + `, "MBX_RELAY_INIT": "1"`, "[]", "", asked, ""},
 			{accounts, "[]", absentIssuer + "2", "", "different MBX_RELAY_ISSUER"},
@@ -260,7 +260,7 @@ func TestRailwaySetupRecognisesANewService(t *testing.T) {
 		for listing, timeout := range map[string]string{"null": "300", "{}": "300", string(applied): ""} {
 			f := newLinkedFolder(t)
 			setUp(f, []string{"LISTING=" + listing}, absentRelay, "--database=Postgres").want(t, 0, "")
-			f.wantVariables(map[string]string{"MBX_RELAY_AUTHORITY": "approval", "MBX_RELAY_INIT": "1", "MBX_METRICS": "admin",
+			f.wantVariables(map[string]string{"MBX_RELAY_AUTHORITY": "approval", "MBX_RELAY_INIT": "1",
 				"MBX_RELAY_DATABASE_URL": "${{Postgres.DATABASE_URL}}", "RAILWAY_HEALTHCHECK_TIMEOUT_SEC": timeout})
 		}
 	})

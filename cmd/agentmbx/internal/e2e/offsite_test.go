@@ -35,7 +35,7 @@ func (r *bucketRelay) verified() (urls []string) {
 }
 
 func TestBucketCommands(t *testing.T) {
-	r := newBucketRelay(t, "MBX_BACKUP_KEEP=2")
+	r := newBucketRelay(t, "MBX_BACKUP_KEEP=2", openMetrics)
 	r.serveHosts()
 	r.push()
 	r.backup()
@@ -124,7 +124,7 @@ func TestFailingBucket(t *testing.T) {
 	hook := &webhook{status: http.StatusOK}
 	alerts := httptest.NewServer(hook)
 	t.Cleanup(alerts.Close)
-	r := newBucketRelay(t, fmt.Sprintf(`MBX_ALERTS={"channels":{"ops":{"type":"webhook","url":%q}}}`, alerts.URL))
+	r := newBucketRelay(t, fmt.Sprintf(`MBX_ALERTS={"channels":{"ops":{"type":"webhook","url":%q}}}`, alerts.URL), openMetrics)
 	r.serveHosts()
 	r.awaitRecord()
 

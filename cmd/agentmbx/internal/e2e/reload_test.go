@@ -92,7 +92,7 @@ func wantResponse(t *testing.T, url, token string, status int, text string) {
 func TestReloadSettings(t *testing.T) {
 	t.Parallel()
 	c := serveConfigured(t, fmt.Sprintf("backup: {schedule: %q}\ndrill: {schedule: %q}", backupSchedule, drillSchedule),
-		"MBX_BACKUP_SCHEDULE=", "MBX_DRILL_SCHEDULE=")
+		"MBX_BACKUP_SCHEDULE=", "MBX_DRILL_SCHEDULE=", openMetrics)
 	const changed = "limits: {retention_days: 1}\nbackup: {schedule: '@yearly', keep: 3}\ndrill: {schedule: '@monthly'}\n"
 	c.reload(changed+"trust_proxy: xff", "backup.keep backup.schedule drill.schedule limits.retention_days", "trust_proxy")
 	wantSubstrings(t, c.command(0, "config", "reload"), "applied: none\nneeds a restart: trust_proxy\n")
@@ -128,6 +128,23 @@ func TestReloadReportsMailThatKeepsItsExpiry(t *testing.T) {
 	wantSubstrings(t, c.command(0, "config", "reload", "--json"), warning, `"earlier_expiry"`)
 }
 
+func TestReloadNeverOpensMetricsByAccident(t *testing.T) {
+	t.Parallel()
+	const token, key = "the-token-for-metrics", "metrics.token_sha256"
+	hash := fmt.Sprintf("token_sha256: %x", sha256.Sum256([]byte(token)))
+	c := serveConfigured(t, "")
+	wantResponse(t, c.url+"/metrics", "", 401, "MBX_METRICS=open")
+	c.reload("metrics: {"+hash+"}", key, "")
+	wantResponse(t, c.url+"/metrics", token, 200, "agentmbx_up")
+	wantResponse(t, c.url+"/metrics", "", 401, "MBX_METRICS_TOKEN_SHA256")
+
+	c = serveConfigured(t, "metrics: {serve: open, "+hash+"}")
+	c.reload("", key, "metrics.serve")
+	wantResponse(t, c.url+"/metrics", "", 401, "")
+	c.reload("metrics: {serve: open}", "", "")
+	wantResponse(t, c.url+"/metrics", "", 200, "agentmbx_up")
+}
+
 func TestReloadTokens(t *testing.T) {
 	t.Parallel()
 	hash := func(token string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(token))) }
@@ -157,7 +174,7 @@ func TestReloadTokens(t *testing.T) {
 	c.reload("metrics: {serve: 'off'}", keys, "admin.listen metrics.serve")
 	wantStatus(next, 401)
 	c.reload("", "", "admin.listen")
-	wantResponse(t, c.url+"/metrics", "", 200, "")
+	wantResponse(t, c.url+"/metrics", "", 401, "MBX_METRICS=open")
 
 	logs := c.command(0, "log", "--json") + c.Output.String()
 	if !strings.Contains(logs, "tcp:127.0.0.1 cli:") || strings.Contains(logs, hash(next+"full")) {

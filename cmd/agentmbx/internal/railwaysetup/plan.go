@@ -32,7 +32,6 @@ const (
 	EnvBucket    = "MBX_BACKUP_URL"
 	EnvAlerts    = "MBX_ALERTS"
 	envPublicURL = "MBX_RELAY_PUBLIC_URL"
-	envMetrics   = "MBX_METRICS"
 )
 
 // unfinished is the authority from the first step of a set-up until its last. No version of the
@@ -87,7 +86,6 @@ func (o Options) Vars() []railway.Var {
 			list = append(list, v)
 		}
 	}
-	put(railway.Var{Name: envMetrics, Value: "admin", Why: "keeps metrics off the public port"})
 	if o.Bucket == "" && o.IdentityFile != "" {
 		put(railway.Var{Name: EnvRecipient, Value: o.Recipient})
 		put(railway.Var{Name: EnvIdentity, File: o.IdentityFile})
@@ -121,7 +119,7 @@ type Plan struct{ fresh, existing []step }
 
 // groups are the variables of a new relay, by the rule that applies to them.
 type groups struct {
-	key, encryption, init, authority, accounts, metrics, asked []railway.Var
+	key, encryption, init, authority, accounts, asked []railway.Var
 
 	defaults []step
 }
@@ -139,8 +137,6 @@ func NewPlan(o Options) Plan {
 			g.defaults = append(g.defaults, step{unless: anyOf(v.Name), set: []railway.Var{v}})
 		case v.Name == EnvInit:
 			g.init = append(g.init, v)
-		case v.Name == envMetrics && o.Given[v.Name] == "":
-			g.metrics = append(g.metrics, v)
 		case v.Name == EnvAuthority:
 			g.authority = append(g.authority, v)
 		case slices.Contains(accountVariables, v.Name):
@@ -176,7 +172,6 @@ func (g groups) freshSteps(o Options) (steps []step) {
 	return slices.Concat(steps, []step{
 		{only: blank, set: []railway.Var{{Name: EnvAuthority, Value: unfinished}}},
 		{unless: isEncryption, set: g.encryption},
-		{unless: "^" + envMetrics + "(_TOKEN_SHA256)?:", set: g.metrics},
 	}, g.defaults, []step{
 		{set: g.asked},
 		{only: withAuthority, set: g.accounts},

@@ -20,7 +20,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -104,7 +103,7 @@ func gatherFacts(ctx context.Context, e cmdutil.Streams, s config.Settings, now 
 		StoreDir: s.StoreDir, BackupDir: s.BackupDir, Database: storage.Locate(s).Shared(), Bind: s.Bind, Port: s.Port, TrustProxy: s.TrustProxy, PublicURL: s.PublicURL,
 		LogFormat: s.LogFormat, Hosted: s.Accounts.Hosted(), Init: s.Platform.Init, RestoreFrom: s.RestoreFrom,
 		BackupURL: s.BackupURL, RestoreIfEmpty: s.RestoreIfEmpty, Recovery: s.CheckRecovery(),
-		NoHeartbeat: s.HeartbeatURL == "", PublicMetrics: s.Metrics.Serve == config.MetricsOpen && s.Metrics.Token == api.TokenHash{},
+		NoHeartbeat: s.HeartbeatURL == "", PublicMetrics: s.Metrics.OnMailPort() && !s.Metrics.HasToken(),
 		AdminListen: s.Admin.Listen, AdminTrustProxy: s.Admin.TrustProxy, AdminTLS: s.Admin.TLSCert != "",
 	}}
 	channels, smtp := alertChannels(s.Alerts)

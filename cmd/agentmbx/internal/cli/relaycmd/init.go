@@ -37,7 +37,7 @@ for new hosts, test the bucket and the alert channel, and save the settings. "re
 and the other operator commands then need no variables.
 
 On a terminal and without --public-url, it asks for the public URL, a bucket, an alert
-channel, a heartbeat, an accounts issuer, Cloudflare and private metrics.
+channel, a heartbeat, an accounts issuer and Cloudflare.
 It saves every setting in the environment. Give the bucket's credentials in
 AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or their _FILE forms, and a Telegram or email
 channel in MBX_ALERTS. For an http URL with a port, or an https URL with --tls-cert, the

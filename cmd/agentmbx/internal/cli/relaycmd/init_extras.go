@@ -18,7 +18,7 @@ import (
 
 // extras are the flags for the heartbeat, accounts, Cloudflare and metrics.
 type extras struct {
-	heartbeat                      bool
+	heartbeat, privateMetrics      bool
 	heartbeatFile, issuer, denyURL string
 	inputEnded                     bool // a terminal reports that only once
 }
@@ -30,7 +30,7 @@ func (q *questions) bindExtraFlags() {
 	cmdutil.Word.FlagVar(q.cmd, &q.issuer, "issuer", "", "`URL` of the accounts issuer; hosts then need an account instead of an invite")
 	cmdutil.Word.FlagVar(q.cmd, &q.denyURL, "deny-url", "", "`URL` of the issuer's deny list")
 	flags.Bool("cloudflare", false, "Cloudflare proxies the public URL")
-	flags.Bool("private-metrics", false, "keep metrics off the public port, as --railway does for a new relay")
+	flags.BoolVar(&q.privateMetrics, "private-metrics", false, "keep metrics off the public port, even if a metrics token is set")
 	q.cmd.MarkFlagsMutuallyExclusive("cloudflare", "trust-proxy")
 }
 
@@ -67,15 +67,10 @@ func (q *questions) askExtras(ctx context.Context) error {
 	if err := q.askAccounts(ctx); err != nil {
 		return err
 	}
-	if q.cmd.Flags().Changed("cloudflare") || q.mayUseCloudflare() {
-		if err := q.askSwitch(ctx, "cloudflare", "trust_proxy", "cloudflare", "Does Cloudflare proxy the public URL?"); err != nil {
-			return err
-		}
+	if q.privateMetrics {
+		q.reader.Set("metrics.serve", "admin", "--private-metrics")
 	}
-	if q.onRailway && q.service.IsNew() && !q.cmd.Flags().Changed("private-metrics") { // they are private by default
-		return nil
-	}
-	return q.askSwitch(ctx, "private-metrics", "metrics.serve", "admin", "Keep metrics off the public port?")
+	return q.askCloudflare(ctx)
 }
 
 // checkSetting returns a check that parses an answer as the setting with this key.
@@ -131,11 +126,11 @@ func (q *questions) askAccounts(ctx context.Context) (err error) {
 	return nil
 }
 
-// askSwitch sets key to value if the flag is true, or the answer to the question is yes.
-func (q *questions) askSwitch(ctx context.Context, flag, key, value, question string) (err error) {
+func (q *questions) askCloudflare(ctx context.Context) (err error) {
+	const flag, key = "cloudflare", "trust_proxy"
 	answer := q.cmd.Flag(flag).Value.String()
-	if !q.cmd.Flags().Changed(flag) {
-		answer, err = q.offer(ctx, key, question+" (yes or no; empty for no)", false, func(s string) (string, error) {
+	if !q.cmd.Flags().Changed(flag) && q.mayUseCloudflare() {
+		answer, err = q.offer(ctx, key, "Does Cloudflare proxy the public URL? (yes or no; empty for no)", false, func(s string) (string, error) {
 			if _, err := input.Bool(s); err != nil {
 				return "", errors.New("answer yes or no")
 			}
@@ -147,7 +142,7 @@ func (q *questions) askSwitch(ctx context.Context, flag, key, value, question st
 	}
 	yes, err := input.Bool(answer)
 	if yes {
-		q.reader.Set(key, value, "--"+flag)
+		q.reader.Set(key, "cloudflare", "--"+flag)
 	}
 	return err
 }
