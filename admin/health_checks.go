@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
@@ -64,6 +65,9 @@ func (s *survey) run(ctx context.Context) (err error) {
 		s.Backend = BackendPostgreSQL
 	}
 	s.checkShare()
+	if err := l.o.Misspelt; err != nil {
+		s.add(health.SettingMisspelt.Because("", strings.ReplaceAll(err.Error(), "\n", "; ")))
+	}
 	s.add(health.AuthorityConflict.When(l.o.EnrolmentProblem()), l.monitor.Stalled())
 	if s.Jobs, err = l.jobs.StatesOf(ctx, s.onlyJobs...); err != nil {
 		return err

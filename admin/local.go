@@ -130,6 +130,8 @@ type Options struct {
 	// EnrolmentProblem describes a problem with the enrolment settings, or returns "".
 	// Public health checks never show it. It is nil unless this process serves the relay.
 	EnrolmentProblem func() string
+	// Misspelt names the variables that were probably meant to protect the relay, but are ignored.
+	Misspelt error
 	// Probes are run by RunJobs, along with its own check of the store.
 	Probes Probes
 	// AlertMemory records the alerts that were sent without the store, so that the next process

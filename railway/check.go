@@ -57,6 +57,7 @@ type SettingsFacts struct {
 	PublicURL           string
 	LogFormat           string
 	Hosted              bool // hosts enrol with account tokens
+	HasAuthority        bool // MBX_RELAY_AUTHORITY is set
 	Init                bool
 	RestoreFrom         string
 	BackupURL           string
@@ -117,7 +118,8 @@ type RelayFacts struct {
 	Err      error
 	Version  string
 	Problems []string
-	Replicas int // live ones, on PostgreSQL
+	Replicas int  // live ones, on PostgreSQL
+	IsOpen   bool // any host may enrol
 
 	PublicURLUnreached string // why the public URL has never reached the relay
 
@@ -162,7 +164,7 @@ func Check(f Facts) []Finding {
 		store = []func(){c.checkNoVolume, c.checkDatabase, c.checkDatabaseKey, c.checkDatabaseBackups}
 		deployment = []func(){c.checkHealthTimeout, c.checkReplicaCount, c.checkDockerfile}
 	}
-	service := []func(){c.checkBackupAge, c.checkDrillAge, c.checkPort, c.checkBind, c.checkPublicURL, c.checkTrustProxy, c.checkAdminDomain, c.checkLogFormat, c.checkMonitoring, c.checkSMTP, c.checkDraining}
+	service := []func(){c.checkBackupAge, c.checkDrillAge, c.checkPort, c.checkBind, c.checkPublicURL, c.checkEnrolment, c.checkTrustProxy, c.checkAdminDomain, c.checkLogFormat, c.checkMonitoring, c.checkSMTP, c.checkDraining}
 	for _, check := range slices.Concat(store, service, deployment, []func(){c.checkRelay, c.checkReady}) {
 		check()
 	}

@@ -57,6 +57,19 @@ func (c *checker) checkPublicURL() {
 	}
 }
 
+// checkEnrolment reports a relay that is open, or would be, although the operator has not chosen that.
+func (c *checker) checkEnrolment() {
+	const fix = "set MBX_RELAY_AUTHORITY to approval for a private relay, or to host-key for an open one"
+	willRestore := c.Settings.RestoreFrom != "" || c.Settings.RestoreIfEmpty
+	switch {
+	case c.Settings.HasAuthority:
+	case c.Relay.IsOpen:
+		c.warn("enrolment", "MBX_RELAY_AUTHORITY is not set, so any host may enrol", fix)
+	case c.Settings.Init && !c.Store.Exists && !willRestore:
+		c.fail("enrolment", "MBX_RELAY_AUTHORITY is not set, and a new store needs it", fix)
+	}
+}
+
 // checkTrustProxy compares the proxy mode with the headers of hosts' requests.
 func (c *checker) checkTrustProxy() {
 	mode := c.Settings.TrustProxy

@@ -33,7 +33,7 @@ func healthyFacts() railway.Facts {
 		},
 		Settings: railway.SettingsFacts{
 			StoreDir: "/data", BackupDir: "/data/backups", Bind: "::", Port: 8080, TrustProxy: "real-ip",
-			PublicURL: "https://relay-production.up.railway.app", LogFormat: "json",
+			PublicURL: "https://relay-production.up.railway.app", LogFormat: "json", HasAuthority: true,
 		},
 		Volume: volume,
 		Store:  railway.StoreFacts{Inside: true, Folder: volume, Exists: true, Backups: true},
@@ -253,6 +253,8 @@ var checkCases = []struct {
 	{"socket dead", func(f *railway.Facts) {
 		f.Relay, f.Ready = railway.RelayFacts{Err: errors.New("no answer")}, railway.ReadyFacts{Err: errors.New("connection refused")}
 	}},
+	{"open by default", func(f *railway.Facts) { f.Settings.HasAuthority, f.Relay.IsOpen = false, true }},
+	{"first start without an authority", withoutStore(func(f *railway.Facts) { f.Settings.HasAuthority, f.Settings.Init = false, true })},
 	{"relay not well", func(f *railway.Facts) { f.Relay.Problems = []string{"the disk is nearly full: new mail is refused"} }},
 	{"not ready", func(f *railway.Facts) {
 		f.Ready = railway.ReadyFacts{Status: 503, Problems: []string{"the store is being migrated"}}

@@ -132,7 +132,7 @@ func TestImage(t *testing.T) {
 	env := []string{
 		"PORT=" + port, "RAILWAY_ENVIRONMENT_NAME=production", "RAILWAY_SERVICE_NAME=relay", "RAILWAY_DEPLOYMENT_ID=dep-1",
 		"RAILWAY_VOLUME_MOUNT_PATH=/data", "RAILWAY_VOLUME_NAME=relay-volume", "RAILWAY_PUBLIC_DOMAIN=relay.up.railway.app", "MBX_RELAY_KEY=" + key.Seed(),
-		"MBX_RELAY_CHECK_PUBLIC_URL=false",
+		"MBX_RELAY_CHECK_PUBLIC_URL=false", "MBX_RELAY_AUTHORITY=approval",
 	}
 	env = append(env, testkit.DistantSchedules()...)
 	inImage := func(ctx context.Context, args ...string) (*exec.Cmd, *bytes.Buffer) {

@@ -33,7 +33,7 @@ var requiredUnitSettings = map[string]string{
 	"Service.ExecStart": "/usr/local/bin/agentmbx relay serve", "Service.Restart": "on-failure", "Service.KillMode": "mixed",
 	"Service.Type": "notify", "Service.TimeoutStartSec": "90s", "Unit.StartLimitIntervalSec": "0", "Service.RuntimeDirectoryPreserve": "restart",
 	"Service.User": "agentmbx-relay", "Service.Group": "agentmbx-relay", "Service.UMask": "0077",
-	"Service.StateDirectory": "agentmbx-relay", "Service.StateDirectoryMode": "0700", "Service.Environment": "MBX_RELAY_DIR=%S/agentmbx-relay",
+	"Service.StateDirectory": "agentmbx-relay", "Service.StateDirectoryMode": "0700", "Service.Environment": "MBX_RELAY_DIR=%S/agentmbx-relay\nMBX_REQUIRE_STORE=true",
 	"Service.EnvironmentFile": "-/etc/agentmbx/relay.env", "Service.LimitNOFILE": "65536",
 	"Service.ProtectSystem": "strict", "Service.ProtectProc": "invisible",
 	"Service.CapabilityBoundingSet": "CAP_NET_BIND_SERVICE", "Service.AmbientCapabilities": "CAP_NET_BIND_SERVICE",
@@ -78,7 +78,7 @@ func unit(t *testing.T) map[string]string {
 		}
 		name := section + "." + key
 		if old, twice := values[name]; twice {
-			if key != "SystemCallFilter" {
+			if key != "SystemCallFilter" && key != "Environment" {
 				t.Errorf("%s:%d: %s stands twice", unitFile, i+1, key)
 			}
 			value = old + "\n" + value

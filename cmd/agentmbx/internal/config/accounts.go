@@ -21,6 +21,7 @@ type AccountSettings struct {
 	Authority, Issuer, JWKSURL, DenyURL string
 
 	ExtraAudiences string // separated by commas
+	IsChosen       bool   // a source gives Authority
 }
 
 const (
@@ -40,6 +41,23 @@ func (a AccountSettings) Approval() bool { return a.Authority == authorityApprov
 
 // AuthorityIsSet reports whether the last read found an authority, instead of using the default.
 func (r *Reader) AuthorityIsSet() bool { return r.sources["authority"].kind != "default" }
+
+// CheckAuthorityChosen returns a usage error if a new store would be open only by default, where
+// that is rarely meant: on Railway, under the systemd unit, or after a "relay init" that failed.
+func (s Settings) CheckAuthorityChosen() error {
+	if s.Accounts.IsChosen {
+		return nil
+	}
+	if _, err := os.Lstat(filepath.Join(s.StoreDir, AnswersFile)); err == nil { // opening the store reports an inaccessible folder
+		return errkind.Usage(errors.New("relay init did not finish, so this relay would let any host enrol: " +
+			"run agentmbx relay init, or set MBX_RELAY_AUTHORITY=host-key for an open relay"))
+	}
+	if _, onPlatform := Platform(); !onPlatform && !s.RequireStore {
+		return nil
+	}
+	return errkind.Usage(errors.New("a new store needs MBX_RELAY_AUTHORITY: set it to approval to admit only the hosts that you invite or approve, " +
+		"to jwks for accounts, or to host-key to let any host enrol"))
+}
 
 // UseStoredAuthority replaces the default authority in s with the one that the store
 // remembers, and makes Describe say so. name is "" if that is unknown.
@@ -64,10 +82,15 @@ func (r *Reader) AuthorityPredates(storeDir string, t time.Time) bool {
 // OpenEnrolmentWarning returns a warning if other machines can reach the relay and
 // any of them may enrol, and otherwise "".
 func (s Settings) OpenEnrolmentWarning() string {
-	if s.Accounts.Authority != authorityHostKey || loopback.Is(s.Bind) {
-		return ""
+	const risk = "any host that can reach it may enrol: set MBX_RELAY_AUTHORITY=approval to admit only your own"
+	switch {
+	case s.Accounts.Authority != authorityHostKey, s.IsAuthorityMisspelt():
+	case !loopback.Is(s.Bind):
+		return "the relay listens on " + s.Bind + " and " + risk
+	case s.TrustProxy != "":
+		return "the relay is behind a proxy and " + risk
 	}
-	return fmt.Sprintf("the relay listens on %s and any host that can reach it may enrol: set MBX_RELAY_AUTHORITY=approval to admit only your own", s.Bind)
+	return ""
 }
 
 // ExtraAudienceList returns the audiences that a token may have beside the relay's URL.

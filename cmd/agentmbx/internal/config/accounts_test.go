@@ -53,7 +53,7 @@ func TestIssuerURLs(t *testing.T) {
 
 func TestAccountSettingsInTheFile(t *testing.T) {
 	s, _, err := settingsCase{file: "authority: jwks\nissuer: https://a.example\njwks_url: https://a.example/k\ndeny_url: https://a.example/d\n"}.read(t)
-	want := AccountSettings{Authority: "jwks", Issuer: "https://a.example", JWKSURL: "https://a.example/k", DenyURL: "https://a.example/d"}
+	want := AccountSettings{Authority: "jwks", Issuer: "https://a.example", JWKSURL: "https://a.example/k", DenyURL: "https://a.example/d", IsChosen: true}
 	if err != nil || s.Accounts != want {
 		t.Errorf("got %+v, %v; want %+v", s.Accounts, err, want)
 	}

@@ -43,37 +43,6 @@ func unknownVariables(table []Setting, prefixes []string) (faults []Fault) {
 	return faults
 }
 
-// VariableWarnings returns a warning for each unknown MBX_ variable that resembles a
-// relay's setting. It omits those that [Reader.Read] refuses.
-func VariableWarnings() (warnings []string) {
-	settings := settingVariables(declaredSettings())
-	for _, name := range variablesExcept(knownVariables(declaredSettings())) {
-		typed := strings.ToUpper(input.Trim(name))
-		if !strings.HasPrefix(typed, "MBX_") || hasPrefix(name, checkedPrefixes) {
-			continue
-		}
-		meant, near := suggestName(typed, settings)
-		if variable := variableOfKey(typed); variable != "" {
-			meant, near = variable, true
-		}
-		if near {
-			warnings = append(warnings, fmt.Sprintf("%s is not a known setting and is ignored: did you mean %s?", input.QuoteKey(name), meant))
-		}
-	}
-	return warnings
-}
-
-// variableOfKey returns the variable of the setting whose key typed spells, as MBX_S3_REGION spells
-// s3.region, or "".
-func variableOfKey(typed string) string {
-	for _, st := range declaredSettings() {
-		if st.Key != "" && strings.EqualFold(strings.ReplaceAll(st.Key, ".", "_"), bareName(typed)) {
-			return st.Env[0]
-		}
-	}
-	return ""
-}
-
 func settingVariables(table []Setting) (names []string) {
 	for _, st := range table {
 		names = append(names, st.variableNames()...)

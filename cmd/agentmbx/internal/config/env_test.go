@@ -3,6 +3,8 @@ package config
 import (
 	"strings"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestMisspeltVariables(t *testing.T) {
@@ -40,8 +42,11 @@ func TestMisspeltVariables(t *testing.T) {
 	} {
 		t.Run(tt.variable, func(t *testing.T) {
 			name, text, _ := strings.Cut(tt.variable, "=")
-			_, _, err := settingsCase{env: map[string]string{name: text}}.read(t)
-			got := strings.Join(VariableWarnings(), "\n")
+			s, _, err := settingsCase{env: map[string]string{name: text}}.read(t)
+			got := strings.Join(s.SpellingWarnings(), "\n")
+			if err := s.CheckSpelling(); err != nil {
+				got += err.Error()
+			}
 			warnsToo := tt.refused && got != ""
 			if (err != nil) != tt.refused || warnsToo {
 				t.Fatalf("got error %v and warnings %q; want refused = %v", err, got, tt.refused)
@@ -55,6 +60,36 @@ func TestMisspeltVariables(t *testing.T) {
 			}
 			if !asWanted || strings.Contains(got, "hunter2") {
 				t.Errorf("got %q; want the suggestion %q and no value", got, tt.want)
+			}
+		})
+	}
+}
+
+// A misspelling is an error only if it leaves the relay without a protection.
+func TestMisspeltProtections(t *testing.T) {
+	identity := testkit.AgeIdentity()
+	for _, tt := range []struct {
+		typo, given, value string // given is the variable that makes it harmless
+	}{
+		{"MBX_AUTHORITY", "MBX_RELAY_AUTHORITY", "host-key"},
+		{"mbx_relay_authority", "MBX_RELAY_AUTHORITY", "approval"},
+		{"MBX_KEY", "MBX_RELAY_KEY", "a key"},
+		{"MBX_KEY_FILE", "MBX_RELAY_KEY", "a key"},
+		{"MBX_AGE_RECIPIENT", "MBX_BACKUP_AGE_RECIPIENT", identity.Recipient().String()},
+		{"MBX_AGE_IDENTITY", "MBX_BACKUP_AGE_IDENTITY_FILE", "backup.key"},
+		{"MBX_AGE_IDENTITY_FILE", "MBX_BACKUP_AGE_IDENTITY", identity.String()},
+		{"MBX_BACKUPS_URL", "MBX_BACKUP_URL", "s3://bucket/relay"},
+	} {
+		t.Run(tt.typo, func(t *testing.T) {
+			s, _, err := settingsCase{env: map[string]string{tt.typo: "x", "MBX_PORT": "80"}}.read(t)
+			testkit.NoError(t, err)
+			if err := s.CheckSpelling(); err == nil || !strings.Contains(err.Error(), tt.typo) || strings.Contains(err.Error(), "MBX_PORT") {
+				t.Errorf("alone: got %v; want an error about it, and not about MBX_PORT", err)
+			}
+			s, _, err = settingsCase{env: map[string]string{tt.typo: "x", tt.given: tt.value}}.read(t)
+			testkit.NoError(t, err)
+			if err := s.CheckSpelling(); err != nil || !strings.Contains(strings.Join(s.SpellingWarnings(), "\n"), tt.typo) {
+				t.Errorf("beside %s: got %v and %q; want only a warning", tt.given, err, s.SpellingWarnings())
 			}
 		})
 	}

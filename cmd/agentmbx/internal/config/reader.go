@@ -159,6 +159,11 @@ func (r *Reader) ReadAll() (s Settings, faults []Fault) {
 		faults = append(unknownVariables(table, checkedPrefixes), faults...)
 	}
 	faults = append(faults, r.parseValues(table)...)
+	if !r.onlyOverrides {
+		s.misspelt = r.findMisspellings()
+	}
+	s.Accounts.IsChosen = r.AuthorityIsSet()
+	r.applyUnit(&s)
 	r.deriveRecipient(&s)
 	s.deriveMemory()
 	if s.StoreDir == "" {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -38,10 +39,7 @@ type SavedFile struct {
 // The last file is the environment file, which has the keys. PlanSave refuses if a file
 // exists with other contents.
 func (r *Reader) PlanSave(s Settings) (files []SavedFile, err error) {
-	env := SavedFile{filepath.Join(s.StoreDir, storeEnvFile), []byte("# The keys and settings of an agentmbx relay. Keep a copy on another machine.\n")}
-	if r.IsService() {
-		env.Path = serviceEnvFile
-	}
+	env := SavedFile{r.envFileOf(s), []byte("# The keys and settings of an agentmbx relay. Keep a copy on another machine.\n")}
 	reloadable := map[string]any{}
 	for _, st := range s.Table()[1:] { // all but the store's folder
 		from, text := r.sources[st.name()], r.texts[st.name()]
@@ -88,6 +86,19 @@ func (r *Reader) PlanSave(s Settings) (files []SavedFile, err error) {
 		}
 	}
 	return files, nil
+}
+
+func (r *Reader) envFileOf(s Settings) string {
+	if r.IsService() {
+		return serviceEnvFile
+	}
+	return filepath.Join(s.StoreDir, storeEnvFile)
+}
+
+// WasSaved reports whether s, the result of the last read, may come from an earlier "relay init".
+func (r *Reader) WasSaved(s Settings) bool {
+	_, err := os.Lstat(r.envFileOf(s))
+	return err == nil || r.IsSet(EnvRequireStore)
 }
 
 // isForOneStart reports whether a setting asks for something that must not be repeated.

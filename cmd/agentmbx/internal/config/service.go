@@ -101,6 +101,13 @@ func (r *Reader) applyService(storeDir string) []error {
 	return errs
 }
 
+// applyUnit gives the service's commands the setting that its unit gives the relay.
+func (r *Reader) applyUnit(s *Settings) {
+	if !r.noFiles && r.IsService() && !r.IsSet(EnvRequireStore) {
+		s.RequireStore, r.sources[EnvRequireStore] = true, source{kind: "default", name: "(from the systemd unit)"}
+	}
+}
+
 // IsService reports whether the last read found the settings of the installed service.
 func (r *Reader) IsService() bool { return r.service() != nil && r.service().selected }
 

@@ -50,12 +50,14 @@ type Settings struct {
 	RestoreForce                  int    // 0 for off
 	RekeyFrom                     string // a fingerprint
 	RestoreIfEmpty                bool
+	RequireStore                  bool
 
 	// File is the contents of the configuration file that was read, if any.
 	File     string
 	onVolume string // see Reader.settingsOnVolume
 
 	retentionFrom retentionOrigins
+	misspelt      []misspelling
 
 	SecretFiles *SecretFiles // see Current
 

@@ -3,6 +3,7 @@ package config
 import (
 	"os"
 	"path/filepath"
+	"reflect"
 	"strconv"
 	"strings"
 	"testing"
@@ -73,7 +74,7 @@ func TestSettingsDefaults(t *testing.T) {
 		LogFormat:      "text",
 		LogLevel:       "info",
 		Accounts:       AccountSettings{Authority: "host-key"},
-		Metrics:        MetricsSettings{Serve: "open"},
+		Metrics:        MetricsSettings{Serve: "token"},
 		BackupDir:      expand("$HOME/.local/share/agentmbx-relay/backups"),
 		BackupSchedule: "17 3 * * *",
 		BackupKeep:     7,
@@ -84,7 +85,7 @@ func TestSettingsDefaults(t *testing.T) {
 	}
 	want.Limits.BodyBytesInFlight = 42 << 20
 	want.Memory.Memory = relay.Memory{Bytes: 512 << 20, Source: "default", NeededBytes: 512 << 20, GoLimit: 326_788_710, Polls: 20_000, Connections: 630, BodyBytesInFlight: 42 << 20}
-	if err != nil || s != want {
+	if err != nil || !reflect.DeepEqual(s, want) {
 		t.Errorf("got %+v, %v; want %+v", s, err, want)
 	}
 }

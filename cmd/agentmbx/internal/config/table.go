@@ -68,7 +68,10 @@ func (s *Settings) Table() []Setting {
 		{Key: "forget_after", Env: []string{"MBX_RELAY_FORGET_AFTER"}, value: retention(&s.ForgetAfter, "never"), def: "off", reloadable: true, agreed: true,
 			doc: "forget hosts that were not seen for this long, unless they are blocked or have mail; outages do not count"},
 		{Key: "init", Env: []string{"MBX_RELAY_INIT"}, flag: "init", value: boolean(&s.Platform.Init), def: "false",
-			doc: "create a store on an empty Railway volume, or despite the files or backups of an earlier one; no effect if there is a store, or a backup is being restored"},
+			doc: "create a store on an empty Railway volume, despite MBX_REQUIRE_STORE, or despite the files or backups of an earlier one; no effect if there is a store, or a backup is being restored"},
+		// Not MBX_RELAY_…, so that 0.12.0 still starts under this version's unit.
+		{Env: []string{EnvRequireStore}, value: boolean(&s.RequireStore), def: "false",
+			doc: "refuse to start if the store's folder has no store, as when its disk is missing, and require an explicit authority for a new store; `relay init` and the systemd unit set it"},
 		{Key: "memory", Env: []string{"MBX_RELAY_MEMORY"}, flag: "memory", value: memorySize(&s.Memory.Bytes), reloadable: true,
 			doc: "`size` of the memory that the relay must fit, such as 256MiB (default the container's limit, or 512MiB without one)"},
 		logFormat(&s.LogFormat),

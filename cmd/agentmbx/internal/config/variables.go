@@ -39,6 +39,9 @@ const (
 	EnvTokenFile    = "MBX_ACCOUNT_TOKEN_FILE"
 )
 
+// EnvRequireStore keeps a relay whose disk is missing from creating an empty store.
+const EnvRequireStore = "MBX_REQUIRE_STORE"
+
 // EnvAgent names the default mailbox of the mail commands.
 const EnvAgent = "MBX_AGENT"
 

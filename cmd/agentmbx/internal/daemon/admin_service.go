@@ -79,6 +79,7 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 		o.PlanReload = func() ([]string, []string, error) { return lr.reload(true) }
 		o.PlanRetention = lr.planRetention
 		o.PlanRestore, o.Restores = lr.planRestore, &lr.process.restores
+		o.Misspelt = s.CheckSpelling()
 		o.RestoreFromProblem = storage.RestoreFromProblem(s)
 		o.Diagnostics, o.Setup = lr.diagnostics, lr.setup
 		o.Monitors = func() []string { return lr.monitors.Load().marks }

@@ -3,10 +3,7 @@ package daemon
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
@@ -28,20 +25,7 @@ func readSettings(reader *config.Reader) (config.Settings, error) {
 			s.Accounts.Authority = relay.AuthorityJWKS
 		}
 	}
-	return s, cmp.Or(reader.AddSources(Check(s)), CheckInitFinished(reader, s))
-}
-
-// CheckInitFinished refuses to create a relay that would be open only because "relay init" failed,
-// and so saved no settings.
-func CheckInitFinished(reader *config.Reader, s config.Settings) error {
-	if reader.AuthorityIsSet() || s.RestoresAtStart() || storage.Locate(s).MayExist() {
-		return nil
-	}
-	if _, err := os.Lstat(filepath.Join(s.StoreDir, config.AnswersFile)); err != nil {
-		return nil // opening the store reports an inaccessible folder
-	}
-	return errkind.Usage(errors.New("relay init did not finish, so this relay would let any host enrol: " +
-		"run agentmbx relay init, or set MBX_RELAY_AUTHORITY=host-key for an open relay"))
+	return s, reader.AddSources(Check(s))
 }
 
 // readAuthority returns the configured and the stored authority. Without a setting, it
@@ -62,6 +46,16 @@ func (s *starter) readAuthority(ctx context.Context, st store.Store) (*relay.Aut
 		return &relay.AuthorityState{Stored: stored, Configured: relay.StoredAuthority{Name: a.Authority, Issuer: a.Issuer, DenyList: a.DenyURL != ""}}, nil
 	}
 	return &relay.AuthorityState{Stored: stored}, checkEnforces(settings, stored)
+}
+
+// requiresApproval reports whether new hosts need an approval or an invite, whatever the store
+// remembers. A relay that would be open only because its authority is misspelt admits no stranger.
+func requiresApproval(s config.Settings, stored relay.StoredAuthority) bool {
+	wouldBeOpen := !stored.Private() && !s.Accounts.Hosted()
+	if wouldBeOpen && s.IsAuthorityMisspelt() {
+		return true
+	}
+	return s.Accounts.Approval()
 }
 
 // checkEnforces is for settings that lack MBX_RELAY_AUTHORITY, so that the stored authority

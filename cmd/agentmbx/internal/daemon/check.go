@@ -67,7 +67,7 @@ func CheckMachine(ctx context.Context, s config.Settings) error {
 		return nil // package config reports the missing folder
 	}
 	location := storage.Locate(s)
-	errs := []error{checkPlatform(s, slog.New(slog.DiscardHandler)), location.Check(ctx)}
+	errs := []error{s.CheckSpelling(), checkPlatform(s, slog.New(slog.DiscardHandler)), location.Check(ctx)}
 	check := func(setting string, err error) {
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", setting, err))

@@ -97,8 +97,11 @@ func (p *process) run(ctx context.Context, e cmdutil.Streams, reader *config.Rea
 	log := output.Logger
 	spare := newSpareFiles(log)
 	defer spare.close()
-	for _, warning := range slices.Concat(config.VariableWarnings(), reader.Warnings(s)) {
+	for _, warning := range slices.Concat(s.SpellingWarnings(), reader.Warnings(s)) {
 		log.Warn(warning)
+	}
+	if err := s.CheckSpelling(); err != nil { // it may explain why the start fails
+		log.Error("a setting is misspelt", "err", cmdutil.OneLine(err))
 	}
 	alerts, err := alertSettings(s)
 	if err != nil {

@@ -279,7 +279,7 @@ func (s *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 	if err := embedded.SaveSetting(ctx, st, setting, time.Now()); err != nil {
 		return nil, err
 	}
-	r, err := relay.New(ctx, relay.Options{Store: st, Key: key, Version: cmdutil.Version, Limits: s.settings.Limits, Authority: enrolment, RequireApproval: s.settings.Accounts.Approval(),
+	r, err := relay.New(ctx, relay.Options{Store: st, Key: key, Version: cmdutil.Version, Limits: s.settings.Limits, Authority: enrolment, RequireApproval: requiresApproval(s.settings, remembered.Stored),
 		Remember: remembered, RequireMerge: s.settings.BackupURL != "" && !s.settings.S3.ReadOnly, Observers: observers(setting), Log: log})
 	if err != nil {
 		return nil, err

@@ -24,8 +24,7 @@ func wantStrangerRefused(t *testing.T, base string) {
 func TestPostgresReplicasShareTheAuthority(t *testing.T) {
 	t.Parallel()
 	d, unsetDir, privateDir, away := newDatabaseRelay(t, pgtest.URL(t)), t.TempDir(), t.TempDir(), t.TempDir()
-	unset := d.serve(unsetDir, "MBX_AUTHORITY=approval")
-	unset.WaitForText("did you mean MBX_RELAY_AUTHORITY?", 1)
+	unset := d.serve(unsetDir)
 	private := d.serve(privateDir, "MBX_RELAY_AUTHORITY=approval")
 	wantStrangerRefused(t, unset.url)
 

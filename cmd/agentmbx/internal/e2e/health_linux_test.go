@@ -77,6 +77,11 @@ var healthFaults = []healthFault{
 		testkit.NoError(r.t, unix.Prlimit(pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 24, Max: usual.Max}, nil)) // fewer than it has open
 		return func() { testkit.NoError(r.t, unix.Prlimit(pid, unix.RLIMIT_NOFILE, &usual, nil)) }
 	}},
+	{name: "misspelt bucket", condition: "setting-misspelt", cause: "did you mean MBX_BACKUP_URL", inject: func(r *watchedRelay) func() {
+		r.serveHosts()
+		r.restart("MBX_BACKUPS_URL=" + bucketURL)
+		return func() { r.restart() }
+	}},
 	{name: "blocked log", condition: "log-blocked", cause: "stopped reading", inject: blockLog},
 	{name: "hung listener", condition: "listener-failing", cause: "timed out", inject: func(r *watchedRelay) func() {
 		r.env = append(r.env, "GODEBUG=multipathtcp=0") // such sockets take no filter

@@ -38,6 +38,9 @@ var ordinaryEvents = []ordinaryEvent{
 		r.useProxy()
 		r.serveHosts()
 	}},
+	{name: "a misspelt variable beside the right one", happen: func(r *watchedRelay) {
+		r.serve(misspeltAuthority, "MBX_RELAY_AUTHORITY=approval")
+	}},
 	{name: "a drill before any backup", happen: func(r *watchedRelay) {
 		r.serve()
 		r.run("drill").want(r.t, 4, "no verified backup")

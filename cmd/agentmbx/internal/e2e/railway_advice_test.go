@@ -22,7 +22,7 @@ func TestAdviceOnRailway(t *testing.T) {
 	dir, identity := t.TempDir(), newIdentity(t)
 	token, hash := newToken(t)
 	service := onVolume(dir, quietPort(t), "RAILWAY_PUBLIC_DOMAIN=", "RAILWAY_DEPLOYMENT_ID=current", "MBX_RELAY_BIND=127.0.0.1",
-		"MBX_RELAY_DIR="+dir, "MBX_RELAY_INIT=1", "MBX_ADMIN_LISTEN=127.0.0.1:0", "MBX_ADMIN_TOKEN_SHA256="+hash,
+		"MBX_RELAY_DIR="+dir, "MBX_RELAY_INIT=1", chosenOpen, "MBX_ADMIN_LISTEN=127.0.0.1:0", "MBX_ADMIN_TOKEN_SHA256="+hash,
 		"MBX_BACKUP_AGE_IDENTITY="+identity.String(), "MBX_BACKUP_AGE_RECIPIENT="+identity.Recipient().String())
 	relay := serve(t, dir, service...)
 	remote := " --token-file " + token + " --url " + adminAddressLine.FindStringSubmatch(relay.stdout.String())[1]
@@ -72,7 +72,7 @@ func TestAdviceOnRailway(t *testing.T) {
 func TestAdviceOfReplicasOnRailway(t *testing.T) {
 	t.Parallel()
 	d, dir := newDatabaseRelay(t, pgtest.URL(t)), t.TempDir()
-	service := []string{"RAILWAY_SERVICE_NAME=relay", "MBX_LOG_FORMAT=text", "MBX_RELAY_BIND=127.0.0.1", "MBX_RELAY_INIT=1"}
+	service := []string{"RAILWAY_SERVICE_NAME=relay", "MBX_LOG_FORMAT=text", "MBX_RELAY_BIND=127.0.0.1", "MBX_RELAY_INIT=1", chosenOpen}
 	previous := d.serve(dir, service...)
 	file := filepath.Join(t.TempDir(), "copy.db")
 	for _, line := range []string{"backup " + file, "restore " + file, "restore --restart " + file, "migrate --to sqlite"} {

@@ -109,7 +109,7 @@ func TestHostedRestoreDrill(t *testing.T) {
 		t.Fatalf("check: got code %d, %s; want 5 for the empty volume", code, output)
 	}
 
-	first := s.deploy("dep-1", serving, "MBX_RELAY_INIT=1")
+	first := s.deploy("dep-1", serving, "MBX_RELAY_INIT=1", chosenOpen)
 	a, b := newClient("a"), newClient("b")
 	a.enrol(t, first.url)
 	b.enrol(t, first.url)

@@ -110,7 +110,7 @@ func TestVariablesRecoverThroughAnEmptyStore(t *testing.T) {
 	r.run("backup", file).want(t, 0, "")
 	r.loseVolume()
 	rekeyFrom := r.setNewKey()
-	r.serve("MBX_RELAY_INIT=1")
+	r.serve("MBX_RELAY_INIT=1", chosenOpen)
 	r.Stop()
 	r.wantHeld([]string{"MBX_RELAY_RESTORE_FROM=typo", "MBX_RELAY_INIT=1"}, "would admit revoked hosts")
 	r.wantHeld([]string{"MBX_RELAY_RESTORE_FROM=" + file}, "would admit revoked hosts", "MBX_RELAY_REKEY_FROM")

@@ -24,7 +24,7 @@ var withoutBucket = []string{"MBX_BACKUP_URL=", "MBX_RELAY_RESTORE_IF_EMPTY=fals
 func serveWithoutShell(t *testing.T, env ...string) *bucketRelay {
 	r := newBucketRelay(t, env...)
 	r.env = append(r.env, "RAILWAY_SERVICE_NAME=relay", "RAILWAY_VOLUME_MOUNT_PATH="+filepath.Dir(r.dir), "MBX_RELAY_BIND=127.0.0.1", "MBX_LOG_FORMAT=text")
-	r.serveHosts("MBX_RELAY_INIT=1")
+	r.serveHosts("MBX_RELAY_INIT=1", chosenOpen)
 	r.push()
 	r.backup()
 	r.push()

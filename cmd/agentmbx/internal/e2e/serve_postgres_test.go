@@ -326,7 +326,7 @@ func TestPostgresOnRailway(t *testing.T) {
 	if err := os.Symlink(filepath.Join(temp, "absent/folder"), dir); err != nil {
 		t.Fatal(err)
 	}
-	railway := []string{"RAILWAY_SERVICE_NAME=relay", "MBX_LOG_FORMAT=text", "MBX_RELAY_BIND=127.0.0.1", "MBX_RELAY_INIT=1", "TMPDIR=" + temp}
+	railway := []string{"RAILWAY_SERVICE_NAME=relay", "MBX_LOG_FORMAT=text", "MBX_RELAY_BIND=127.0.0.1", "MBX_RELAY_INIT=1", chosenOpen, "TMPDIR=" + temp}
 	p := d.serve(dir, railway...)
 	p.WaitForText("using a temporary one", 1)
 	r := runProgram(t, d.env(append(railway, "PORT="+strings.TrimPrefix(p.url, "http://127.0.0.1:"))...), "railway", "check")

@@ -45,7 +45,7 @@ func TestFailingSyncsOnPlatform(t *testing.T) {
 	t.Parallel()
 	r := newWatchedRelay(t)
 	testkit.NoError(t, os.Mkdir(r.dir, 0o700))
-	r.env = append(r.env, "RAILWAY_SERVICE_NAME=relay", "RAILWAY_VOLUME_MOUNT_PATH="+r.dir, "MBX_RELAY_INIT=1", "MBX_RELAY_BIND=127.0.0.1",
+	r.env = append(r.env, "RAILWAY_SERVICE_NAME=relay", "RAILWAY_VOLUME_MOUNT_PATH="+r.dir, "MBX_RELAY_INIT=1", chosenOpen, "MBX_RELAY_BIND=127.0.0.1",
 		"MBX_LOG_FORMAT=text", "TMPDIR="+t.TempDir())
 	r.serve()
 	r.alpha.enrol(t, r.url)

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,6 +59,7 @@ func (l folderLocation) checkStore(ctx context.Context) error {
 		err = migrated
 	case !l.s.RestoresAtStart():
 		err = errors.Join(sqlite.CheckInterruptedImport(l.s.StoreDir), backup.CheckInterruptedRestore(l.s.StoreDir), checkLostStore(ctx, l.s, key))
+		err = cmp.Or(err, checkStoreExpected(l.s), l.s.CheckAuthorityChosen())
 	}
 	return errors.Join(keyErr, err)
 }
@@ -78,8 +80,10 @@ func (l databaseLocation) checkStore(ctx context.Context) error {
 	}
 	in, err := InfoOf(ctx, l)
 	switch {
-	case errors.Is(err, sqlite.ErrNoStore):
+	case errors.Is(err, sqlite.ErrNoStore) && l.s.RestoresAtStart():
 		return l.s.CheckRestoreSource()
+	case errors.Is(err, sqlite.ErrNoStore):
+		return l.s.CheckAuthorityChosen()
 	case err == nil && !key.IsZero() && in.RelayKey != key:
 		return fmt.Errorf("the database belongs to the relay key %s, not %s: check MBX_RELAY_KEY and %s", in.RelayKey.Fingerprint(), key.Fingerprint(), config.EnvDatabaseURL)
 	}

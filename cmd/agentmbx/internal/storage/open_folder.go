@@ -76,6 +76,9 @@ func (l folderLocation) Open(ctx context.Context, o OpenOptions) (_ Store, key w
 	if err != nil {
 		return nil, key, "", errkind.FromStore(err)
 	}
+	if err := endFirstStart(dir); err != nil {
+		return nil, key, "", errors.Join(err, st.Close())
+	}
 	if !exists && !strings.HasSuffix(source, relay.NewKeySuffix) {
 		o.Log.Warn("no store found for this key; created an empty one", "store", dir)
 	}

@@ -77,7 +77,7 @@ func (s startup) prepareStore(ctx context.Context, exists bool) (restored bool, 
 		if err := checkLostStore(ctx, s.settings, s.storeKey()); err != nil {
 			return false, err
 		}
-		return false, checkBucket(ctx, s.settings, s.storeKey(), s.Log)
+		return false, cmp.Or(checkBucket(ctx, s.settings, s.storeKey(), s.Log), checkNewStore(s.settings))
 	}
 	if restored, err := s.runRestore(ctx, "MBX_RELAY_RESTORE_IF_EMPTY", (*restorer).restoreIfEmpty); restored || err != nil {
 		return restored, err
@@ -89,7 +89,7 @@ func (s startup) prepareStore(ctx context.Context, exists bool) (restored bool, 
 		return false, errkind.Refused(fmt.Errorf("there is no store in %s and nothing to restore in %s: if this is the first start, set MBX_RELAY_INIT=1; if not, correct MBX_BACKUP_URL",
 			Locate(s.settings).describe(), s.settings.BackupURL))
 	}
-	if err := checkLostStore(ctx, s.settings, s.storeKey()); err != nil {
+	if err := cmp.Or(checkLostStore(ctx, s.settings, s.storeKey()), checkNewStore(s.settings)); err != nil {
 		return false, err
 	}
 	s.Log.Warn("the bucket has nothing to restore; creating a new store", "url", s.settings.BackupURL)

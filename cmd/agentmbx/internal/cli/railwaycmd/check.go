@@ -71,7 +71,7 @@ func runRailwayCheck(ctx context.Context, e cmdutil.Streams, s config.Settings, 
 	_, _ = rand.Read(id[:]) // never fails
 	now := time.Now()
 	facts := gatherFacts(ctx, e, s, now)
-	facts.Settings.Faults = settingsErrors(s, faults)
+	facts.Settings.Faults = settingsErrors(s, faults, facts.Store.Exists)
 	report := railway.NewReport(hex.EncodeToString(id[:]), now, railway.Check(facts))
 	r := cmdutil.Textf(report, "%s", display.Lines(e.Suggest(report.String())))
 	if !report.Healthy {
@@ -82,14 +82,18 @@ func runRailwayCheck(ctx context.Context, e cmdutil.Streams, s config.Settings, 
 
 // settingsErrors returns the configuration errors that would stop the relay from starting.
 // It checks combinations of settings only if each one is valid.
-func settingsErrors(s config.Settings, faults []config.Fault) (list []string) {
+func settingsErrors(s config.Settings, faults []config.Fault, hasStore bool) (list []string) {
 	for _, f := range faults {
 		list = append(list, f.Error())
 	}
 	if len(faults) > 0 {
 		return list
 	}
-	if err := daemon.Check(s); err != nil {
+	err := daemon.Check(s)
+	if !hasStore { // a relay that has one starts, and reports the misspelling itself
+		err = errors.Join(err, s.CheckSpelling())
+	}
+	if err != nil {
 		list = strings.Split(err.Error(), "\n")
 	}
 	return list
@@ -101,7 +105,7 @@ func settingsErrors(s config.Settings, faults []config.Fault) (list []string) {
 func gatherFacts(ctx context.Context, e cmdutil.Streams, s config.Settings, now time.Time) railway.Facts {
 	f := railway.Facts{Now: now, Settings: railway.SettingsFacts{
 		StoreDir: s.StoreDir, BackupDir: s.BackupDir, Database: storage.Locate(s).Shared(), Bind: s.Bind, Port: s.Port, TrustProxy: s.TrustProxy, PublicURL: s.PublicURL,
-		LogFormat: s.LogFormat, Hosted: s.Accounts.Hosted(), Init: s.Platform.Init, RestoreFrom: s.RestoreFrom,
+		LogFormat: s.LogFormat, Hosted: s.Accounts.Hosted(), HasAuthority: s.Accounts.IsChosen, Init: s.Platform.Init, RestoreFrom: s.RestoreFrom,
 		BackupURL: s.BackupURL, RestoreIfEmpty: s.RestoreIfEmpty, Recovery: s.CheckRecovery(),
 		NoHeartbeat: s.HeartbeatURL == "", PublicMetrics: s.Metrics.OnMailPort() && !s.Metrics.HasToken(),
 		AdminListen: s.Admin.Listen, AdminTrustProxy: s.Admin.TrustProxy, AdminTLS: s.Admin.TLSCert != "",
@@ -221,7 +225,7 @@ func readRelayStatus(ctx context.Context, c admin.API, f *railway.Facts) {
 		f.Relay.Err = err
 		return
 	}
-	f.Relay = railway.RelayFacts{Running: true, Version: st.Version, Problems: st.Problems, Replicas: st.Replicas}
+	f.Relay = railway.RelayFacts{Running: true, Version: st.Version, Problems: st.Problems, Replicas: st.Replicas, IsOpen: st.Enrolment == relay.EnrolOpen}
 	if st.Edge != nil {
 		f.Relay.Calls, f.Relay.Cloudflare = st.Edge.Calls, st.Edge.Cloudflare
 	}

@@ -159,13 +159,13 @@ deny list, prepares the ClickHouse tables, and sends a test alert to each channe
 		s, err := r.Read()
 		known := applyRemembered(cmd.Context(), r, &s)
 		result, text := checkResult{OK: true, Errors: []string{}}, "the settings are valid"
-		err = errors.Join(err, r.AddSources(daemon.Check(s)), r.AddSources(daemon.CheckMachine(cmd.Context(), s)), daemon.CheckInitFinished(r, s))
+		err = errors.Join(err, r.AddSources(daemon.Check(s)), r.AddSources(daemon.CheckMachine(cmd.Context(), s)))
 		if err != nil {
 			text = err.Error()
 			result = checkResult{Errors: strings.Split(text, "\n")}
 			err = errkind.Usage(fmt.Errorf("the settings have %s", display.Plural(len(result.Errors), "error")))
 		}
-		result.Warnings = slices.Concat(config.VariableWarnings(), r.Warnings(s))
+		result.Warnings = slices.Concat(s.SpellingWarnings(), r.Warnings(s))
 		isPrivate := s.Accounts.Approval() || s.Accounts.Hosted()
 		if warning := s.OpenEnrolmentWarning(); warning != "" && result.OK {
 			if !known {

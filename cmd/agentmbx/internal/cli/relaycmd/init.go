@@ -46,7 +46,8 @@ relay listens on the URL's port.
 The keys are saved in agentmbx.env in the store's folder or, for the installed service, in
 /etc/agentmbx/relay.env. No file is replaced, so a failed run can be repeated; it then offers
 your earlier answers. The exit code is 3 if the relay is already set up differently or has a
-store, and 5 if a test fails.
+store, and 5 if a test fails. The relay's first start creates the store. After that, the relay
+refuses to start without it, as when its disk is missing.
 
 With --railway, it asks the same, saves the keys in relay.key and backup.key, and sets
 the linked service's variables with the Railway CLI, without deploying. It uses key files
@@ -120,7 +121,16 @@ type initResult struct {
 
 // initRelay completes, checks and saves the settings. It writes nothing until every check has passed.
 func initRelay(ctx context.Context, r *config.Reader, dryRun bool) (*cmdutil.Result, error) {
-	s, key, err := completeSettings(r)
+	s, err := r.Read()
+	if err := cmp.Or(err, s.CheckSpelling()); err != nil { // before a generated key hides a misspelt one
+		return nil, err
+	}
+	// A repeated run must not allow another first start, because the store's disk may be missing.
+	isNew := !r.WasSaved(s) && !storage.Locate(s).Shared()
+	if isNew {
+		r.Set(config.EnvRequireStore, "true", config.EnvRequireStore)
+	}
+	s, key, err := completeSettings(r, s)
 	if err != nil {
 		return nil, err
 	}
@@ -130,6 +140,7 @@ func initRelay(ctx context.Context, r *config.Reader, dryRun bool) (*cmdutil.Res
 	}
 	unrestored := s
 	unrestored.RestoreIfEmpty = false // so that the files of a lost store are reported
+	unrestored.RequireStore = s.RequireStore && !isNew
 	if err := errors.Join(daemon.Check(s), daemon.CheckMachine(ctx, unrestored)); err != nil {
 		return nil, errkind.Usage(err)
 	}
@@ -147,6 +158,11 @@ func initRelay(ctx context.Context, r *config.Reader, dryRun bool) (*cmdutil.Res
 	if err := refuseUsedBucket(ctx, s, key); err != nil {
 		return nil, err
 	}
+	if isNew { // first, so that a run that is killed here can be repeated
+		if err := storage.AllowFirstStart(s.StoreDir); err != nil {
+			return nil, err
+		}
+	}
 	if err := config.Save(s.StoreDir, files); err != nil {
 		return nil, err
 	}
@@ -161,10 +177,7 @@ func initRelay(ctx context.Context, r *config.Reader, dryRun bool) (*cmdutil.Res
 }
 
 // completeSettings generates the keys and chooses the settings that the operator left open.
-func completeSettings(r *config.Reader) (s config.Settings, _ wire.PublicKey, err error) {
-	if s, err = r.Read(); err != nil {
-		return s, wire.PublicKey{}, err
-	}
+func completeSettings(r *config.Reader, s config.Settings) (config.Settings, wire.PublicKey, error) {
 	if _, err := host.ParseRelayURL(s.PublicURL); err != nil {
 		return s, wire.PublicKey{}, cmdutil.BadValue("--public-url", s.PublicURL, fmt.Errorf("give the URL at which hosts will reach this relay: %w", err))
 	}
