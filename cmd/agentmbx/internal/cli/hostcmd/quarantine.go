@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -26,11 +27,22 @@ func NewQuarantine(e cmdutil.Streams) *cobra.Command {
 		Short: "Manage items from the relay that this host could not accept",
 		Long: `List, retry or discard items from the relay that this host could not accept. They are
 never deleted automatically. Items from a host that was not paired are retried
-automatically once you pair with it.`,
+automatically once you pair with it.
+
+This is the quarantine of the host in --home. For the mail that a relay's operator holds,
+see agentmbx relay admin quarantine.`,
 		Example: `  agentmbx relay quarantine
   agentmbx relay quarantine show 3
   agentmbx relay quarantine retry 3`,
+		PersistentPreRun: noteSelectedRelay,
 	}, list, newQuarantineShow(e), newQuarantineRetry(e), newQuarantineDiscard(e)))
+}
+
+// noteSelectedRelay keeps an operator from taking this host's quarantine for the selected relay's.
+func noteSelectedRelay(cmd *cobra.Command, _ []string) {
+	if connect.HasSelection() {
+		connect.PrintNote(cmd, "this command works on this host's quarantine; for the selected relay's, run agentmbx relay admin quarantine")
+	}
 }
 
 // quarantinePage is what `relay quarantine --json` prints.
@@ -50,7 +62,10 @@ func listQuarantine(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 
 func printQuarantine(e cmdutil.Streams, page quarantinePage) error {
 	if len(page.Items) == 0 {
-		return cmdutil.PrintLines(e.Err, "nothing is in quarantine")
+		return cmdutil.PrintLines(e.Err, "nothing is in this host's quarantine")
+	}
+	if err := cmdutil.PrintLines(e.Err, "in this host's quarantine:"); err != nil {
+		return err
 	}
 	err := cmdutil.PrintTable(e.Out, "NUMBER\tSINCE\tKIND\tCLAIMS TO BE FROM\tREASON", page.Items, func(q host.Quarantined) []string {
 		return []string{fmt.Sprint(q.ID), cmdutil.AgeOnTerminal(e.Out, q.At, wire.FormatTime), q.Kind, q.Claims, q.Reason}
