@@ -51,8 +51,8 @@ A running relay requires --restart. It checks the backup, the key and the free s
 while it serves. The command shows the plan and asks; the relay then restarts itself and
 restores. If that fails, it serves the old store. A remote relay requires full access,
 and FILE is one of its listed backups or rollback copies. --dry-run shows only the plan.
-If no relay is running, the command restores the store itself, and asks only
-with --restart in a terminal.
+If no relay is running, the command restores the store itself. On a terminal, it first
+shows the plan and asks, unless you give --yes.
 
 With --upload, FILE is on this machine, and is sent to the remote relay with its
 manifest. If the upload is interrupted, repeat the command to continue it.
@@ -189,16 +189,17 @@ func (c *restoreCommand) onStore(ctx context.Context, s config.Settings, name st
 	return errkind.With(errkind.Of(err), err) // it is classified already
 }
 
-// confirmStopped asks an operator who gave --restart, and so expects a plan before any change.
+// confirmStopped shows the plan and asks, on a terminal. A script needs no --yes for a stopped relay.
 func (c *restoreCommand) confirmStopped(ctx context.Context, s config.Settings, file string) error {
-	if !c.restart || c.DryRun || c.flags.Yes || !cmdutil.Interactive(c.e.In) {
+	if c.DryRun || c.flags.Yes || !cmdutil.Interactive(c.e.In) {
 		return nil
 	}
+	cmdutil.SetRelay(c.cmd, s.StoreName())
 	c.Restorer = new(backup.Restorer)
 	preview := c.RestoreOptions
 	preview.DryRun, preview.IsPlan = true, true
 	return storage.Restore(ctx, c.e, s, file, preview, func(plan backup.RestoreReceipt) error {
-		return c.confirmPlan(plan, "replace the store in "+s.StoreDir+", where no relay is running")
+		return c.confirmPlan(plan, "replace the store in "+s.StoreName()+", where no relay is running")
 	})
 }
 
