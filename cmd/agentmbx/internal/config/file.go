@@ -78,6 +78,12 @@ func (r *Reader) findFile(dir string) (found string) {
 
 // FitsStore reports whether a configuration file may be in the store's folder.
 func FitsStore(file []byte) bool {
-	_, namesStore := parseFile(settingsFile, file).entries["store_dir"]
+	_, namesStore := StoreDirIn(file)
 	return !namesStore
+}
+
+// StoreDirIn returns the text of store_dir in a configuration file, and whether the file has it.
+func StoreDirIn(file []byte) (text string, ok bool) {
+	e, ok := parseFile(settingsFile, file).entries["store_dir"]
+	return e.text, ok
 }

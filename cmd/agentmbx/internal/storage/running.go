@@ -38,6 +38,7 @@ func IsListening(ctx context.Context, dir string) bool {
 type RunningRelay struct {
 	Client      *api.Client // nil if none is listening
 	ServesStore bool        // certainly; otherwise IsReplicaOf may still find that it does
+	HasOtherURL bool        // it reports another database URL, or none
 	replicaID   string      // "" if unknown
 }
 
@@ -84,7 +85,7 @@ func (l databaseLocation) findReplica(ctx context.Context) RunningRelay {
 	}
 	self := list[i]
 	sameURL := self.Database != "" && self.Database == postgres.URLDigest(l.s.DatabaseURL)
-	return RunningRelay{Client: c, ServesStore: sameURL, replicaID: self.ID}
+	return RunningRelay{Client: c, ServesStore: sameURL, HasOtherURL: !sameURL, replicaID: self.ID}
 }
 
 func (l folderLocation) ExplainStopped(context.Context, bool) error {

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
@@ -54,6 +55,9 @@ contain function names but no mail. An existing file is never overwritten.`,
 		}
 		s, err := r.Read()
 		if err != nil {
+			return err
+		}
+		if err := connect.CheckSocket(cmd, r, s); err != nil {
 			return err
 		}
 		return takeProfile(cmd.Context(), e, s.StoreDir, kind, time.Duration(seconds)*time.Second, file)

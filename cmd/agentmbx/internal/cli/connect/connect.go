@@ -43,11 +43,20 @@ type Target struct {
 // --token-file and --ca-file for a remote relay.
 func Bind(cmd *cobra.Command, names ...string) *Target {
 	t := &Target{cmd: cmd, Settings: config.Bind(cmd, append([]string{"store-dir"}, names...)...)}
-	t.readSettings = sync.OnceValues(t.Settings.ReadForClient)
+	t.readSettings = sync.OnceValues(func() (config.Settings, error) { return t.readChecked(t.Settings.ReadForClient, CheckFolder) })
 	cmdutil.Word.FlagVar(cmd, &t.remote.URL, "url", "", "admin API `URL` of a remote relay, instead of a local store (or set "+config.EnvAdminURL+")")
 	cmdutil.File.FlagVar(cmd, &t.remote.TokenFile, "token-file", "", "`file` with the admin token for --url (or set "+config.EnvAdminTokenFile+")")
 	cmdutil.File.FlagVar(cmd, &t.remote.CAFile, "ca-file", "", "PEM `file` of the private CA for --url")
 	return t
+}
+
+// readChecked returns the settings from read, unless check finds that they lead to another relay.
+func (t *Target) readChecked(read func() (config.Settings, error), check func(*cobra.Command, *config.Reader, config.Settings) error) (config.Settings, error) {
+	s, err := read()
+	if err != nil {
+		return s, err
+	}
+	return s, check(t.cmd, t.Settings, s)
 }
 
 // Remote reports whether the target is a remote relay. Its Settings then do not apply.
@@ -166,7 +175,7 @@ func (t *Target) Client() (*api.Client, error) {
 	if c, err := t.remoteClient(); c != nil || err != nil {
 		return c, err
 	}
-	s, err := t.Settings.ReadLocation()
+	s, err := t.readChecked(t.Settings.ReadLocation, CheckSocket)
 	return api.At(s.StoreDir), err
 }
 

@@ -31,7 +31,7 @@ func (t *Target) followLog(ctx context.Context, e cmdutil.Streams, f admin.LogFi
 	if c != nil {
 		return pollLog(ctx, e, Relay{Service: c, Where: c.Location()}, f, asJSON)
 	}
-	s, err := t.Settings.ReadLocation()
+	s, err := t.readChecked(t.Settings.ReadLocation, CheckFolder)
 	if err != nil {
 		return err
 	}

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -19,10 +18,18 @@ import (
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
+const envStoreDir = "MBX_RELAY_DIR"
+
+// The flags that apply only to a remote relay, or only to a local store.
+var (
+	remoteFlags = []string{"token-file", "ca-file"}
+	localFlags  = []string{"config", "backup-dir"}
+)
+
 // AddSelection adds --context to every command under cmd that has --store-dir, apart from
 // those under except. Before such a command runs, the selected relay is written into its
 // flags. One without --url is refused if that relay is remote, so no command can ignore the
-// selection. The exceptions are runWithFallback, and --railway, which acts on the linked service.
+// selection. The exception is --railway, which acts on the linked service.
 func AddSelection(cmd *cobra.Command, except ...*cobra.Command) {
 	if slices.Contains(except, cmd) {
 		return
@@ -39,23 +46,25 @@ func AddSelection(cmd *cobra.Command, except ...*cobra.Command) {
 		if !cmd.Flags().Changed("context") && flagValue(cmd, "railway") == "true" {
 			return run(called, args)
 		}
-		runCommand := func() error {
-			if cmd.Flag("url") == nil || cmd.Name() == "restore" { // a restore or a rekey has its own advice
-				return run(called, args)
-			}
-			return api.ExplainOutcome(run(called, args))
+		if err := applySelection(cmd, args); err != nil {
+			return err
 		}
-		runSelected := func() error {
-			if err := applySelection(cmd); err != nil {
-				return err
-			}
-			return explainNoStore(cmd, runCommand())
+		err := run(called, args)
+		if cmd.Flag("url") != nil && cmd.Name() != "restore" { // a restore or a rekey has its own advice
+			err = api.ExplainOutcome(err)
 		}
-		if variable := fallbackVariable(cmd); variable != "" {
-			return runWithFallback(cmd, args, variable, runSelected, runCommand)
-		}
-		return runSelected()
+		return explainNoStore(cmd, err)
 	}
+}
+
+// HasSelection reports whether a variable or the current context selects a relay for the
+// operator's commands. An unreadable contexts file counts, and those commands report it.
+func HasSelection() bool {
+	if getenv(config.EnvContext) != "" || getenv(config.EnvAdminURL) != "" || len(storeVariables()) > 0 {
+		return true
+	}
+	all, err := config.ReadContexts()
+	return err != nil || all.Current != ""
 }
 
 // PrintNote prints on stderr, unless a program may read a JSON error there.
@@ -78,20 +87,25 @@ func flagValue(cmd *cobra.Command, name string) string {
 }
 
 // applySelection sets the flags of cmd to the selected relay.
-func applySelection(cmd *cobra.Command) error {
+func applySelection(cmd *cobra.Command, args []string) error {
 	c, from, err := selectRelay(cmd)
 	if err != nil {
 		return err
 	}
-	flags, unusable, kind := cmd.Flags(), []string{"token-file", "ca-file"}, "a remote relay: add --url or set "+config.EnvAdminURL
+	flags, unusable, kind := cmd.Flags(), remoteFlags, "a remote relay: add --url or set "+config.EnvAdminURL
 	if c.URL != "" {
 		if err := api.CheckURL(c.URL); err != nil {
 			return errkind.Usage(fmt.Errorf("%s: %w", from, err))
 		}
+		if from == config.EnvAdminURL {
+			if err := checkURLVariable(cmd, args, c.URL); err != nil {
+				return err
+			}
+		}
 		if flags.Lookup("url") == nil {
 			return errkind.Refused(fmt.Errorf("%s selects the relay at %s, but this command works only on a relay's own machine: run it there, or give --store-dir for a store on this machine", from, c.URL))
 		}
-		unusable, kind = []string{"config", "backup-dir"}, "a local store, but "+from+" selects a remote relay: omit it, or use --store-dir"
+		unusable, kind = localFlags, "a local store, but "+from+" selects a remote relay: omit it, or use --store-dir"
 	}
 	if i := slices.IndexFunc(unusable, flags.Changed); i >= 0 {
 		return errkind.Usage(fmt.Errorf("--%s applies only to %s", unusable[i], kind))
@@ -117,7 +131,8 @@ func applySelection(cmd *cobra.Command) error {
 // what selected it, or a zero context if the command's settings locate the store.
 func selectRelay(cmd *cobra.Command) (c config.Context, from string, err error) {
 	given := slices.DeleteFunc([]string{"context", "url", "store-dir"}, func(name string) bool { return !cmd.Flags().Changed(name) })
-	if cmd.Flags().Changed("config") && !slices.Contains(given, "store-dir") && namesStore(flagValue(cmd, "config")) {
+	configDir, inConfig := configStore(cmd)
+	if inConfig {
 		given = append(given, "config")
 	}
 	name, url := getenv(config.EnvContext), getenv(config.EnvAdminURL)
@@ -128,8 +143,10 @@ func selectRelay(cmd *cobra.Command) (c config.Context, from string, err error) 
 		return c, "", nil
 	case len(given) > 1:
 		return c, "", errkind.Usage(fmt.Errorf("--%s cannot be combined with --%s: choose a remote relay or a local store", given[0], given[1]))
-	case slices.Contains(given, "store-dir"), slices.Contains(given, "config"):
+	case slices.Contains(given, "store-dir"):
 		return c, "", nil
+	case inConfig:
+		return c, "", checkConfigFile(cmd, configDir)
 	case len(given) == 1:
 		name, url, from = flagValue(cmd, "context"), flagValue(cmd, "url"), "--"+given[0]
 		if name+url == "" {
@@ -137,8 +154,6 @@ func selectRelay(cmd *cobra.Command) (c config.Context, from string, err error) 
 		}
 	case name != "" && url != "":
 		return c, "", conflictError(config.EnvContext, config.EnvAdminURL)
-	case url != "" && overridesURLVariable(cmd):
-		return c, "", nil
 	}
 	if url != "" {
 		return config.Context{URL: url}, cmp.Or(from, config.EnvAdminURL), nil
@@ -157,18 +172,10 @@ func selectRelay(cmd *cobra.Command) (c config.Context, from string, err error) 
 	return c, from, err
 }
 
-// overridesURLVariable reports whether a flag for a local store overrides MBX_ADMIN_URL. Scripts
-// may rely on that for the commands that read the variable in 0.7.0.
-func overridesURLVariable(cmd *cobra.Command) bool {
-	released := cmd.Name() == "reload" || slices.Contains(strings.Fields(cmd.CommandPath()), "admin")
-	hasLocalFlag := cmd.Flags().Changed("config") || cmd.Flags().Changed("backup-dir")
-	return released && hasLocalFlag
-}
-
 // selectCurrent is the last step of selectRelay. A script may rely on a variable that locates
 // a store, and the operator on the current context, so neither overrides the other.
 func selectCurrent(cmd *cobra.Command, all config.Contexts) (c config.Context, from string, err error) {
-	dir, database := getenv("MBX_RELAY_DIR"), databaseVariable()
+	dir, database := getenv(envStoreDir), databaseVariable()
 	if all.Current == "" {
 		if dir+database == "" && config.SudoUserHasContext() {
 			err = errkind.Refused(errors.New("your current context does not apply under sudo: run the command without sudo, or give --store-dir"))
@@ -184,20 +191,45 @@ func selectCurrent(cmd *cobra.Command, all config.Contexts) (c config.Context, f
 		err = errkind.NotFound(fmt.Errorf("%s does not exist: choose another with agentmbx relay context use", from))
 	case database != "":
 		err = conflictError(from, database)
-	case dir != "":
-		if path, pathErr := config.ParsePath(dir); pathErr != nil || path != filepath.Clean(c.StoreDir) {
-			err = conflictError(from, "MBX_RELAY_DIR")
-		}
+	case dir != "" && !isPath(dir, c.StoreDir):
+		err = conflictError(from, envStoreDir)
 	}
 	return c, from, err
 }
 
-// namesStore reports whether a settings file sets store_dir. An unreadable one counts, so that
-// the command reports it.
-func namesStore(file string) bool {
-	path, pathErr := input.Path(file)
+// isPath reports whether a variable's value names dir, which is absolute.
+func isPath(value, dir string) bool {
+	path, err := config.ParsePath(value)
+	return err == nil && path == filepath.Clean(dir)
+}
+
+// configStore reports whether the file in --config selects the store, and returns its folder.
+// An unreadable file or an invalid folder counts, with dir "", so that the command reports it.
+func configStore(cmd *cobra.Command) (dir string, selects bool) {
+	if !cmd.Flags().Changed("config") || cmd.Flags().Changed("store-dir") {
+		return "", false
+	}
+	path, pathErr := input.Path(flagValue(cmd, "config"))
 	b, err := safefile.Read(path, maxFile)
-	return pathErr != nil || err != nil || !config.FitsStore(b)
+	if pathErr != nil || err != nil {
+		return "", true
+	}
+	text, selects := config.StoreDirIn(b)
+	if dir, err = config.ParsePath(text); err != nil {
+		return "", selects
+	}
+	return dir, selects
+}
+
+// storeVariables returns the variables that are set and select a store.
+func storeVariables() (names []string) {
+	if name := databaseVariable(); name != "" {
+		names = append(names, name)
+	}
+	if getenv(envStoreDir) != "" {
+		names = append(names, envStoreDir)
+	}
+	return names
 }
 
 // databaseVariable returns the variable that selects a database, or "" if none is set.
@@ -211,7 +243,3 @@ func databaseVariable() string {
 }
 
 func getenv(name string) string { return input.Trim(os.Getenv(name)) }
-
-func conflictError(from, variable string) error {
-	return errkind.Usage(fmt.Errorf("%s and %s both select a relay: unset %[2]s, or give --store-dir or --url", from, variable))
-}

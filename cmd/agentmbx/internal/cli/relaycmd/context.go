@@ -34,8 +34,8 @@ command but "relay serve" acts on the first of these, or refuses:
   4. the default store
 
 Two selections on one level are an error, except that --store-dir overrides --context.
-Most commands outside "relay admin" use the store that a variable names if they cannot
-use the relay in MBX_ADMIN_URL, and say so.
+So is MBX_ADMIN_URL beside a store's variable, for "restore", "backup FILE", "config show"
+and the commands that work only on a relay's own machine.
 Contexts are stored in ~/.config/agentmbx/contexts.yaml, or under XDG_CONFIG_HOME.`,
 		Example: `  agentmbx relay context add prod --url https://relay.example:7375 --token-file prod.token
   agentmbx relay context use prod

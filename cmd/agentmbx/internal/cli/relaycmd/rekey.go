@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
@@ -60,7 +61,11 @@ The next start takes a new backup.`,
 	confirm := cmdutil.Word.Flag(cmd, "confirm", "", "the store's current `fingerprint`; skips the confirmation prompt")
 	action := cmdutil.BindReason(cmd, "reason to record in the relay log")
 	dryRun := cmdutil.DryRunFlag(cmd)
-	return config.Bind(cmd, "store-dir").Builder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
+	reader := config.Bind(cmd, "store-dir")
+	return reader.Builder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
+		if err := connect.CheckFolder(cmd, reader, s); err != nil {
+			return nil, err
+		}
 		o.Reason, o.DryRun = action.Reason, *dryRun
 		cmdutil.SetRelay(cmd, s.StoreName())
 		o.Confirm = func(current string) error {
