@@ -132,7 +132,10 @@ func SudoUserHasContext() bool {
 	if err != nil {
 		return false
 	}
-	b, _ := safefile.Read(filepath.Join(u.HomeDir, ".config", contextsFile), maxSettingsFile) // only root can read it
+	b, err := safefile.Read(filepath.Join(u.HomeDir, ".config", contextsFile), maxSettingsFile)
+	if err != nil { // only root can read it
+		return !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) && !errors.Is(err, fs.ErrPermission)
+	}
 	cs, err := parseContexts("", b)
 	isInvalid := len(b) > 0 && err != nil
 	return isInvalid || cs.Current != ""

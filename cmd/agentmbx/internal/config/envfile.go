@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
@@ -103,7 +104,22 @@ func parseEnvLine(text string, dialect envDialect) (name, value, rest string, er
 	for _, part := range envQuotedPart().FindAllStringSubmatch(quoted, -1) {
 		value += part[1] + envQuoteEscape().ReplaceAllString(part[2], "$1")
 	}
-	return name, value + envEscape().ReplaceAllString(unquoted, "$1"), rest, nil
+	value += envEscape().ReplaceAllString(unquoted, "$1")
+	if !isEnvText(value) {
+		return "", "", rest, errors.New("the value has bytes that are not text: save the file as UTF-8")
+	}
+	return name, value, rest, nil
+}
+
+// isEnvText reports whether a value is UTF-8 text, or else the name of an existing file, so that data
+// under such a name stays reachable.
+func isEnvText(value string) bool {
+	// RuneError also matches invalid bytes, and is what input.Text makes of invalid UTF-16.
+	if !strings.ContainsRune(value, utf8.RuneError) && !strings.ContainsRune(value, 0) {
+		return true
+	}
+	_, err := os.Lstat(value)
+	return err == nil
 }
 
 // withoutComment removes a comment from the unquoted end of a value. A "#" in a JSON document
@@ -140,7 +156,8 @@ func formatEnvLine(name, value string) string {
 func (r *Reader) readStoreEnv(storeDir string) (map[string]entry, []error) {
 	path := filepath.Join(storeDir, storeEnvFile)
 	_, statErr := os.Lstat(path)
-	neverFound := statErr != nil && path != r.lastEnvFile
+	isAbsent := errors.Is(statErr, fs.ErrNotExist) || errors.Is(statErr, syscall.ENOTDIR) || errors.Is(statErr, fs.ErrPermission)
+	neverFound := isAbsent && path != r.lastEnvFile
 	if storeDir == "" || neverFound {
 		return nil, nil // readFile reports an inaccessible folder
 	}

@@ -66,6 +66,9 @@ func parseYAML(file []byte) (*yaml.Node, error) {
 	if err := new(expansion).add(docs[0]); err != nil {
 		return nil, err
 	}
+	if err := keepAsTyped(docs[0], text); err != nil {
+		return nil, err
+	}
 	return docs[0], nil
 }
 
@@ -102,7 +105,7 @@ func isNull(n *yaml.Node) bool { return n.ShortTag() == "!!null" }
 
 var (
 	linePrefix  = lazyregexp.New(`^yaml: (line \d+: )?`)
-	needsQuotes = lazyregexp.New(`:\s+([*@%:]|.*:\s)`)
+	needsQuotes = lazyregexp.New(`:\s+([*@%:!&]|.*:\s)`)
 )
 
 // syntaxError reports the first line with which the file fails in the same way. The
@@ -216,10 +219,8 @@ func nodeText(n *yaml.Node, form form) (string, error) {
 		return strings.Join(list, ","), nil
 	case n.Kind != yaml.ScalarNode:
 		return "", errors.New("expected " + form.expected)
-	case !strings.HasPrefix(n.ShortTag(), "!!"):
-		return "", errors.New("YAML tags are not supported")
-	case !form.path && n.ShortTag() == "!!int" && strings.ContainsAny(n.Value, "xXoObB") && n.Decode(&number) == nil:
-		return strconv.FormatInt(number, 10), nil // 0x10; a leading zero alone is not octal
+	case form.number && n.ShortTag() == "!!int" && n.Decode(&number) == nil:
+		return strconv.FormatInt(number, 10), nil // 0x10
 	}
 	return n.Value, nil
 }
@@ -232,7 +233,7 @@ func toJSON(n *yaml.Node) (string, error) {
 	decodeErr := n.Decode(&v)
 	b, err := json.Marshal(v)
 	if decodeErr != nil || err != nil { // omit the errors, which may quote the file
-		return "", errorAt(n, "a value in this section starts with !, * or a dot: put it in quotes")
+		return "", errorAt(n, "a value in this section starts with ! or *: put it in quotes")
 	}
 	return string(b), nil
 }
