@@ -1,6 +1,7 @@
 package input
 
 import (
+	"errors"
 	"os"
 	"strconv"
 	"strings"
@@ -101,4 +102,18 @@ func FuzzNumbers(f *testing.F) {
 			t.Errorf("%q: got %v; want %v", s, d, want)
 		}
 	})
+}
+
+func TestAge(t *testing.T) {
+	check(t, Age, map[time.Duration][]string{
+		0:                   {"0", "0m"},
+		3 * time.Minute:     {"3min", "3 Minutes", "3m0s", "180s"},
+		90 * time.Minute:    {"1h30m", "1H30M", "1 hour 30 m", "1h30m0s"},
+		90 * 24 * time.Hour: {"3mo", "3 months", "90d"},
+	}, "3", "m", "3x", "1,5m")
+	for _, s := range []string{"3m", " '3 m' ", "3M", "1y3m", "3m 2d", "1y 3m 2h", "+3m"} {
+		if _, err := Age(s); !errors.Is(err, ErrMinutesOrMonths) || !strings.HasSuffix(err.Error(), "write 3min or 3mo") {
+			t.Errorf("%q: got %v; want both spellings", s, err)
+		}
+	}
 }

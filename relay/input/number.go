@@ -2,6 +2,7 @@ package input
 
 import (
 	"errors"
+	"fmt"
 	"math/big"
 	"strings"
 	"time"
@@ -108,6 +109,37 @@ func Duration(s string, bare time.Duration) (time.Duration, error) {
 	}
 	return time.Duration(n), nil
 }
+
+// ErrMinutesOrMonths is returned for an age such as 3m.
+var ErrMinutesOrMonths = errors.New("m could mean minutes or months")
+
+// Age is like [Duration], for an age that decides what is deleted. It accepts the unit m only
+// after hours or before seconds, as in 1h30m and 3m0s, which is how Go prints a duration.
+func Age(s string) (time.Duration, error) {
+	d, err := Duration(s, 0)
+	if _, lowerErr := Duration(strings.ToLower(s), 0); lowerErr != nil {
+		return 0, errAge
+	}
+	var terms [][]string // the number and unit of each
+	for rest := strings.TrimLeft(strings.Join(strings.Fields(strings.ToLower(Trim(s))), " "), "+-"); rest != ""; {
+		m := term().FindStringSubmatch(rest)
+		terms, rest = append(terms, m[1:]), rest[len(m[0]):]
+	}
+	isZero := err == nil && d == 0
+	for i, t := range terms {
+		afterHours := i > 0 && timeUnit(terms[i-1][1]) == time.Hour
+		beforeSeconds := i+1 < len(terms) && timeUnit(terms[i+1][1]) == time.Second
+		if t[1] == "m" && !afterHours && !beforeSeconds && !isZero {
+			return 0, fmt.Errorf("%w: write %smin or %[2]smo", ErrMinutesOrMonths, t[0])
+		}
+	}
+	if err != nil {
+		return 0, errAge
+	}
+	return d, nil
+}
+
+var errAge = errors.New("expected a duration such as 90min, 12h or 14d")
 
 func timeUnit(name string) time.Duration {
 	switch name {

@@ -77,8 +77,7 @@ func AgeFlag(cmd *cobra.Command, usage string) *time.Duration {
 	text, age := Word.Flag(cmd, "older-than", "", usage), new(time.Duration)
 	Require(cmd, "older-than")
 	Check(cmd, func([]string) (err error) {
-		*age, err = Duration("--older-than", *text, true)
-		WarnOfShortAge(cmd, "--older-than", *age)
+		*age, err = Age("--older-than", *text, true)
 		return err
 	})
 	return age

@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
@@ -23,7 +22,16 @@ func BadValue(name, value string, err error) error {
 
 // Duration parses the value of a flag as a duration that is not negative.
 func Duration(flag, value string, allowZero bool) (time.Duration, error) {
-	d, err := input.Duration(value, 0)
+	return parseDuration(flag, value, allowZero, func(s string) (time.Duration, error) { return input.Duration(s, 0) })
+}
+
+// Age is like [Duration], for a flag that decides what is deleted; see [input.Age].
+func Age(flag, value string, allowZero bool) (time.Duration, error) {
+	return parseDuration(flag, value, allowZero, input.Age)
+}
+
+func parseDuration(flag, value string, allowZero bool, parse func(string) (time.Duration, error)) (time.Duration, error) {
+	d, err := parse(value)
 	isAllowed := d > 0
 	if allowZero {
 		isAllowed = d >= 0
@@ -35,22 +43,6 @@ func Duration(flag, value string, allowZero bool) (time.Duration, error) {
 		return 0, BadValue(flag, value, err)
 	}
 	return d, nil
-}
-
-// ShortAgeWarning returns a warning if a setting or flag that deletes by age is under an hour,
-// or else "". Such a value was probably meant as months. Zero is never a mistake of that kind.
-func ShortAgeWarning(name string, age time.Duration) string {
-	if age <= 0 || age >= time.Hour {
-		return ""
-	}
-	return fmt.Sprintf("%s is only %s, and what is older is deleted: m means minutes, so write 3 months as 90d", name, display.Duration(age))
-}
-
-// WarnOfShortAge prints the [ShortAgeWarning] of a flag.
-func WarnOfShortAge(cmd *cobra.Command, flag string, age time.Duration) {
-	if warning := ShortAgeWarning(flag, age); warning != "" {
-		cmd.PrintErrln("agentmbx: warning:", warning)
-	}
 }
 
 // minutesOrMonths matches the durations that are more usual as months. It omits 30m and 90m, which are not.

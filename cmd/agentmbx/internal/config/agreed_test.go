@@ -3,6 +3,7 @@ package config
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
 )
@@ -17,5 +18,15 @@ func TestAdopt(t *testing.T) {
 	s := Settings{Limits: relay.DefaultLimits(), BackupKeep: 7, BackupSchedule: "@daily"}
 	if err := s.Adopt(replica.Agreed()); err != nil || s.Limits != replica.Limits || s.BackupKeep != 7 || s.BackupSchedule != "@daily" || s.BackupURL != "" {
 		t.Errorf("got %v, %v; want only the replica's limits", s.Agreed(), err)
+	}
+}
+
+// A replica stores its ages as Go prints them, which has the unit m.
+func TestAdoptReadsAgesInMinutes(t *testing.T) {
+	for _, age := range []time.Duration{3 * time.Minute, 90 * time.Minute, 61 * time.Second} {
+		var s Settings
+		if err := s.Adopt(map[string]string{"MBX_RELAY_FORGET_AFTER": Settings{ForgetAfter: age}.Agreed()["MBX_RELAY_FORGET_AFTER"]}); err != nil || s.ForgetAfter != age {
+			t.Errorf("got %v, %v; want %v", s.ForgetAfter, err, age)
+		}
 	}
 }

@@ -5,10 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/agentmbx/agentmbx/admin/workflow"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 )
@@ -37,24 +35,9 @@ func (r *Reader) overrideWarnings() (warnings []string) {
 	return warnings
 }
 
-// Warnings returns a warning for each overridden value, and for each setting in s that has no effect
-// or deletes after a suspiciously short time.
+// Warnings returns a warning for each overridden value, and for each setting in s that has no effect.
 func (r *Reader) Warnings(s Settings) []string {
-	warnings := slices.Concat(r.overrideWarnings(), s.waitingMailWarnings(), s.ageKeyWarnings())
-	for _, st := range s.Table() {
-		age, isDuration := st.value.(field[time.Duration])
-		if !isDuration || !age.form.deletes {
-			continue
-		}
-		name := st.Key
-		if from := r.sources[st.Key]; from.kind == "env" {
-			name = from.name
-		}
-		if warning := cmdutil.ShortAgeWarning(name, *age.to); warning != "" {
-			warnings = append(warnings, warning)
-		}
-	}
-	return warnings
+	return slices.Concat(r.overrideWarnings(), s.waitingMailWarnings(), s.ageKeyWarnings())
 }
 
 // Describe lists s, which the last read returned.

@@ -42,6 +42,7 @@ type form struct {
 	list       bool     // may be a YAML sequence
 	section    bool     // a YAML mapping, or JSON in a variable
 	folder     bool     // a path that names a folder
+	number     bool     // may be a YAML integer in another base, such as 0x10
 	deletes    bool     // a duration after which something is deleted
 	words      []string // the usual values, for completion
 }
@@ -195,7 +196,7 @@ func ParsePath(s string) (string, error) {
 }
 
 func bounded[T int | int64](to *T, low, high T, suffix string, parse func(string) (int64, error)) value {
-	return field[T]{to, form{expected: fmt.Sprintf("%d to %d%s", low, high, suffix)}, func(s string) (T, error) {
+	return field[T]{to, form{expected: fmt.Sprintf("%d to %d%s", low, high, suffix), number: true}, func(s string) (T, error) {
 		n, err := parse(s)
 		return T(n), validIf(err == nil && int64(low) <= n && n <= int64(high))
 	}}
@@ -234,12 +235,16 @@ func duration(to *time.Duration, low, high time.Duration) value {
 }
 
 // retention stores "off" as 0. It refuses "0" and "none", which could mean no time or no limit.
+// An ambiguous unit is no error here, so that a relay that has one still starts; see CheckAges.
 func retention(to *time.Duration, alsoOff ...string) value {
 	return field[time.Duration]{to, form{expected: "days such as 90d, a duration such as 12h, or off", zero: "off", deletes: true}, func(s string) (time.Duration, error) {
 		if _, err := input.Choice(s, append([]string{"off", "false", "forever"}, alsoOff...)...); err == nil {
 			return 0, nil
 		}
-		d, err := input.Duration(s, 0)
+		d, err := input.Age(s)
+		if errors.Is(err, input.ErrMinutesOrMonths) {
+			return 0, nil
+		}
 		return d, validIf(err == nil && 0 < d && d <= 36_500*24*time.Hour)
 	}}
 }

@@ -20,6 +20,9 @@ func (lr *liveRelay) reload(dryRun bool) (applied, needRestart []string, err err
 	if err != nil {
 		return nil, nil, err
 	}
+	if err := next.CheckNewAges(lr.currentSettings()); err != nil {
+		return nil, nil, reader.AddSources(err)
+	}
 	s, applied, needRestart := lr.currentSettings().Reload(next)
 	// Channels are always rebuilt, because the files with their secrets may have changed.
 	alerts, err := s.Alerts.Delivery()

@@ -51,7 +51,7 @@ func listEnrolments(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	states := cmdutil.Choice(admin.StateAll, admin.StateLive, admin.StateRevoked, admin.StateBlocked)
 	states.FlagVar(cmd, &f.State, "state", admin.StateAll, "only hosts in this `state`: all, live, revoked or blocked")
 	cmd.Flags().BoolVar(&f.NotMoved, "not-moved", false, "only live hosts that have not switched to the announced URL")
-	bindNotSeen(cmd, &f.NotSeenSince, "only live hosts that were neither seen nor enrolled within this `duration`, such as 90d; outages and the time before a restore do not count")
+	bindNotSeen(cmd, &f.NotSeenSince, cmdutil.Duration, "only live hosts that were neither seen nor enrolled within this `duration`, such as 90d; outages and the time before a restore do not count")
 	listing := cmdutil.BindListing(cmd, "after")
 	return onRelay(e, cmd).Run(func(ctx context.Context, svc admin.API, _ []string) error {
 		return cmdutil.PrintList(e, listing, cmdutil.List[admin.Enrolment]{

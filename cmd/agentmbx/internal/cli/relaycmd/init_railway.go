@@ -192,6 +192,9 @@ func (q *questions) planRailway() (changes railwaysetup.Changes, keys []railways
 	if _, err := s.Alerts.Delivery(); err != nil {
 		return changes, nil, err
 	}
+	if err := s.CheckAges(); err != nil {
+		return changes, nil, err
+	}
 	given, environment := q.reader.GivenVariables(s)
 	var ignored []string
 	for _, name := range slices.Sorted(maps.Keys(environment)) {
