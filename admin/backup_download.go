@@ -91,7 +91,8 @@ func (l *Local) DownloadBackup(ctx context.Context, a DownloadAction, w io.Write
 	if a.Offset < 0 || a.Offset > max(e.Receipt.Bytes-1, 0) {
 		return fmt.Errorf("%w: the offset is outside the backup", ErrBadRequest)
 	}
-	if a.RefusePlain && !e.Receipt.Encrypted && len(l.o.Backups.Recipients) > 0 {
+	encrypts := len(l.o.Backups.Recipients) > 0 || l.o.EncryptionProblem() != ""
+	if a.RefusePlain && !e.Receipt.Encrypted && encrypts {
 		return fmt.Errorf("%w: %s is not encrypted, unlike this relay's regular backups, so its download requires full access", ErrRefused, filepath.Base(e.Path))
 	}
 	entry := downloadLogEntry{newLogHeader(opDownload, l.now(), a.Action), e.Path, a.Offset, e.Receipt.Bytes}

@@ -45,6 +45,7 @@ type Options struct {
 	IdentityFile                  string
 	Identities                    []age.Identity
 	AllowUnencrypted, Evidence    bool
+	EncryptionProblem             func() string
 	FolderTimeout                 time.Duration
 	BackupSchedule, DrillSchedule string
 	Version                       string

@@ -207,6 +207,9 @@ func (b *bucket) checkUpload(encrypted bool) error {
 	case b.Key.IsZero():
 		return fmt.Errorf("%w: uploads require the relay's key: put relay.key back or set MBX_RELAY_KEY", errkind.ErrRefused)
 	case !encrypted && !b.AllowUnencrypted:
+		if err := b.checkEncryptionSettings(); err != nil {
+			return err
+		}
 		fix := "set MBX_BACKUP_AGE_RECIPIENT"
 		if len(b.Folder.Recipients) > 0 {
 			fix = "omit --plain"

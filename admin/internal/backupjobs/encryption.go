@@ -45,11 +45,25 @@ func (m *Manager) setEncrypted(ctx context.Context, is bool) error {
 	return m.Store.Update(ctx, func(tx store.Tx) error { return tx.SetState(store.StateBackupsEncrypted, value) })
 }
 
-// CheckEncryption returns ErrRefused if the store's backups were encrypted, and the next
-// one would not be.
+// checkEncryptionSettings returns ErrRefused if the settings ask for encryption, but give no recipient.
+func (e *env) checkEncryptionSettings() error {
+	if e.EncryptionProblem == nil {
+		return nil
+	}
+	if problem := e.EncryptionProblem(); problem != "" {
+		return fmt.Errorf("%w: %s", errkind.ErrRefused, problem)
+	}
+	return nil
+}
+
+// CheckEncryption returns ErrRefused if the next backup would not be encrypted, although the
+// settings ask for that, or the store's backups were.
 func (m *Manager) CheckEncryption(ctx context.Context) error {
 	if len(m.Folder.Recipients) > 0 || m.AllowUnencrypted {
 		return nil
+	}
+	if err := m.checkEncryptionSettings(); err != nil {
+		return err
 	}
 	if is, err := m.requiresEncryption(ctx); err != nil || !is {
 		return err

@@ -134,6 +134,13 @@ func TestUpgradeCopyFollowsTheEncryptionRule(t *testing.T) {
 		t.Errorf("without a recipient: got the log %q; want the identity's path, and not the identity", &log)
 	}
 
+	o = testOptions(storeWithWAL(t, schema6, "SELECT 1"))
+	o.Upgrade.RequireEncryption = true
+	checkedClose(t, mustOpen(t, o))
+	if files := upgradeCopies(t, o.Dir, 2); !strings.HasSuffix(files[0], ".db.age") {
+		t.Errorf("with RequireEncryption: got %q; want an encrypted copy", files)
+	}
+
 	o = testOptions(storeWithWAL(t, schema6, require))
 	o.Upgrade.AllowUnencrypted = true
 	checkedClose(t, mustOpen(t, o))

@@ -106,16 +106,24 @@ func (s Settings) Identities(file string) (ids []age.Identity, err error) {
 	return ids, errkind.Usage(err)
 }
 
-// deriveRecipient encrypts backups to the identity if no recipient is set. It leaves an
-// unreadable identity to the commands that need it, and never consumes a pipe.
+// deriveRecipient encrypts backups to the identity if no recipient is set. If the settings ask for
+// encryption and no recipient results, it sets EncryptionProblem.
 func (r *Reader) deriveRecipient(s *Settings) {
 	const key = "backup.age_recipient"
-	info, err := os.Stat(s.AgeIdentityFile)
-	mayBePipe := err == nil && !info.Mode().IsRegular()
-	if r.IsSet(key) || s.AllowUnencrypted || mayBePipe {
+	if to, err := backup.ParseRecipients(s.AgeRecipient); err != nil || len(to) > 0 {
+		return // parseValues has stored only a valid value
+	}
+	onlySeparators := s.AgeRecipient != ""
+	s.AgeRecipient = ""
+	if s.AllowUnencrypted {
 		return
 	}
-	ids, _ := s.Identities("")
+	ids, err := s.rereadableIdentities()
+	if err != nil {
+		s.EncryptionProblem = fmt.Sprintf("the age identity is unusable: %v; correct MBX_BACKUP_AGE_IDENTITY_FILE or set MBX_BACKUP_AGE_RECIPIENT, and restart any running relay", err)
+	} else if len(ids) == 0 && onlySeparators {
+		s.EncryptionProblem = "MBX_BACKUP_AGE_RECIPIENT names no recipient: correct it, and restart any running relay"
+	}
 	var classic, postQuantum []string
 	for _, id := range ids {
 		switch id := id.(type) {
@@ -131,6 +139,39 @@ func (r *Reader) deriveRecipient(s *Settings) {
 	if s.AgeRecipient != "" {
 		r.sources[key] = source{kind: "default", name: "(from the age identity)"}
 	}
+}
+
+// rereadableIdentities is like Identities, but never consumes a pipe, which a restore may need.
+func (s Settings) rereadableIdentities() ([]age.Identity, error) {
+	if info, err := os.Stat(s.AgeIdentityFile); err == nil && !info.Mode().IsRegular() {
+		return nil, fmt.Errorf("%s is not a regular file", s.AgeIdentityFile)
+	}
+	return s.Identities("")
+}
+
+// reloadEncryptionProblem returns the EncryptionProblem of a relay that runs with s, and has reloaded
+// next. It keeps its recipients until a restart.
+func (s Settings) reloadEncryptionProblem(next Settings) string {
+	switch {
+	case s.AgeRecipient != "" || s.AllowUnencrypted:
+		return ""
+	case next.AgeRecipient != "":
+		return "the age recipient in the settings is not in use yet: restart the relay"
+	}
+	return next.EncryptionProblem
+}
+
+// CheckAgeKeys reads the identity's file, and returns why it or the recipients are unusable.
+func (s Settings) CheckAgeKeys() error {
+	if s.AgeIdentityFile != "" {
+		if _, err := backup.ReadIdentities(s.AgeIdentityFile); err != nil {
+			return fmt.Errorf("backup.age_identity_file: %w", err)
+		}
+	}
+	if s.EncryptionProblem != "" {
+		return errors.New(s.EncryptionProblem)
+	}
+	return nil
 }
 
 // ageKeyWarnings says which identities deriveRecipient has left out.
@@ -168,7 +209,8 @@ func (s Settings) CheckBackups() error {
 		errs = append(errs, offsite.NewClient(s.S3).Err())
 	}
 	// The recipient may be in the configuration file that the start is about to restore.
-	exists, _ := sqlite.Exists(s.StoreDir)
+	exists, err := sqlite.Exists(s.StoreDir)
+	exists = exists || err != nil // opening the store reports the error, and restores nothing
 	if exists || !s.RestoresAtStart() {
 		errs = append(errs, s.CheckEncryption())
 	}
@@ -218,6 +260,9 @@ func (s Settings) waitingMailWarnings() []string {
 func (s Settings) CheckEncryption() error {
 	if s.BackupURL == "" || s.S3.ReadOnly || s.AgeRecipient != "" || s.AllowUnencrypted {
 		return nil
+	}
+	if s.EncryptionProblem != "" {
+		return errkind.Usage(errors.New("MBX_BACKUP_URL requires encryption, but " + s.EncryptionProblem))
 	}
 	return errkind.Usage(errors.New("MBX_BACKUP_URL requires encryption: set MBX_BACKUP_AGE_RECIPIENT or MBX_BACKUP_AGE_IDENTITY (see agentmbx relay keygen --age), or MBX_BACKUP_ALLOW_UNENCRYPTED=true"))
 }
@@ -272,8 +317,8 @@ func (s Settings) CheckRecovery() (warnings []string) {
 // CheckIdentity returns an error if the identity cannot decrypt the backups that would
 // be uploaded with these settings.
 func (s Settings) CheckIdentity() error {
-	to, _ := backup.ParseRecipients(s.AgeRecipient)
-	ids, _ := s.Identities("")
+	to, _ := backup.ParseRecipients(s.AgeRecipient) // validated when it was read
+	ids, _ := s.rereadableIdentities()              // CheckAgeKeys and CheckRecovery report the error
 	if s.BackupURL == "" || len(to) == 0 || len(ids) == 0 || backup.Decrypts(ids, to) {
 		return nil
 	}

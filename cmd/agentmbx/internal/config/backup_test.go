@@ -1,7 +1,9 @@
 package config
 
 import (
+	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"filippo.io/age"
@@ -38,6 +40,39 @@ func TestMixedAgeKeys(t *testing.T) {
 	wantUsage(t, err, "is a secret key")
 	if strings.Contains(err.Error(), "AGE-SECRET") {
 		t.Error("the error shows the key")
+	}
+}
+
+func TestEncryptionProblem(t *testing.T) {
+	dir, id := t.TempDir(), testkit.AgeIdentity()
+	pipe := filepath.Join(dir, "pipe")
+	testkit.NoError(t, syscall.Mkfifo(pipe, 0o600))
+	const file, recipient = "MBX_BACKUP_AGE_IDENTITY_FILE", "MBX_BACKUP_AGE_RECIPIENT"
+	type env = map[string]string
+	for name, tt := range map[string]struct {
+		env  env
+		want string
+	}{
+		"missing":         {env{file: dir + "/none"}, "no such file"},
+		"empty":           {env{file: writePrivate(t, dir+"/empty", "")}, "contains no age identity"},
+		"cut short":       {env{file: writePrivate(t, dir+"/short", id.String()[:40])}, "line 1 is not an age identity"},
+		"folder":          {env{file: dir}, "is not a regular file"},
+		"pipe":            {env{file: pipe}, "is not a regular file"},
+		"only a comma":    {env{recipient: ","}, "names no recipient"},
+		"good":            {env{file: writePrivate(t, dir+"/good", id.String())}, ""},
+		"recipient set":   {env{file: pipe, recipient: id.Recipient().String()}, ""},
+		"not to encrypt":  {env{file: dir, "MBX_BACKUP_ALLOW_UNENCRYPTED": "true"}, ""},
+		"no key is given": {nil, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := mustRead(t, settingsCase{env: tt.env})
+			if got := s.EncryptionProblem; (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) || strings.Contains(got, id.String()[16:40]) {
+				t.Errorf("got %q; want %q, and no key", got, tt.want)
+			}
+			if s.BackupURL = "s3://bucket/relay"; tt.want != "" {
+				wantUsage(t, s.CheckEncryption(), tt.want)
+			}
+		})
 	}
 }
 

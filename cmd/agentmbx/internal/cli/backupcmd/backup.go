@@ -124,6 +124,11 @@ func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		if err != nil {
 			return nil, err
 		}
+		if !a.Plain {
+			if err := checkRelayEncrypts(ctx, svc, s); err != nil {
+				return nil, err
+			}
+		}
 		fetch := a.File != "" && target.Remote()
 		checkCopy := fetch || identity != "" // a local relay verifies FILE as it writes it
 		var options backup.VerifyOptions
