@@ -83,8 +83,12 @@ func (s *survey) run(ctx context.Context) (err error) {
 		return err
 	}
 	s.Ready = l.o.Relay.Ready()
-	if err := l.backups.CheckEncryption(ctx); err != nil && l.serving.Load() && l.backups.Policy().Backup.Spec != "" {
+	expectsBackups := l.backups.Policy().Backup.Spec != "" || l.o.EncryptionProblem() != ""
+	if err := l.backups.CheckEncryption(ctx); err != nil && l.serving.Load() && expectsBackups {
 		s.add(health.BackupUnencrypted.When("backups are " + err.Error()))
+	}
+	if ages := l.o.AmbiguousAges(); ages != "" {
+		s.add(health.AgeAmbiguous.Because("", ages))
 	}
 	s.add(evidenceConditions(s.Status)...)
 	s.checkEvidenceFile(ctx)

@@ -48,6 +48,12 @@ type Options struct {
 	// AllowUnencrypted permits backups without recipients in a bucket, or of a store
 	// whose backups were encrypted.
 	AllowUnencrypted bool
+	// EncryptionProblem says why there are no recipients although the settings ask for encryption,
+	// or returns "". Backups are then refused. It may be nil.
+	EncryptionProblem func() string
+	// AmbiguousAges names the settings that delete nothing because their unit is ambiguous, or
+	// returns "". It may be nil.
+	AmbiguousAges func() string
 	// Offsite is nil if backups are only local.
 	Offsite *Offsite
 	// ReadOnlyBucket is the URL of a bucket that is only restored from. Offsite is then nil.
@@ -190,7 +196,7 @@ func NewLocal(o Options) (l *Local, err error) {
 	bucket := cmp.Or(o.Offsite, &Offsite{})
 	l.backups = backupjobs.New(backupjobs.Options{
 		Relay: o.Relay, Key: o.Key, IdentityFile: o.IdentityFile, Identities: o.Identities, AllowUnencrypted: o.AllowUnencrypted,
-		Evidence: o.Evidence, FolderTimeout: o.FolderTimeout, BackupSchedule: o.BackupSchedule, DrillSchedule: o.DrillSchedule,
+		EncryptionProblem: o.EncryptionProblem, Evidence: o.Evidence, FolderTimeout: o.FolderTimeout, BackupSchedule: o.BackupSchedule, DrillSchedule: o.DrillSchedule,
 		Version: o.Version, Log: o.Log, Now: o.Now, Store: l.store, Source: o.Store, Folder: o.Backups,
 		Bucket: bucket.Folder, NewStore: bucket.Init, WrongIdentity: bucket.WrongIdentity, CopyMail: bucket.CopyMail, NeedsIdentity: o.RestoreIfEmpty, Changed: registry.Wake,
 		Leader: l.replicas.elector, Started: l.started, Serving: &l.serving, RecoveryDegraded: isRecoveryDegraded, Monitors: l.listMonitors,
@@ -221,7 +227,7 @@ func (o *Options) setDefaults() {
 	if o.ReplicaName == "" {
 		o.ReplicaName, _ = os.Hostname() // the ID identifies a replica without a name
 	}
-	for _, describe := range []*func() string{&o.CertificateProblem, &o.EnrolmentProblem} {
+	for _, describe := range []*func() string{&o.CertificateProblem, &o.EnrolmentProblem, &o.EncryptionProblem, &o.AmbiguousAges} {
 		if *describe == nil {
 			*describe = func() string { return "" }
 		}

@@ -257,6 +257,8 @@ var (
 	SweepBehind = declare(Kind{ID: "sweep-behind", Severity: Warning, Shared: true, Private: true, FollowsStore: true,
 		Summary: "the sweep removes old rows more slowly than new ones arrive, so the store keeps growing",
 		Next:    "give the relay a faster disk or database, or block the host that causes the load", Docs: "docs/troubleshoot/disk.md#the-sweep-falls-behind"})
+	AgeAmbiguous = declare(Kind{ID: "age-ambiguous", Severity: Warning, Private: true,
+		Summary: "an age has an ambiguous unit, so nothing is deleted by it", Next: "correct the setting, and restart the relay", Docs: "docs/reference/input.md#minutes-or-months"})
 	PurgeStuck = declare(Kind{ID: "purge-stuck", Severity: Warning, Shared: true, Private: true, FollowsStore: true, AlertAfter: afterRetry,
 		Summary: "an account's purge is unfinished", Next: "fix the cause; the purge is retried"})
 	EvidencePoison = declare(Kind{ID: "evidence-poison", Severity: Warning, Shared: true, HostCaused: true, Alert: "evidence-poison", AlertAfter: promptly,

@@ -36,6 +36,8 @@ type UpgradeOptions struct {
 	// backups is encrypted to a new identity, saved beside it, unless AllowUnencrypted is set.
 	Recipients       []age.Recipient
 	AllowUnencrypted bool
+	// RequireEncryption treats any store as one that requires encrypted backups.
+	RequireEncryption bool
 	// Verify checks the file that is to be copied. If nil, [File.Check] does.
 	Verify func(ctx context.Context, path string) error
 	// Log reports the copy. If nil, standard error is used.
@@ -74,13 +76,18 @@ func (s *Store) saveBeforeUpgrade(ctx context.Context, o Options) error {
 // identityForCopy returns a new identity if the copy must be encrypted and there is no
 // recipient. Refusing instead would stop a relay that has only lost a setting.
 func (s *Store) identityForCopy(schema int, o UpgradeOptions) (*age.X25519Identity, error) {
-	if len(o.Recipients) > 0 || o.AllowUnencrypted || schema < 2 {
+	switch {
+	case len(o.Recipients) > 0 || o.AllowUnencrypted:
 		return nil, nil
-	}
-	if _, err := (reader{Conn: s.writer.conn}).State(store.StateBackupsEncrypted); errors.Is(err, store.ErrNotFound) {
+	case o.RequireEncryption:
+	case schema < 2:
 		return nil, nil
-	} else if err != nil {
-		return nil, err
+	default:
+		if _, err := (reader{Conn: s.writer.conn}).State(store.StateBackupsEncrypted); errors.Is(err, store.ErrNotFound) {
+			return nil, nil
+		} else if err != nil {
+			return nil, err
+		}
 	}
 	//lint:ignore SA1019 age before 1.3, which Debian 12 has, opens only classic keys
 	return age.GenerateX25519Identity()

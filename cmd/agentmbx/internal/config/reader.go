@@ -166,6 +166,7 @@ func (r *Reader) ReadAll() (s Settings, faults []Fault) {
 	r.applyUnit(&s)
 	r.deriveRecipient(&s)
 	s.deriveMemory()
+	s.AmbiguousAges = r.findAmbiguousAges()
 	if s.StoreDir == "" {
 		faults = append(faults, Fault{error: errors.New("the store's folder is not set: set --store-dir or MBX_RELAY_DIR")})
 	}

@@ -60,6 +60,8 @@ func (r *Reader) PlanSave(s Settings) (files []SavedFile, err error) {
 			reloadable[st.Key] = section
 		case st.reloadable:
 			reloadable[st.Key] = text
+		case !isEnvText(text):
+			return nil, errkind.Usage(fmt.Errorf("%s has bytes that are not text: give it as UTF-8", from))
 		default:
 			env.content = append(env.content, formatEnvLine(st.Env[0], text)...)
 		}
@@ -129,7 +131,9 @@ func Save(storeDir string, files []SavedFile) error {
 			err = safefile.WriteVia(tmp, f.Path, f.content, false)
 		}
 		if errors.Is(err, fs.ErrExist) {
-			if old, _ := safefile.Read(f.Path, maxSettingsFile); bytes.Equal(old, f.content) {
+			if old, err := safefile.Read(f.Path, maxSettingsFile); err != nil {
+				return fmt.Errorf("%s exists, and was not changed: %w", f.Path, err)
+			} else if bytes.Equal(old, f.content) {
 				continue // from an earlier run
 			}
 			return existsError(f.Path)

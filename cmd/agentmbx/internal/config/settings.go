@@ -26,6 +26,7 @@ type Settings struct {
 	CheckPublicURL  bool
 	InviteLinks     bool
 	ForgetAfter     time.Duration // 0 for off
+	AmbiguousAges   string        // a line for each age that is off because of its unit; see CheckAges
 	LogFormat       string
 	LogLevel        string
 	HeartbeatURL    string // "" for none
@@ -42,6 +43,7 @@ type Settings struct {
 	AgeIdentity, AgeIdentityFile  string
 	MixedAgeKeys                  bool // AgeRecipient is derived, and leaves out the classic identities
 	AllowUnencrypted              bool
+	EncryptionProblem             string // why there is no AgeRecipient, although the settings ask for encryption
 	WaitingMail                   string // "on", "off" or "auto"; see CopiesMail
 	BackupURL                     string // "" keeps backups only in BackupDir
 	S3                            offsite.Config
@@ -156,6 +158,7 @@ func (s Settings) Reload(next Settings) (merged Settings, applied, needRestart [
 	s.Alerts.text, s.Alerts.from = next.Alerts.text, next.Alerts.from
 	s.retentionFrom.Keep, s.retentionFrom.KeepDaily = next.retentionFrom.Keep, next.retentionFrom.KeepDaily
 	s.File, s.Memory = next.File, next.Memory
+	s.EncryptionProblem, s.AmbiguousAges = s.reloadEncryptionProblem(next), next.AmbiguousAges
 	return s, applied, needRestart
 }
 

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"log/slog"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
@@ -74,7 +75,10 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 	}
 	o := admin.Options{Relay: r, Store: st, Backups: folder, Key: key, Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Issuer: serve.issuer, Courier: serve.dispatcher, Evidence: setting.On, Projector: serve.projector,
 		BackupSchedule: adminSchedule(s.BackupSchedule), DrillSchedule: adminSchedule(s.DrillSchedule), IdentityFile: s.AgeIdentityFile, Ended: serve.jobEnded}
+	o.EncryptionProblem = func() string { return s.EncryptionProblem }
 	if lr := serve.live; lr != nil {
+		o.EncryptionProblem = func() string { return lr.currentSettings().EncryptionProblem }
+		o.AmbiguousAges = func() string { return strings.ReplaceAll(lr.currentSettings().AmbiguousAges, "\n", "; ") }
 		o.Reload = func() ([]string, []string, error) { return lr.reload(false) }
 		o.PlanReload = func() ([]string, []string, error) { return lr.reload(true) }
 		o.PlanRetention = lr.planRetention

@@ -82,10 +82,7 @@ func CheckMachine(ctx context.Context, s config.Settings) error {
 			check("backup.dir", checkBackupDir(s))
 		}
 	}
-	if s.AgeIdentityFile != "" {
-		_, err := backup.ReadIdentities(s.AgeIdentityFile)
-		check("backup.age_identity_file", err)
-	}
+	errs = append(errs, s.CheckAgeKeys(), s.CheckAges())
 	check("bind", checkLocalAddress(s.Bind))
 	if host, _, err := net.SplitHostPort(s.Admin.Listen); err == nil {
 		check("admin.listen", checkLocalAddress(host))

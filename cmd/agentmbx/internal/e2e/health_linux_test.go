@@ -202,6 +202,12 @@ var healthFaults = []healthFault{
 		r.restart("MBX_RELAY_RESTORE_IF_EMPTY=true")
 		return func() { r.restart() }
 	}},
+	{name: "an unusable age identity", condition: "backup-recipient", cause: "the age identity is unusable", inject: func(r *watchedRelay) func() {
+		r.serveHosts()
+		r.restart("MBX_BACKUP_AGE_IDENTITY_FILE=" + r.t.TempDir())
+		return func() { r.restart() }
+	}},
+	{name: "an age in m", condition: "age-ambiguous", cause: "write 3min or 3mo", inject: restartWith("MBX_RELAY_FORGET_AFTER=3m")},
 	{name: "replaced age identity", condition: "backup-recipient-changed", cause: "may decrypt no backup", alert: "backup-failed", inject: func(r *watchedRelay) func() {
 		bucket := r.useRecovery()
 		r.serveBackedUp()

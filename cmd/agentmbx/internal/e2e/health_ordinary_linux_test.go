@@ -73,6 +73,7 @@ var ordinaryEvents = []ordinaryEvent{
 		r.awaitUntil(time.Now().Add(noticeWithin), "status exits 0", func() bool { return r.run("status").code == 0 })
 		r.run("drill").want(r.t, 0, "")
 	}},
+	{name: "an age in minutes", happen: func(r *watchedRelay) { r.serve("MBX_RELAY_FORGET_AFTER=90min") }},
 	{name: "a staging copy", alerts: []string{"epoch-rotated"}, happen: func(r *watchedRelay) {
 		r.useRecovery()
 		r.serveBackedUp()

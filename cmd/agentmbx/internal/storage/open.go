@@ -59,7 +59,7 @@ func upgradeOptions(s config.Settings) (sqlite.UpgradeOptions, error) {
 	if usesVariables(s) {
 		step = "" // ExplainStart adds it
 	}
-	return sqlite.UpgradeOptions{Recipients: recipients, AllowUnencrypted: s.AllowUnencrypted, Verify: func(ctx context.Context, path string) error {
+	return sqlite.UpgradeOptions{Recipients: recipients, AllowUnencrypted: s.AllowUnencrypted, RequireEncryption: s.EncryptionProblem != "", Verify: func(ctx context.Context, path string) error {
 		report, err := backup.Verify(ctx, path, backup.VerifyOptions{Scratch: s.StoreDir})
 		if err == nil && !report.Good {
 			return errkind.Unhealthy(fmt.Errorf("%w: %s%s", sqlite.ErrDamaged, report.Fault(), step))

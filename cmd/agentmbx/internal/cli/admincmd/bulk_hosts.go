@@ -159,18 +159,17 @@ func bindPipedHosts(e cmdutil.Streams, cmd *cobra.Command) *hostList {
 	return hosts
 }
 
-// bindNotSeen adds --not-seen, which sets since to that long ago. It returns the duration.
-func bindNotSeen(cmd *cobra.Command, since *time.Time, usage string) *time.Duration {
-	value, age := cmdutil.Word.Flag(cmd, "not-seen", "", usage), new(time.Duration)
-	cmdutil.Check(cmd, func([]string) (err error) {
+// bindNotSeen adds --not-seen, which sets since to that long ago.
+func bindNotSeen(cmd *cobra.Command, since *time.Time, parse func(flag, value string, allowZero bool) (time.Duration, error), usage string) {
+	value := cmdutil.Word.Flag(cmd, "not-seen", "", usage)
+	cmdutil.Check(cmd, func([]string) error {
 		if *value == "" {
 			return nil
 		}
-		*age, err = cmdutil.Duration("--not-seen", *value, false)
-		*since = time.Now().Add(-*age).UTC()
+		age, err := parse("--not-seen", *value, false)
+		*since = time.Now().Add(-age).UTC()
 		return err
 	})
-	return age
 }
 
 func newAdminForget(e cmdutil.Streams) *cobra.Command {
@@ -188,10 +187,9 @@ host, or one with mail in its queue, is skipped.` + bulkHostsHelp,
 	}
 	f := cmdutil.BindAction(cmd, true)
 	var since time.Time
-	age := bindNotSeen(cmd, &since, "skip hosts that were seen within this `duration`, such as 90d; outages and the time before a restore do not count")
+	bindNotSeen(cmd, &since, cmdutil.Age, "skip hosts that were seen within this `duration`, such as 90d; outages and the time before a restore do not count")
 	piped := bindPipedHosts(e, cmd)
 	return onRelay(e, cmd).Action(f, awaitingBucket(e, f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
-		cmdutil.WarnOfShortAge(cmd, "--not-seen", *age)
 		if piped.hosts != nil {
 			args = piped.hosts
 		}
