@@ -14,6 +14,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/lazyregexp"
@@ -123,6 +124,8 @@ func (r *Reader) deriveRecipient(s *Settings) {
 		s.EncryptionProblem = fmt.Sprintf("the age identity is unusable: %v; correct MBX_BACKUP_AGE_IDENTITY_FILE or set MBX_BACKUP_AGE_RECIPIENT, and restart any running relay", err)
 	} else if len(ids) == 0 && onlySeparators {
 		s.EncryptionProblem = "MBX_BACKUP_AGE_RECIPIENT names no recipient: correct it, and restart any running relay"
+	} else if err := s.checkSpellingOf(ageRecipient, ageIdentity); err != nil && len(ids) == 0 {
+		s.EncryptionProblem = cmdutil.OneLine(err) + ", and restart any running relay"
 	}
 	var classic, postQuantum []string
 	for _, id := range ids {
@@ -168,7 +171,7 @@ func (s Settings) CheckAgeKeys() error {
 			return fmt.Errorf("backup.age_identity_file: %w", err)
 		}
 	}
-	if s.EncryptionProblem != "" {
+	if s.EncryptionProblem != "" && s.checkSpellingOf(ageRecipient, ageIdentity) == nil { // CheckSpelling reports those
 		return errors.New(s.EncryptionProblem)
 	}
 	return nil
@@ -256,13 +259,13 @@ func (s Settings) waitingMailWarnings() []string {
 	return nil
 }
 
-// CheckEncryption returns a usage error if backups would reach a bucket unencrypted.
+// CheckEncryption returns a usage error if the settings name a bucket, but do not ask for encryption.
 func (s Settings) CheckEncryption() error {
 	if s.BackupURL == "" || s.S3.ReadOnly || s.AgeRecipient != "" || s.AllowUnencrypted {
 		return nil
 	}
-	if s.EncryptionProblem != "" {
-		return errkind.Usage(errors.New("MBX_BACKUP_URL requires encryption, but " + s.EncryptionProblem))
+	if s.EncryptionProblem != "" { // the relay serves, refuses every upload and reports that
+		return nil
 	}
 	return errkind.Usage(errors.New("MBX_BACKUP_URL requires encryption: set MBX_BACKUP_AGE_RECIPIENT or MBX_BACKUP_AGE_IDENTITY (see agentmbx relay keygen --age), or MBX_BACKUP_ALLOW_UNENCRYPTED=true"))
 }

@@ -59,6 +59,7 @@ func TestEncryptionProblem(t *testing.T) {
 		"folder":          {env{file: dir}, "is not a regular file"},
 		"pipe":            {env{file: pipe}, "is not a regular file"},
 		"only a comma":    {env{recipient: ","}, "names no recipient"},
+		"misspelt":        {env{"MBX_AGE_IDENTITY": id.String()}, "did you mean MBX_BACKUP_AGE_IDENTITY?"},
 		"good":            {env{file: writePrivate(t, dir+"/good", id.String())}, ""},
 		"recipient set":   {env{file: pipe, recipient: id.Recipient().String()}, ""},
 		"not to encrypt":  {env{file: dir, "MBX_BACKUP_ALLOW_UNENCRYPTED": "true"}, ""},
@@ -68,9 +69,6 @@ func TestEncryptionProblem(t *testing.T) {
 			s := mustRead(t, settingsCase{env: tt.env})
 			if got := s.EncryptionProblem; (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) || strings.Contains(got, id.String()[16:40]) {
 				t.Errorf("got %q; want %q, and no key", got, tt.want)
-			}
-			if s.BackupURL = "s3://bucket/relay"; tt.want != "" {
-				wantUsage(t, s.CheckEncryption(), tt.want)
 			}
 		})
 	}

@@ -3,6 +3,7 @@ package e2e
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
@@ -69,4 +70,30 @@ func TestRunningRelayWithoutTheNewRecipient(t *testing.T) {
 	writeFile(t, settings, "log_level: info")
 	runProgram(t, env, "relay", "config", "reload").want(t, 0, "")
 	runProgram(t, env, "relay", "backup").want(t, 0, "")
+}
+
+// A relay whose identity is lost at a restart keeps serving, and uploads nothing until it is back.
+func TestUnusableIdentityWithABucket(t *testing.T) {
+	r := newBucketRelay(t)
+	r.serveHosts()
+	r.backup()
+	r.Stop()
+	before := r.bucket.Keys()
+
+	file := filepath.Join(t.TempDir(), "backup.key")
+	r.env = append(r.env, "MBX_BACKUP_AGE_RECIPIENT=", "MBX_BACKUP_AGE_IDENTITY=", "MBX_BACKUP_AGE_IDENTITY_FILE="+file)
+	r.run("config", "check").want(t, 2, file)
+	r.serve()
+	r.push()
+	r.run("backup").want(t, cmdutil.CodeRefused, file+": no such file")
+	r.run("status").want(t, cmdutil.CodeUnhealthy, file+": no such file")
+	r.Stop()
+	if after := r.bucket.Keys(); !slices.Equal(after, before) {
+		t.Errorf("the bucket: got %q; want it unchanged, %q", after, before)
+	}
+
+	writeFile(t, file, r.identity.String())
+	r.serve()
+	r.backup()
+	testkit.WaitUntil(t, "the relay is healthy", func() bool { return r.run("status").code == 0 })
 }

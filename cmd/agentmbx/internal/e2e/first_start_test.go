@@ -123,6 +123,10 @@ func TestMisspeltProtectionCreatesNoStore(t *testing.T) {
 		newClient("alpha").enrol(t, p.url)
 		status := o.run(nil, "status")
 		status.want(t, 5, want)
+		if strings.Contains(meant, "_AGE_") {
+			o.run(nil, "backup").want(t, 3, want)
+			wantNoBackup(t, o.dir)
+		}
 		if _, value, _ := strings.Cut(typo, "="); strings.Contains(status.out+p.Output.String(), value) {
 			t.Errorf("the status or the log shows the value meant for %s", meant)
 		}
