@@ -19,18 +19,33 @@ type StolenResult struct {
 	Held  int    `json:"held"`  // items that this call held
 	Peers []Host `json:"peers"` // live hosts that still trust it, as far as the relay knows
 
-	// Invites are the open invites that admitted the host. The thief may have their tokens.
+	// RevokedInvites are the invites that admitted the host and were open. The thief may have their tokens.
+	RevokedInvites []relay.Invite `json:"revoked_invites,omitempty"`
+	// Invites are such invites that are still open. Only a relay before 0.13.0 leaves any.
 	Invites []relay.Invite `json:"invites"`
+}
+
+// InviteNotes returns a line for each invite that admitted the host and was open.
+func (r StolenResult) InviteNotes() (lines []string) {
+	verb := "revoked"
+	if r.DryRun {
+		verb = "would revoke"
+	}
+	for _, i := range r.RevokedInvites {
+		lines = append(lines, fmt.Sprintf("%s invite %s, which admitted it and had %s left: other hosts need a new one",
+			verb, i.ID, display.Plural(i.MaxUses-i.Uses, "use")))
+	}
+	for _, i := range r.Invites {
+		lines = append(lines, fmt.Sprintf("admitted by invite %s, which has %s left: run agentmbx relay admin invites revoke %[1]s --reason stolen",
+			i.ID, display.Plural(i.MaxUses-i.Uses, "use")))
+	}
+	return lines
 }
 
 // Advice returns lines that name the invites and the peers, and say what to do about them.
 // The names are untrusted text.
 func (r StolenResult) Advice() []string {
-	var lines []string
-	for _, i := range r.Invites {
-		lines = append(lines, fmt.Sprintf("admitted by invite %s, which has %s left: run agentmbx relay admin invites revoke %[1]s --reason stolen",
-			i.ID, display.Plural(i.MaxUses-i.Uses, "use")))
-	}
+	lines := r.InviteNotes()
 	for _, p := range r.Peers {
 		lines = append(lines, fmt.Sprintf("still trusted by %s (%s)", p.Name, p.Fingerprint))
 	}
@@ -73,9 +88,10 @@ func (l *Local) RevokeStolen(ctx context.Context, a HostAction) (r StolenResult,
 		return r, err
 	}
 	var was bool
+	r.Invites = []relay.Invite{} // never null in JSON
 	err = l.backups.RetryWithSpace(ctx, a.DryRun, func() error {
-		changed, held, err := l.o.Relay.RevokeStolen(ctx, a.Key, a.toRelayAction(a.DryRun))
-		was, r.Held = was || changed, held
+		done, err := l.o.Relay.RevokeStolen(ctx, a.Key, a.toRelayAction(a.DryRun))
+		was, r.Held, r.RevokedInvites = was || done.Changed, done.Held, append(r.RevokedInvites, done.Invites...)
 		return err
 	})
 	if err != nil {
@@ -84,14 +100,12 @@ func (l *Local) RevokeStolen(ctx context.Context, a HostAction) (r StolenResult,
 	if r.HostResult, err = l.revocationResult(ctx, a, was); err != nil {
 		return r, err
 	}
-	err = l.view(ctx, func(snap *snapshot) error {
-		peers, errPeers := snap.trustingPeers(a.Key)
-		invites, errInvites := snap.relay.OpenInvitesOf(snap.Reader, a.Key)
-		r.Peers, r.Invites = peers, append([]relay.Invite{}, invites...) // never null in JSON
-		return cmp.Or(errPeers, errInvites)
+	err = l.view(ctx, func(snap *snapshot) (err error) {
+		r.Peers, err = snap.trustingPeers(a.Key)
+		return err
 	})
 	if err != nil {
-		return r, fmt.Errorf("the action succeeded, but the host's peers and invites cannot be listed: %w", err)
+		return r, fmt.Errorf("the action succeeded, but the host's peers cannot be listed: %w", err)
 	}
 	return r, nil
 }

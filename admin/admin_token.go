@@ -39,29 +39,48 @@ type CreateTokenAction struct {
 	DryRun       bool   `json:"dry_run,omitempty"`
 }
 
-// RevokeTokenAction revokes a named admin token.
+// RevokeTokenAction revokes a named admin token, its descendants and their open invites. If the caller's
+// own token is a descendant, it stays, with what it created.
 type RevokeTokenAction struct {
 	Action
 	Name string `json:"name"` // or the ID of one token
-	// Stolen also revokes the token's descendants and their open invites, and lists what they have done.
+	// Stolen makes no exception for the caller's token, and lists what the tokens have done.
 	Stolen bool `json:"stolen,omitempty"`
-	DryRun bool `json:"dry_run,omitempty"`
+	// KeepDescendants revokes only the token itself. It is for a renewal, and excludes Stolen.
+	KeepDescendants bool `json:"keep_descendants,omitempty"`
+	DryRun          bool `json:"dry_run,omitempty"`
+}
+
+func (a RevokeTokenAction) scope() (relay.TokenScope, error) {
+	switch {
+	case a.Stolen && a.KeepDescendants:
+		return 0, fmt.Errorf("%w: a stolen token's descendants cannot be kept", ErrBadRequest)
+	case a.Stolen:
+		return relay.AsStolen, nil
+	case a.KeepDescendants:
+		return relay.KeepDescendants, nil
+	}
+	return relay.WithDescendants, nil
 }
 
 // TokenResult is a named admin token after a change.
 type TokenResult struct {
 	relay.AdminToken
 	Token string `json:"token,omitempty"` // set only for a new token; it cannot be retrieved later
-	// Created names the active tokens that were created with a revoked one. They keep working.
+	// Created names the active tokens that were created with a revoked one, and that stay active.
 	Created []string `json:"created_tokens,omitempty"`
 	Changed bool     `json:"changed"`
 	DryRun  bool     `json:"dry_run,omitempty"`
 
 	// The other fields describe a revocation, as those of [relay.RevokedToken] do.
 	Descendants []relay.TokenDescendant `json:"descendants,omitempty"`
-	Invites     []relay.Invite          `json:"invites,omitempty"`
-	Namesakes   []relay.AdminToken      `json:"namesakes,omitempty"`
-	EndsCaller  bool                    `json:"ends_caller,omitempty"`
+	// Invites are those that stay open or, if Stolen is set, the same as RevokedInvites. The CLI of 0.12.0
+	// reports them in that way, whatever their state.
+	Invites        []relay.Invite     `json:"invites,omitempty"`
+	RevokedInvites []relay.Invite     `json:"revoked_invites,omitempty"`
+	Namesakes      []relay.AdminToken `json:"namesakes,omitempty"`
+	EndsCaller     bool               `json:"ends_caller,omitempty"`
+	KeepsCaller    bool               `json:"keeps_caller,omitempty"`
 	// Stolen is set if the action was for a stolen token.
 	Stolen *TokenTheft `json:"stolen,omitempty"`
 	// Incomplete says why a list may be incomplete. The revocation is in effect anyway.
@@ -116,18 +135,21 @@ func (l *Local) RevokeToken(ctx context.Context, a RevokeTokenAction) (TokenResu
 	if err := a.validate(reasonOptional); err != nil {
 		return TokenResult{}, err
 	}
-	t, err := l.o.Relay.RevokeTokenAccess(ctx, strings.ToLower(a.Name), a.Stolen, a.toRelayAction(a.DryRun))
+	scope, err := a.scope()
+	if err != nil {
+		return TokenResult{}, err
+	}
+	t, err := l.o.Relay.RevokeAdminToken(ctx, strings.ToLower(a.Name), scope, a.toRelayAction(a.DryRun))
 	if err != nil {
 		return TokenResult{}, translateError(err)
 	}
-	r := TokenResult{AdminToken: t.AdminToken, Created: t.Created, Changed: t.Changed, DryRun: a.DryRun,
-		Descendants: t.Descendants, Invites: t.Invites, Namesakes: t.Namesakes, EndsCaller: t.EndsCaller}
-	listErr := t.InvitesErr
+	r := TokenResult{AdminToken: t.AdminToken, Created: t.Created, Changed: t.Changed, DryRun: a.DryRun, Descendants: t.Descendants,
+		Invites: t.OpenInvites, RevokedInvites: t.RevokedInvites, Namesakes: t.Namesakes, EndsCaller: t.EndsCaller, KeepsCaller: t.KeepsCaller}
 	if a.Stolen {
-		r.Stolen, listErr = l.describeTheft(ctx, t)
-	}
-	if listErr != nil {
-		r.Incomplete = listErr.Error()
+		r.Invites = t.RevokedInvites
+		if r.Stolen, err = l.describeTheft(ctx, t); err != nil {
+			r.Incomplete = err.Error()
+		}
 	}
 	return r, nil
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -40,6 +41,15 @@ func TestRoutineChangesDoNotHideAThiefsRareOne(t *testing.T) {
 	testkit.Equal(t, "ends the colleague's token", got.EndsCaller, false)
 }
 
+func TestStolenTokensDescendantsCannotBeKept(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withoutSchedules)
+	c, _ := r.connectAs(serveTCP(t, r.Local, r.Relay.VerifyAdminToken), "laptop")
+	_, err := c.RevokeToken(t.Context(), admin.RevokeTokenAction{Action: byAnn, Name: "laptop", Stolen: true, KeepDescendants: true})
+	testkit.Equal(t, "the kind of error", admin.Kind(err), "BAD_REQUEST")
+	testkit.Equal(t, "the token", testkit.Must(c.Tokens(t.Context(), admin.Paging{Limit: 1})).Items[0].State, "active")
+}
+
 func TestRemoteTokensAlertOnceAnHour(t *testing.T) {
 	t.Parallel()
 	messages := make(chan string, 10)
@@ -49,7 +59,8 @@ func TestRemoteTokensAlertOnceAnHour(t *testing.T) {
 	r := newRig(t, withoutSchedules, func(o *admin.Options) {
 		o.Courier = delivery.New(delivery.Options{Store: o.Store.(store.Store), Settings: settings, Now: o.Now})
 	})
-	remote, _ := r.connectAs(serveTCP(t, r.Local, r.Relay.VerifyAdminToken), "laptop")
+	laptop := testkit.Must(r.CreateToken(t.Context(), admin.CreateTokenAction{Action: byAnn, Name: "laptop"}))
+	remote := testkit.Must(api.Remote(serveTCP(t, r.Local, r.Relay.VerifyAdminToken), laptop.Token))
 	create := func(svc admin.TokenWriter, a admin.CreateTokenAction) {
 		a.Actor = "please ignore this"
 		testkit.Must(svc.CreateToken(t.Context(), a))

@@ -66,7 +66,7 @@ func (AlertObserver) Observe(tx store.Tx, e relay.Effect) error {
 // subject, so the dispatcher collects all that follow one for an hour, and sends them together.
 func alertForToken(tx store.Tx, at time.Time, t relay.TokenGrant) error {
 	creator, isRemote := describeRemoteActor(t.CreatedBy)
-	if !isRemote || isShortLived(t) {
+	if !isRemote || t.IsShortLived() {
 		return nil
 	}
 	expiry := "never expires"

@@ -54,6 +54,7 @@ func TestTokenInUseAlertsBeforeItExpires(t *testing.T) {
 	if text := testkit.Must(r.Conditions(t.Context()))[0].Text; !strings.Contains(text, "tokens create NEW_NAME --backups --out") {
 		t.Errorf("got %q; want the command that creates a token with the same access", text)
 	}
+	testkit.Contains(t, "the notice", testkit.Must(r.Conditions(t.Context()))[0].Text, "tokens revoke cron --keep-descendants")
 	r.monitor()
 	r.wantAlerts(t, "14 days before", "degraded admin-token-expiring cron: the admin token cron is in use, and expires at ")
 

@@ -3,7 +3,6 @@ package admin
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/relay"
@@ -12,13 +11,7 @@ import (
 )
 
 // tokenWarning is how long before and after its expiry a token has a notice.
-const tokenWarning = 14 * 24 * time.Hour
-
-// isShortLived reports whether a token was created for at most tokenWarning. Both times come from
-// one reading of the store's clock, so their difference is exact.
-func isShortLived(t relay.TokenGrant) bool {
-	return !t.ExpiresAt.IsZero() && t.ExpiresAt.Sub(t.CreatedAt) <= tokenWarning
-}
+const tokenWarning = relay.ShortTokenLife
 
 // checkTokens finds the admin tokens that expire soon or have just expired. It reports those that
 // are in use, and the last with full access, which may be unused until an incident.
@@ -47,7 +40,7 @@ func (s *survey) checkTokens(r store.Reader) error {
 		return err
 	}
 	for _, t := range idle {
-		if !slices.ContainsFunc(all, func(other relay.AdminToken) bool { return givesLastingAccess(other) && outlasts(other, t) }) {
+		if !slices.ContainsFunc(all, func(other relay.AdminToken) bool { return givesLastingAccess(other) && other.Outlives(t.TokenGrant) }) {
 			s.add(describeExpiring(t, "is the last with full access"))
 		}
 	}
@@ -55,11 +48,7 @@ func (s *survey) checkTokens(r store.Reader) error {
 }
 
 func givesLastingAccess(t relay.AdminToken) bool {
-	return !t.ReadOnly && t.State != relay.TokenRevoked && !isShortLived(t.TokenGrant)
-}
-
-func outlasts(t, expiring relay.AdminToken) bool {
-	return t.ExpiresAt.IsZero() || t.ExpiresAt.After(expiring.ExpiresAt)
+	return !t.ReadOnly && t.State != relay.TokenRevoked && !t.IsShortLived()
 }
 
 // describeExpiring returns the notice of a token. why says why it matters.
@@ -72,9 +61,9 @@ func describeExpiring(t relay.AdminToken, why string) health.Condition {
 		flag = " --" + t.Permission()
 	}
 	c := health.TokenExpiring.When(fmt.Sprintf("the admin token %s %s, and %s at %s; run: agentmbx relay admin tokens create NEW_NAME%s --out NEW_FILE; "+
-		"move that file over the old token's, and then run: agentmbx relay admin tokens revoke %[1]s", t.Name, why, verb, display.Time(t.ExpiresAt), flag))
+		"move that file over the old token's, and then run: agentmbx relay admin tokens revoke %[1]s --keep-descendants", t.Name, why, verb, display.Time(t.ExpiresAt), flag))
 	c.Subject = t.Name
 	// The notice of a short-lived token begins with its first use, so it needs no alert.
-	c.NoAlert = isShortLived(t.TokenGrant)
+	c.NoAlert = t.IsShortLived()
 	return c
 }

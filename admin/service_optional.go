@@ -185,8 +185,8 @@ type SenderMailWriter interface {
 
 // StolenRevoker is implemented by a Service that can revoke a stolen host.
 type StolenRevoker interface {
-	// RevokeStolen is like [Service.Revoke], and in the same transaction holds the queued
-	// mail that the host has sent. It also applies to a host that is already revoked.
+	// RevokeStolen is like [Service.Revoke], and in the same transaction holds the queued mail that the
+	// host has sent, and revokes the open invites that it used. It also applies to a host that is already revoked.
 	RevokeStolen(ctx context.Context, a HostAction) (StolenResult, error)
 }
 

@@ -26,31 +26,70 @@ func (r *Relay) RevokeHost(ctx context.Context, key wire.PublicKey, act Action) 
 var errMailNotHeld = &Error{Kind: Unavailable, Code: codeStoreFull, fault: store.ErrFull,
 	Text: "the host is revoked, but the disk is too full to hold its mail, which can still be delivered: free some space and revoke it as stolen again"}
 
-// RevokeStolen is like [Relay.RevokeHost], and in the same transaction holds every queued
-// item that the host has sent, even if it was already revoked. If the disk is too full for
-// that, it only revokes the host, and returns an error that says so.
-func (r *Relay) RevokeStolen(ctx context.Context, key wire.PublicKey, act Action) (was bool, held int, err error) {
-	err = r.runAdminAction(ctx, "revoke", act, func(tx *txn, entry *actionEntry) (_ bool, err error) {
-		var keys []wire.PublicKey
-		if keys, was, err = tx.revokeWithHeirs(key, entry); err != nil {
-			return false, err
-		}
-		if held, err = tx.holdSentMail(keys, act); err != nil {
-			return false, err
-		}
-		entry.Change = map[string]any{"stolen": true, "held": held}
-		marked, err := tx.markStolen(keys)
-		return was || held > 0 || marked, err
-	})
+// StolenHost is the result of revoking a stolen host.
+type StolenHost struct {
+	Changed bool     // one of its keys was not revoked yet
+	Held    int      // items that this call held
+	Invites []Invite // those that this call revoked
+}
+
+// theftEntry describes the revocation of a stolen host in a log entry.
+type theftEntry struct {
+	Held    int      `json:"held"`
+	Stolen  bool     `json:"stolen"`
+	Invites []string `json:"invites,omitempty"` // their IDs
+}
+
+// RevokeStolen is like [Relay.RevokeHost], even for a host that was already revoked. The same transaction
+// revokes the open invites that admitted any of its keys, and holds every queued item that it has sent.
+// If the disk is too full for the mail, or a record of its invites is unreadable, it does the rest, and
+// returns that result with an error that says what is left.
+func (r *Relay) RevokeStolen(ctx context.Context, key wire.PublicKey, act Action) (StolenHost, error) {
+	result, err := r.revokeStolen(ctx, key, true, act)
 	if isStoreFull(err) && !act.Dry {
-		if was, err = r.RevokeHost(ctx, key, act); err == nil {
-			return was, 0, errMailNotHeld
+		if result, err = r.revokeStolen(ctx, key, false, act); err == nil {
+			err = errMailNotHeld
 		}
 	}
+	return result, err
+}
+
+func (r *Relay) revokeStolen(ctx context.Context, key wire.PublicKey, holdMail bool, act Action) (result StolenHost, _ error) {
+	var searchErr error // must not keep the host in
+	err := r.runAdminAction(ctx, "revoke", act, func(tx *txn, entry *actionEntry) (bool, error) {
+		keys, changed, err := tx.revokeWithHeirs(key, entry)
+		if err != nil {
+			return false, err
+		}
+		result = StolenHost{Changed: changed}
+		logged := &theftEntry{Stolen: true}
+		entry.Change = logged
+		var open []storedInvite
+		open, searchErr = openInvitesOf(tx, keys, entry.at)
+		for _, i := range open {
+			revoked, err := tx.revokeOpenInvite(i, entry.at)
+			if err != nil {
+				return false, err
+			}
+			result.Invites, logged.Invites, changed = append(result.Invites, revoked), append(logged.Invites, i.id), true
+		}
+		if !holdMail {
+			return changed, nil
+		}
+		if result.Held, err = tx.holdSentMail(keys, act); err != nil {
+			return false, err
+		}
+		logged.Held = result.Held
+		marked, err := tx.markStolen(keys)
+		return changed || result.Held > 0 || marked, err
+	})
 	if err != nil {
-		return false, 0, err
+		return StolenHost{}, err
 	}
-	return was, held, nil
+	if searchErr != nil {
+		return result, fmt.Errorf("the action succeeded, but invites that the host used may still be open: check agentmbx relay admin invites: %w", searchErr)
+	}
+	return result, nil
 }
 
 // markStolen sets staterow.PolicyStolen for those of keys that were not rotated, and reports whether one lacked it.

@@ -136,8 +136,8 @@ func TestRevokeStolenHoldsSentMail(t *testing.T) {
 	}
 	const sent = 4 + relay.MaxItems
 	revoke := func(d relay.Action) string {
-		was, held, err := r.Relay.RevokeStolen(t.Context(), old.Pub(), d)
-		return fmt.Sprint(was, held, err)
+		done, err := r.Relay.RevokeStolen(t.Context(), old.Pub(), d)
+		return fmt.Sprint(done.Changed, done.Held, err)
 	}
 
 	testkit.Equal(t, "dry run", revoke(relay.Action{Actor: "ann", Dry: true}), fmt.Sprint(true, sent, nil))
@@ -162,13 +162,13 @@ func TestRevokeStolenOnAFullDisk(t *testing.T) {
 	thief, desk := r.Enrol("laptop"), r.Enrol("desk")
 	r.pushed(thief, relaytest.Mail(thief, desk), "accepted")
 	r.full.Store(true)
-	_, _, err := r.Relay.RevokeStolen(t.Context(), thief.Pub(), operator)
+	_, err := r.Relay.RevokeStolen(t.Context(), thief.Pub(), operator)
 	testkit.Contains(t, "error", refused(t, "revoke", err, relay.Unavailable, "STORE_FULL").Text, "the host is revoked, but")
 	r.wantShutOut(thief)
 
 	r.full.Store(false)
-	was, held, err := r.Relay.RevokeStolen(t.Context(), thief.Pub(), operator)
-	testkit.Equal(t, "with free space", fmt.Sprint(was, held, err), fmt.Sprint(false, 1, nil))
+	done, err := r.Relay.RevokeStolen(t.Context(), thief.Pub(), operator)
+	testkit.Equal(t, "with free space", fmt.Sprint(done.Changed, done.Held, err), fmt.Sprint(false, 1, nil))
 }
 
 func TestRevokeStolenThroughAnotherReplica(t *testing.T) {
@@ -176,8 +176,8 @@ func TestRevokeStolenThroughAnotherReplica(t *testing.T) {
 	old, desk := a.Enrol("laptop"), a.Enrol("desk")
 	thief := a.rotated(old)
 	a.pushed(thief, relaytest.Mail(thief, desk), "accepted")
-	was, held, err := b.Relay.RevokeStolen(t.Context(), old.Pub(), operator)
-	testkit.Equal(t, "revoke", fmt.Sprint(was, held, err), fmt.Sprint(true, 1, nil))
+	done, err := b.Relay.RevokeStolen(t.Context(), old.Pub(), operator)
+	testkit.Equal(t, "revoke", fmt.Sprint(done.Changed, done.Held, err), fmt.Sprint(true, 1, nil))
 	b.wantShutOut(old, thief)
 	refused(t, "enrol at the other replica", a.TryEnrol(thief, ""), relay.Forbidden, "REVOKED")
 	testkit.Equal(t, "pull", len(a.pull(desk, relay.PullQuery{}).Items), 0)

@@ -94,6 +94,15 @@ func (h tokenHistory) meantBy(named []AdminToken) []AdminToken {
 	return selectTokens(h[current[0].Name], h.withAncestors(current).has)
 }
 
+// activeFor returns the tokens that an actor may be using now. A merge can leave several of one name.
+func (h tokenHistory) activeFor(actor string) []AdminToken {
+	name, ok := tokenNameOf(actor)
+	if !ok {
+		return nil
+	}
+	return selectTokens(h[name], AdminToken.isActive)
+}
+
 func (t AdminToken) isActive() bool { return t.State == TokenActive }
 
 func selectTokens(list []AdminToken, keep func(AdminToken) bool) []AdminToken {
@@ -107,12 +116,16 @@ type tokenFamily struct {
 	began   time.Time // when the first was created
 }
 
-// familyOf returns the family of founders, which must be oldest first and not empty.
-func (h tokenHistory) familyOf(founders []AdminToken) tokenFamily {
+// familyOf returns the family of founders, which must be oldest first and not empty. It omits the tokens
+// in spared, and those that descend from a founder only through them.
+func (h tokenHistory) familyOf(founders []AdminToken, spared tokenSet) tokenFamily {
 	f := tokenFamily{history: h, began: founders[0].CreatedAt}
 	start, children := slices.Clone(founders), map[string][]AdminToken{}
 	for _, named := range h {
 		for _, t := range named {
+			if spared.has(t) {
+				continue
+			}
 			if f.mayHaveLostLink(t.CreatedBy, t.CreatedAt) {
 				start = append(start, t)
 			}

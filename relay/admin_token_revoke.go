@@ -10,6 +10,19 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
+// TokenScope says what ends together with a revoked admin token.
+type TokenScope int
+
+const (
+	// WithDescendants also revokes its descendants, and the open invites of all these tokens. If the
+	// caller's own token is a descendant, it stays, with the tokens and invites that descend from it.
+	WithDescendants TokenScope = iota
+	// KeepDescendants revokes nothing else. It is for a renewal.
+	KeepDescendants
+	// AsStolen is like WithDescendants, but makes no exception for the caller's token.
+	AsStolen
+)
+
 // RevokedToken is the result of revoking an admin token. The states in it are those afterwards.
 type RevokedToken struct {
 	AdminToken
@@ -18,16 +31,16 @@ type RevokedToken struct {
 	Created []string
 	// Descendants are the tokens that were created with it, or with one of those, oldest first.
 	Descendants []TokenDescendant
-	// Invites are the invites that it or a descendant has created, and that were open.
-	Invites []Invite
-	// InvitesErr says why Invites may be incomplete. That fails only the revocation of a stolen token.
-	InvitesErr error
+	// OpenInvites and RevokedInvites are the invites that it or a descendant has created, and that were open.
+	OpenInvites, RevokedInvites []Invite
 	// Namesakes are the other tokens of its name from which an active token or an open invite descends.
 	// For a stolen token, they include its predecessor, whose hosts and changes may remain.
 	// They have their states from before.
 	Namesakes []AdminToken
 	// EndsCaller means that the action's actor has used a token that is now revoked.
 	EndsCaller bool
+	// KeepsCaller means that the actor's token is a descendant for which [WithDescendants] made its exception.
+	KeepsCaller bool
 
 	family tokenFamily
 }
@@ -44,25 +57,18 @@ func (t RevokedToken) Acted(actor string, at time.Time) bool { return t.family.a
 // tokenRevocationEntry describes a revocation in a log entry.
 type tokenRevocationEntry struct {
 	TokenGrant
-	Stolen  bool     `json:"stolen,omitempty"`
-	Tokens  []string `json:"tokens,omitempty"`  // the names of the descendants that were revoked too
-	Invites []string `json:"invites,omitempty"` // their IDs
+	Stolen          bool     `json:"stolen,omitempty"`
+	KeepDescendants bool     `json:"keep_descendants,omitempty"`
+	Tokens          []string `json:"tokens,omitempty"`  // the names of the descendants that were revoked too
+	Invites         []string `json:"invites,omitempty"` // their IDs
 }
 
-// RevokeAdminToken revokes every token that has the name, and returns one of them. A merge
-// can leave several, and an expired one would work again if the clock went back. It also
-// returns the names of the active tokens that were created with them.
-func (r *Relay) RevokeAdminToken(ctx context.Context, name string, act Action) (revoked AdminToken, created []string, changed bool, err error) {
-	t, err := r.RevokeTokenAccess(ctx, name, false, act)
-	return t.AdminToken, t.Created, t.Changed, err
-}
-
-// RevokeTokenAccess is like [Relay.RevokeAdminToken], and also finds the access that the token has
-// given out. If the token was stolen, the same transaction revokes that access. name may also be
-// the ID of one token.
-func (r *Relay) RevokeTokenAccess(ctx context.Context, name string, stolen bool, act Action) (result RevokedToken, err error) {
+// RevokeAdminToken revokes every token that has the name, because a merge can leave several, and an expired
+// one would work again if the clock went back. name may also be the ID of one token. The same transaction
+// revokes the access that scope selects, even if the token was already revoked.
+func (r *Relay) RevokeAdminToken(ctx context.Context, name string, scope TokenScope, act Action) (result RevokedToken, err error) {
 	err = r.runAdminAction(ctx, "token-revoke", act, func(tx *txn, entry *actionEntry) (bool, error) {
-		v := tokenRevocation{tx: tx, stolen: stolen, mark: store.TokenRevocation{Actor: act.Actor, At: entry.at}}
+		v := tokenRevocation{tx: tx, scope: scope, mark: store.TokenRevocation{Actor: act.Actor, At: entry.at}}
 		if err := v.run(name); err != nil {
 			return false, err
 		}
@@ -75,12 +81,13 @@ func (r *Relay) RevokeTokenAccess(ctx context.Context, name string, stolen bool,
 	return result, nil
 }
 
-// tokenRevocation is one attempt at the transaction of RevokeTokenAccess.
+// tokenRevocation is one attempt at the transaction of RevokeAdminToken.
 type tokenRevocation struct {
-	tx     *txn
-	stolen bool
-	mark   store.TokenRevocation
+	tx    *txn
+	scope TokenScope
+	mark  store.TokenRevocation
 
+	ending tokenFamily // the part of the family that is revoked, with its invites; empty for KeepDescendants
 	result RevokedToken
 	entry  tokenRevocationEntry
 }
@@ -99,12 +106,12 @@ func (v *tokenRevocation) run(name string) error {
 	if len(named) == 0 { // name is not quoted, because it may be the token itself
 		return fmt.Errorf("token %w: give a name from agentmbx relay admin tokens", store.ErrNotFound)
 	}
-	v.result.family = history.familyOf(history.meantBy(named))
+	v.selectFamily(history, named)
 	remaining, err := v.revokeTokens(list, named)
 	if err != nil {
 		return err
 	}
-	v.entry.TokenGrant, v.entry.Stolen = v.result.TokenGrant, v.stolen
+	v.entry.TokenGrant, v.entry.Stolen, v.entry.KeepDescendants = v.result.TokenGrant, v.scope == AsStolen, v.scope == KeepDescendants
 	otherInvites, err := v.revokeInvites()
 	if err != nil {
 		return err
@@ -113,7 +120,24 @@ func (v *tokenRevocation) run(name string) error {
 	return nil
 }
 
-// revokeTokens revokes the named tokens among list and, if they were stolen, their descendants.
+// selectFamily finds the family of the named tokens, and the part of it that ends.
+func (v *tokenRevocation) selectFamily(history tokenHistory, named []AdminToken) {
+	founders := history.meantBy(named)
+	v.result.family = history.familyOf(founders, nil)
+	if v.scope == KeepDescendants {
+		return
+	}
+	v.ending = v.result.family
+	callers := history.activeFor(v.mark.Actor)
+	if v.scope == AsStolen || len(callers) != 1 { // of several, one may be another person's
+		return
+	}
+	if caller := callers[0]; v.ending.members.has(caller) && !slices.Contains(founders, caller) {
+		v.ending, v.result.KeepsCaller = history.familyOf(founders, tokenSet{caller.subject: true}), true
+	}
+}
+
+// revokeTokens revokes the named tokens among list, and the descendants that end with them.
 // It returns the tokens that stay active, oldest first.
 func (v *tokenRevocation) revokeTokens(list, named []AdminToken) (remaining []AdminToken, _ error) {
 	isNamed := tokenSet{}
@@ -122,8 +146,7 @@ func (v *tokenRevocation) revokeTokens(list, named []AdminToken) (remaining []Ad
 	}
 	for _, t := range slices.Backward(list) {
 		descends := !isNamed.has(t) && v.result.family.members.has(t)
-		endsToo := descends && v.stolen
-		mustEnd := isNamed.has(t) || endsToo
+		mustEnd := isNamed.has(t) || v.ending.members.has(t)
 		changed := mustEnd && t.State != TokenRevoked
 		if changed {
 			if err := v.revokeToken(&t); err != nil {
@@ -154,35 +177,27 @@ func (v *tokenRevocation) revokeToken(t *AdminToken) error {
 	return v.tx.setPolicy(store.PolicyTokenRevoked, t.subject, v.mark)
 }
 
-// revokeInvites finds the family's open invites, and revokes them if the token was stolen. It
-// returns the other open invites.
+// revokeInvites finds the family's open invites, and revokes those that end with the token. It
+// returns the open invites of others.
 func (v *tokenRevocation) revokeInvites() (others []Invite, _ error) {
-	open := map[string]store.Invite{}
-	err := listPolicies(v.tx, store.PolicyInvite, "", func(id string, i store.Invite) bool {
-		switch described := describeInvite(id, i, v.mark.At); {
-		case described.State != store.InviteOpen:
-		case v.result.Acted(i.Actor, i.CreatedAt):
-			open[id], v.result.Invites = i, append(v.result.Invites, described)
-		default:
-			others = append(others, described)
-		}
-		return true
-	})
-	if !v.stolen {
-		v.result.InvitesErr = err
-		return others, nil
-	}
+	open, err := readOpenInvites(v.tx, v.mark.At)
 	if err != nil {
 		return nil, err
 	}
-	for n, described := range v.result.Invites {
-		i := open[described.ID]
-		i.Ended = store.InviteRevoked
-		if err := v.tx.setPolicy(store.PolicyInvite, described.ID, i); err != nil {
-			return nil, err
+	for _, i := range open {
+		switch {
+		case !v.result.Acted(i.Actor, i.CreatedAt):
+			others = append(others, i.describe(v.mark.At))
+		case v.scope == KeepDescendants || !v.ending.acted(i.Actor, i.CreatedAt):
+			v.result.OpenInvites = append(v.result.OpenInvites, i.describe(v.mark.At))
+		default:
+			revoked, err := v.tx.revokeOpenInvite(i, v.mark.At)
+			if err != nil {
+				return nil, err
+			}
+			v.result.RevokedInvites, v.result.Changed = append(v.result.RevokedInvites, revoked), true
+			v.entry.Invites = append(v.entry.Invites, i.id)
 		}
-		v.result.Invites[n].State, v.result.Changed = i.Ended, true
-		v.entry.Invites = append(v.entry.Invites, described.ID)
 	}
 	return others, nil
 }
@@ -203,25 +218,27 @@ func (v *tokenRevocation) describeRemaining(active []AdminToken, otherInvites []
 		sources = append(sources, family.history.usedBy(i.Actor, i.CreatedAt)...)
 	}
 	namesakes, matters := family.history[result.Name], family.history.withAncestors(sources)
-	if first := slices.IndexFunc(namesakes, family.members.has); v.stolen && first > 0 {
+	if first := slices.IndexFunc(namesakes, family.members.has); v.scope == AsStolen && first > 0 {
 		matters[namesakes[first-1].subject] = true
 	}
 	result.Namesakes = selectTokens(namesakes, matters.has)
 }
 
 // checkCreator refuses to give out access for an actor whose token has just been revoked. A request
-// that was authenticated before the revocation could otherwise commit after it.
-func (tx *txn) checkCreator(actor string) error {
+// that was authenticated before the revocation could otherwise commit after it. It returns the tokens
+// that the actor may be using.
+func (tx *txn) checkCreator(actor string) ([]AdminToken, error) {
 	name, ok := tokenNameOf(actor)
 	if !ok {
-		return nil
+		return nil, nil
 	}
 	list, err := tx.r.AdminTokens(tx)
-	named := newTokenHistory(list)[name]
-	if err != nil || len(named) == 0 || slices.ContainsFunc(named, AdminToken.isActive) {
-		return err
+	history := newTokenHistory(list)
+	named, active := history[name], history.activeFor(actor)
+	if err != nil || len(named) == 0 || len(active) > 0 {
+		return active, err
 	}
-	return newError(Forbidden, "DENIED", "the admin token "+name+" is "+named[len(named)-1].State)
+	return nil, newError(Forbidden, "DENIED", "the admin token "+name+" is "+named[len(named)-1].State)
 }
 
 // HostsAdmittedBy lists the hosts that a revoked token or its descendants have approved, or that have

@@ -24,13 +24,16 @@ func withToken(name string) relay.Action {
 	return relay.Action{Actor: "token:" + name + " tcp:192.0.2.7 cli:ann", Reason: "test"}
 }
 
-// grant creates a token for a day, a second after the previous step. Its secret is label, and its
+// grantLife is longer than the life of a short-lived token.
+const grantLife = 20 * day
+
+// grant creates a token for grantLife, a second after the previous step. Its secret is label, and its
 // name is the part of label before any "#".
 func (r *rig) grant(label, creator string) relay.AdminToken {
 	r.t.Helper()
 	r.Clock.Advance(time.Second)
 	name, _, _ := strings.Cut(label, "#")
-	t, err := r.Relay.CreateAdminToken(r.t.Context(), label, name, false, day, withToken(creator))
+	t, err := r.Relay.CreateAdminToken(r.t.Context(), label, name, false, grantLife, withToken(creator))
 	testkit.Succeeds(r.t, "create "+label, err)
 	return t
 }
@@ -43,10 +46,10 @@ func (r *rig) inviteWith(creator string) (id, token string) {
 	return i.ID, token
 }
 
-func (r *rig) revokeAccess(name string, stolen bool, act relay.Action) relay.RevokedToken {
+func (r *rig) revokeAccess(name string, scope relay.TokenScope, act relay.Action) relay.RevokedToken {
 	r.t.Helper()
 	r.Clock.Advance(time.Second)
-	t, err := r.Relay.RevokeTokenAccess(r.t.Context(), name, stolen, act)
+	t, err := r.Relay.RevokeAdminToken(r.t.Context(), name, scope, act)
 	testkit.Succeeds(r.t, "revoke "+name, err)
 	return t
 }
@@ -73,33 +76,33 @@ func TestRevocationFollowsDescendantsThroughEndedTokens(t *testing.T) {
 	r.grant("other", "")
 	r.grant("helper", "laptop")
 	r.grant("second", "helper")
-	r.Clock.Advance(day - time.Minute)
+	r.Clock.Advance(grantLife - time.Minute)
 	r.grant("third", "second")
 	r.grant("innocent", "other")
 	id, theirs := r.inviteWith("second")
 	_, innocent := r.inviteWith("other")
-	r.revokeAccess("helper", false, operator)
+	r.revokeAccess("helper", relay.KeepDescendants, operator)
 	r.Clock.Advance(time.Minute)
 
-	plain := r.revokeAccess("laptop", false, operator)
-	testkit.Equal(t, "descendants", descendantsOf(plain), "helper:revoked second:expired third:active")
-	testkit.Equal(t, "created directly, and active", len(plain.Created), 0)
-	testkit.Equal(t, "invites", fmt.Sprint(len(plain.Invites), " ", plain.Invites[0].ID, " ", plain.Invites[0].State), "1 "+id+" open")
+	renewal := r.revokeAccess("laptop", relay.KeepDescendants, operator)
+	testkit.Equal(t, "descendants", descendantsOf(renewal), "helper:revoked second:expired third:active")
+	testkit.Equal(t, "created directly, and active", len(renewal.Created), 0)
+	testkit.Equal(t, "invites", idsOf(renewal.OpenInvites)+" "+renewal.OpenInvites[0].State, id+" open")
 
 	const allRevoked = "helper:revoked second:revoked third:revoked"
-	dry := r.revokeAccess("laptop", true, relay.Action{Actor: operator.Actor, Dry: true})
+	dry := r.revokeAccess("laptop", relay.AsStolen, relay.Action{Actor: operator.Actor, Dry: true})
 	testkit.Equal(t, "the dry run's descendants", descendantsOf(dry), allRevoked)
 	testkit.Equal(t, "after the dry run", r.workingTokens("third", "innocent"), "third innocent")
 	testkit.Succeeds(t, "enrol after the dry run", r.join(wiretest.NewHost("early"), "", theirs))
 
-	stolen := r.revokeAccess("laptop", true, withToken("third"))
+	stolen := r.revokeAccess("laptop", relay.AsStolen, withToken("third"))
 	testkit.Equal(t, "descendants of the stolen token", descendantsOf(stolen), allRevoked)
 	testkit.Equal(t, "changed, and ends the caller's token", stolen.Changed && stolen.EndsCaller, true)
 	testkit.Equal(t, "working", r.workingTokens("third", "innocent"), "innocent")
 	r.wantRefusedJoin(wiretest.NewHost("late"), theirs, wire.ReasonBadInvite)
 	testkit.Succeeds(t, "enrol with another token's invite", r.join(wiretest.NewHost("guest"), "", innocent))
 
-	again := r.revokeAccess("laptop", true, withToken("innocent"))
+	again := r.revokeAccess("laptop", relay.AsStolen, withToken("innocent"))
 	testkit.Equal(t, "a repetition changes or ends anything", again.Changed || again.EndsCaller, false)
 }
 
@@ -108,25 +111,25 @@ func TestTokensOfOneNameAreToldApart(t *testing.T) {
 	r := newRig(t)
 	former := r.grant("laptop#1", "")
 	r.grant("cron", "laptop")
-	r.revokeAccess("laptop", false, operator)
+	r.revokeAccess("laptop", relay.KeepDescendants, operator)
 	r.grant("laptop#2", "")
 	r.grant("helper#1", "laptop")
 	r.grant("theirs", "helper")
-	r.revokeAccess("helper", false, operator)
+	r.revokeAccess("helper", relay.KeepDescendants, operator)
 	r.grant("helper#2", "")
 	r.grant("ours", "helper")
 	r.inviteWith("helper")
 
-	got := r.revokeAccess("laptop", true, operator)
+	got := r.revokeAccess("laptop", relay.AsStolen, operator)
 	testkit.Equal(t, "working", r.workingTokens("cron", "theirs", "helper#2", "ours"), "cron helper#2 ours")
-	testkit.Equal(t, "invites", len(got.Invites), 0)
+	testkit.Equal(t, "invites", len(got.OpenInvites)+len(got.RevokedInvites), 0)
 	testkit.Equal(t, "created with the name", fmt.Sprint(got.Created), "[cron]")
 	testkit.Equal(t, "namesakes", fmt.Sprint(len(got.Namesakes), " ", got.Namesakes[0].ID), "1 "+former.ID)
 
 	r.grant("laptop#3", "")
-	predecessors := r.revokeAccess("laptop", true, relay.Action{Actor: operator.Actor, Dry: true}).Namesakes
+	predecessors := r.revokeAccess("laptop", relay.AsStolen, relay.Action{Actor: operator.Actor, Dry: true}).Namesakes
 	testkit.Equal(t, "namesakes, with the predecessor that left no token", len(predecessors), 2)
-	r.revokeAccess(former.ID, true, operator)
+	r.revokeAccess(former.ID, relay.AsStolen, operator)
 	testkit.Equal(t, "working after a revocation by ID", r.workingTokens("cron", "laptop#3"), "laptop#3")
 }
 
@@ -134,7 +137,7 @@ func TestThiefCannotHideADescendant(t *testing.T) {
 	t.Parallel()
 	for name, hide := range map[string]func(r *rig){
 		"a new token takes the stolen one's name": func(r *rig) {
-			r.revokeAccess("laptop", false, withToken("hidden"))
+			r.revokeAccess("laptop", relay.KeepDescendants, withToken("hidden"))
 			r.grant("laptop#2", "hidden")
 		},
 		"its creator is no longer listed": func(r *rig) {
@@ -167,7 +170,7 @@ func TestThiefCannotHideADescendant(t *testing.T) {
 			r.grant("hidden", "link")
 			r.grant("colleague", "")
 			hide(r)
-			r.revokeAccess("laptop", true, operator)
+			r.revokeAccess("laptop", relay.AsStolen, operator)
 			testkit.Equal(t, "working", r.workingTokens("hidden", "colleague"), "colleague")
 		})
 	}
@@ -178,7 +181,7 @@ func TestNameCannotHideAnID(t *testing.T) {
 	r := newRig(t)
 	stolen := r.grant("laptop", "")
 	r.grant(stolen.ID, "laptop")
-	r.revokeAccess(stolen.ID, true, operator)
+	r.revokeAccess(stolen.ID, relay.AsStolen, operator)
 	testkit.Equal(t, "working", r.workingTokens("laptop", stolen.ID), "")
 }
 
@@ -188,7 +191,7 @@ func TestDescendantFromBeforeAClockWasCorrected(t *testing.T) {
 	r.grant("laptop", "")
 	r.Clock.Advance(-time.Hour)
 	r.grant("helper", "laptop")
-	testkit.Equal(t, "descendants", descendantsOf(r.revokeAccess("laptop", true, operator)), "helper:revoked")
+	testkit.Equal(t, "descendants", descendantsOf(r.revokeAccess("laptop", relay.AsStolen, operator)), "helper:revoked")
 }
 
 // A request may have been authenticated just before the revocation.
@@ -196,25 +199,24 @@ func TestRevokedTokenGivesOutNoAccess(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.grant("laptop", "")
-	r.revokeAccess("laptop", true, operator)
+	r.revokeAccess("laptop", relay.AsStolen, operator)
 	_, err := r.Relay.CreateAdminToken(t.Context(), "late", "late", false, day, withToken("laptop"))
 	refused(t, "create a token", err, relay.Forbidden, "DENIED")
 	_, _, err = r.Relay.CreateInvite(t.Context(), 1, day, withToken("laptop"))
 	refused(t, "create an invite", err, relay.Forbidden, "DENIED")
 }
 
-func TestMalformedInviteStopsOnlyTheRevocationOfAStolenToken(t *testing.T) {
+func TestMalformedInviteStopsNoRevocation(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	r.grant("laptop", "")
-	testkit.NoError(t, r.Store.Update(t.Context(), func(tx store.Tx) error {
-		return tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: store.PolicyInvite, Subject: wire.NewInvite().ID(), Value: []byte(`[]`), ChangedAt: t0})
-	}))
-	_, err := r.Relay.RevokeTokenAccess(t.Context(), "laptop", true, operator)
-	testkit.Equal(t, "a stolen token's revocation fails", err != nil, true)
-	testkit.Equal(t, "working after the failure", r.workingTokens("laptop"), "laptop")
-	testkit.Equal(t, "an ordinary one reports the invite", r.revokeAccess("laptop", false, operator).InvitesErr != nil, true)
-	testkit.Equal(t, "working", r.workingTokens("laptop"), "")
+	for _, scope := range []relay.TokenScope{relay.WithDescendants, relay.AsStolen} {
+		r := newRig(t, withApproval)
+		r.grant("laptop", "")
+		id, invite := r.inviteWith("laptop")
+		r.addMalformedInvite()
+		testkit.Equal(t, "revoked invites", idsOf(r.revokeAccess("laptop", scope, operator).RevokedInvites), id)
+		testkit.Equal(t, "working", r.workingTokens("laptop"), "")
+		r.wantRefusedJoin(wiretest.NewHost("late"), invite, wire.ReasonBadInvite)
+	}
 }
 
 func TestHostsAdmittedByAStolenToken(t *testing.T) {
@@ -238,7 +240,7 @@ func TestHostsAdmittedByAStolenToken(t *testing.T) {
 
 	r.Clock.Advance(40 * day)
 	r.invite(1) // removes the old invites
-	stolen := r.revokeAccess("laptop", true, operator)
+	stolen := r.revokeAccess("laptop", relay.AsStolen, operator)
 	list := testkit.Must(storeio.View(t.Context(), r.Store, func(v store.Reader) ([]relay.JoinRequest, error) { return r.Relay.HostsAdmittedBy(v, stolen) }))
 	var names []string
 	for _, h := range list {
@@ -249,15 +251,128 @@ func TestHostsAdmittedByAStolenToken(t *testing.T) {
 	testkit.Equal(t, "lists the current key", slices.ContainsFunc(list, func(h relay.JoinRequest) bool { return h.Key == rotated.Pub() }), true)
 }
 
-func TestRestoreRevivesNothingOfAStolenToken(t *testing.T) {
+func TestRestoreRevivesNothingOfARevokedToken(t *testing.T) {
 	onRestoredStores(t, func(t *testing.T, r *rig, source string) {
 		r.grant("laptop", "")
 		r.grant("helper", "laptop")
-		_, invite := r.inviteWith("helper")
+		r.grant("oncall", "")
+		r.grant("second", "oncall")
+		_, thiefs := r.inviteWith("helper")
+		_, leavers := r.inviteWith("second")
 		backup := r.snapshot()
-		r.revokeAccess("laptop", true, operator)
+		r.revokeAccess("laptop", relay.AsStolen, operator)
+		r.revokeAccess("oncall", relay.WithDescendants, operator)
 		r.restore(backup, source)
-		testkit.Equal(t, "working", r.workingTokens("laptop", "helper"), "")
-		r.wantRefusedJoin(wiretest.NewHost("thief"), invite, wire.ReasonBadInvite)
+		testkit.Equal(t, "working", r.workingTokens("laptop", "helper", "oncall", "second"), "")
+		r.wantRefusedJoin(wiretest.NewHost("thief"), thiefs, wire.ReasonBadInvite)
+		r.wantRefusedJoin(wiretest.NewHost("leaver"), leavers, wire.ReasonBadInvite)
 	}, withApproval)
+}
+
+func TestWhatEndsWithAToken(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		name, caller string
+		scope        relay.TokenScope
+		stay         string // these tokens work afterwards, and so do their invites
+	}{
+		{"on the relay's machine", "", relay.WithDescendants, "root other"},
+		{"by its creator", "root", relay.WithDescendants, "root other"},
+		{"by an unrelated token", "other", relay.WithDescendants, "root other"},
+		{"by itself", "old", relay.WithDescendants, "root other"},
+		{"by its child", "new", relay.WithDescendants, "root other new deploy job"},
+		{"by its grandchild", "deploy", relay.WithDescendants, "root other deploy job"},
+		{"stolen, by its child", "new", relay.AsStolen, "root other"},
+		{"a renewal", "new", relay.KeepDescendants, "root other cron new deploy job"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			r := newRig(t, withApproval)
+			var names []string
+			invites := map[string]string{}
+			for _, pair := range []string{"root<", "other<root", "old<root", "cron<old", "new<old", "deploy<new", "job<deploy"} {
+				name, creator, _ := strings.Cut(pair, "<")
+				r.grant(name, creator)
+				_, invites[name] = r.inviteWith(name)
+				names = append(names, name)
+			}
+			dry := withToken(tt.caller)
+			dry.Dry = true
+			plan := r.revokeAccess("old", tt.scope, dry)
+			got := r.revokeAccess("old", tt.scope, withToken(tt.caller))
+			testkit.Equal(t, "the plan", descendantsOf(plan)+idsOf(plan.RevokedInvites), descendantsOf(got)+idsOf(got.RevokedInvites))
+			testkit.Equal(t, "working", r.workingTokens(slices.Clone(names)...), tt.stay)
+
+			stay := strings.Fields(tt.stay)
+			testkit.Equal(t, "ends the caller's token", got.EndsCaller, tt.caller != "" && !slices.Contains(stay, tt.caller))
+			testkit.Equal(t, "keeps the caller's token", got.KeepsCaller, tt.scope == relay.WithDescendants && len(stay) > 2)
+			if tt.scope == relay.KeepDescendants {
+				stay = append(stay, "old")
+			}
+			for _, name := range names {
+				err := r.join(wiretest.NewHost(name), "", invites[name])
+				testkit.Equal(t, "the invite of "+name+" works", err == nil, slices.Contains(stay, name))
+			}
+		})
+	}
+}
+
+func TestEndedTokenStillTakesItsDescendantsWithIt(t *testing.T) {
+	t.Parallel()
+	for name, end := range map[string]func(r *rig){
+		"expired":              func(r *rig) { r.Clock.Advance(time.Hour) },
+		"renewed":              func(r *rig) { r.revokeAccess("oncall", relay.KeepDescendants, operator) },
+		"revoked by its child": func(r *rig) { r.revokeAccess("oncall", relay.WithDescendants, withToken("second")) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t, withApproval)
+			r.grant("oncall", "")
+			r.Clock.Advance(grantLife - time.Hour)
+			r.grant("second", "oncall")
+			id, invite := r.inviteWith("second")
+			end(r)
+			testkit.Equal(t, "working before", r.workingTokens("oncall", "second"), "second")
+			testkit.Equal(t, "changed", r.revokeAccess("oncall", relay.WithDescendants, operator).Changed, true)
+			testkit.Equal(t, "working", r.workingTokens("oncall", "second"), "")
+			r.wantRefusedJoin(wiretest.NewHost("late"), invite, wire.ReasonBadInvite)
+			testkit.Contains(t, "the log", r.logText("token-revoke"), `"tokens":["second"],"invites":["`+id)
+			testkit.Equal(t, "a repetition changes something", r.revokeAccess("oncall", relay.WithDescendants, operator).Changed, false)
+		})
+	}
+}
+
+// The caller descends from the name's first token, and has created the one that it revokes.
+func TestCallerKeepsNothingOfATokenThatItRevokes(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.grant("ops#1", "")
+	r.grant("owner", "ops")
+	r.revokeAccess("ops", relay.KeepDescendants, operator)
+	r.grant("cron", "owner")
+	r.grant("ops#2", "owner")
+	r.grant("theirs", "ops")
+	r.revokeAccess("ops", relay.WithDescendants, withToken("owner"))
+	testkit.Equal(t, "working", r.workingTokens("owner", "cron", "ops#2", "theirs"), "owner cron")
+}
+
+func TestShortLivedTokenCreatesNoLongerOne(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	create := func(name string, life time.Duration, creator string) error {
+		_, err := r.Relay.CreateAdminToken(t.Context(), name, name, false, life, withToken(creator))
+		return err
+	}
+	testkit.NoError(t, create("brief", relay.ShortTokenLife, ""), create("lasting", relay.ShortTokenLife+time.Second, ""))
+	r.Clock.Advance(day)
+	const left = relay.ShortTokenLife - day
+	for _, life := range []time.Duration{0, left + time.Second, 90 * day} {
+		text := refused(t, fmt.Sprint("a token for ", life), create("longer", life, "brief"), relay.Forbidden, "DENIED").Text
+		testkit.Contains(t, "the refusal", text, "brief was created for 14 days or less")
+	}
+	testkit.Succeeds(t, "a token that expires with it", create("equal", left, "brief"))
+	refused(t, "a longer token through its child", create("longer", left+time.Second, "equal"), relay.Forbidden, "DENIED")
+	testkit.Succeeds(t, "the renewal of a lasting token", create("renewed", 0, "lasting"))
+
+	r.revokeAccess("brief", relay.KeepDescendants, operator)
+	r.grant("brief#2", "")
+	testkit.Succeeds(t, "a lasting token that has taken the name", create("longer", 0, "brief"))
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -63,27 +64,48 @@ func (r *Relay) Invites(v store.Reader) (list []Invite, err error) {
 	return list, err
 }
 
-// OpenInvitesOf lists the invites that admitted one of a host's keys and can still be used.
-func (r *Relay) OpenInvitesOf(v store.Reader, key wire.PublicKey) ([]Invite, error) {
-	keys, err := HostKeys(v, key)
-	if err != nil {
+// storedInvite is an invite with its ID.
+type storedInvite struct {
+	id string
+	store.Invite
+}
+
+func (i storedInvite) describe(now time.Time) Invite { return describeInvite(i.id, i.Invite, now) }
+
+// readOpenInvites lists the invites that can still be used. It skips a malformed one, which admits no
+// host, so that it cannot stop the revocation of the others.
+func readOpenInvites(v store.Reader, now time.Time) (open []storedInvite, err error) {
+	err = capability.ReaderOf(v).Policies(store.PolicyInvite, "", func(p store.Policy) bool {
+		if i, err := decodePolicy[store.Invite](p); err == nil && i.State(now) == store.InviteOpen {
+			open = append(open, storedInvite{p.Subject, i})
+		}
+		return true
+	})
+	return open, err
+}
+
+// revokeOpenInvite revokes an invite as part of another action, whose log entry must name it.
+func (tx *txn) revokeOpenInvite(i storedInvite, now time.Time) (Invite, error) {
+	i.Ended = store.InviteRevoked
+	return i.describe(now), tx.setPolicy(store.PolicyInvite, i.id, i.Invite)
+}
+
+// openInvitesOf lists the invites that admitted one of the keys and can still be used. It returns
+// those that it could find, even with an error.
+func openInvitesOf(v store.Reader, keys []wire.PublicKey, now time.Time) ([]storedInvite, error) {
+	open, err := readOpenInvites(v, now)
+	if err != nil || len(open) == 0 {
 		return nil, err
 	}
 	admitted, err := admittersOf(v, keys)
-	if err != nil {
-		return nil, err
-	}
-	list, err := r.Invites(v)
-	return slices.DeleteFunc(list, func(i Invite) bool {
-		return i.State != store.InviteOpen || !admitted[admission{Invite: i.ID}.authorizedBy()]
-	}), err
+	return slices.DeleteFunc(open, func(i storedInvite) bool { return !admitted[admission{Invite: i.id}.authorizedBy()] }), err
 }
 
 // admittersOf returns what has authorised the keys, in the form of store.Enrolment.AuthorizedBy.
 // No one source is complete: a later approval or enrolment replaces an earlier one, forgetting
-// a host removes both, and the log drops old entries.
-func admittersOf(v store.Reader, keys []wire.PublicKey) (map[string]bool, error) {
-	found := map[string]bool{}
+// a host removes both, and the log drops old entries. It returns what it could read, even with an error.
+func admittersOf(v store.Reader, keys []wire.PublicKey) (found map[string]bool, readErr error) {
+	found = map[string]bool{}
 	prefetchEach(v, keys, func(key wire.PublicKey) {
 		_, _ = readAdmission(v, key)
 		_, _ = v.Enrolment(key)
@@ -91,9 +113,7 @@ func admittersOf(v store.Reader, keys []wire.PublicKey) (map[string]bool, error)
 	for _, key := range keys {
 		a, errAdmission := readAdmission(v, key)
 		e, errEnrolment := v.Enrolment(key)
-		if err := cmp.Or(errAdmission, ignoreNotFound(errEnrolment)); err != nil {
-			return nil, err
-		}
+		readErr = cmp.Or(readErr, errAdmission, ignoreNotFound(errEnrolment))
 		found[a.authorizedBy()], found[e.AuthorizedBy] = true, true
 	}
 	uses, err := readInviteLog(v, "invite-use")
@@ -102,7 +122,7 @@ func admittersOf(v store.Reader, keys []wire.PublicKey) (map[string]bool, error)
 			found[use.Actor] = true
 		}
 	}
-	return found, err
+	return found, cmp.Or(readErr, err)
 }
 
 // loggedInvite is what the log says about the creation or a use of an invite.
@@ -138,7 +158,7 @@ func (r *Relay) CreateInvite(ctx context.Context, uses int, life time.Duration, 
 	}
 	secret := wire.NewInvite()
 	err = r.runAdminAction(ctx, "invite-create", act, func(tx *txn, entry *actionEntry) (bool, error) {
-		if err := tx.checkCreator(act.Actor); err != nil {
+		if _, err := tx.checkCreator(act.Actor); err != nil {
 			return false, err
 		}
 		if err := tx.pruneInvites(); err != nil {

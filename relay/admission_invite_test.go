@@ -35,7 +35,7 @@ func (r *rig) revokeInvite(token string) {
 func (r *rig) onlyInvite() relay.Invite {
 	r.t.Helper()
 	var list []relay.Invite
-	testkit.Succeeds(r.t, "list", r.Store.View(r.t.Context(), func(v store.Reader) (err error) { list, err = r.Relay.Invites(v); return err }))
+	r.View(func(v store.Reader) (err error) { list, err = r.Relay.Invites(v); return err })
 	if len(list) != 1 {
 		r.t.Fatalf("got %d invites; want 1", len(list))
 	}
@@ -67,40 +67,6 @@ func TestInviteUsesAreCountedOnce(t *testing.T) {
 
 	secret := strings.TrimPrefix(token, wire.InvitePrefix)
 	testkit.Equal(t, "token in the store", strings.Contains(string(testkit.Must(os.ReadFile(r.snapshot()))), secret), false)
-}
-
-func TestOpenInvitesOfAHost(t *testing.T) {
-	for _, tt := range []struct {
-		name   string
-		uses   int
-		change func(r *rig, h *wiretest.Host, token string) *wiretest.Host // returns the key to ask about
-		want   int
-	}{
-		{"open", 2, func(_ *rig, h *wiretest.Host, _ string) *wiretest.Host { return h }, 1},
-		{"rotated twice", 2, func(r *rig, h *wiretest.Host, _ string) *wiretest.Host { return r.rotated(r.rotated(h)) }, 1},
-		{"host revoked", 2, func(r *rig, h *wiretest.Host, _ string) *wiretest.Host { r.revoke(h); return h }, 1},
-		{"host forgotten", 2, func(r *rig, h *wiretest.Host, _ string) *wiretest.Host {
-			testkit.Equal(r.t, "forgotten", testkit.Must(r.Relay.ForgetHosts(r.t.Context(), []wire.PublicKey{h.Pub()}, time.Time{}, operator))[0].Done, true)
-			return h
-		}, 1},
-		{"spent", 1, func(_ *rig, h *wiretest.Host, _ string) *wiretest.Host { return h }, 0},
-		{"invite revoked", 2, func(r *rig, h *wiretest.Host, token string) *wiretest.Host { r.revokeInvite(token); return h }, 0},
-		{"expired", 2, func(r *rig, h *wiretest.Host, _ string) *wiretest.Host { r.Clock.Advance(day); return h }, 0},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			r := newRig(t, withApproval)
-			testkit.Succeeds(t, "enrol another host", r.join(wiretest.NewHost("desk"), "", r.invite(5)))
-			token, h := r.invite(tt.uses), wiretest.NewHost("laptop")
-			testkit.Succeeds(t, "enrol", r.join(h, "", token))
-			key := tt.change(r, h, token).Pub()
-			var list []relay.Invite
-			testkit.Succeeds(t, "list", r.Store.View(t.Context(), func(v store.Reader) (err error) { list, err = r.Relay.OpenInvitesOf(v, key); return err }))
-			testkit.Equal(t, "invites", len(list), tt.want)
-			for _, i := range list {
-				testkit.Equal(t, "ID", i.ID, testkit.Must(wire.ParseInvite(token)).ID())
-			}
-		})
-	}
 }
 
 func TestUnusableInvites(t *testing.T) {

@@ -42,9 +42,9 @@ func TestLeaveFreesTheNameAndKeepsMail(t *testing.T) {
 		r.Enrol("ann", "acme")
 		testkit.Equal(t, "mail that it sent", len(r.queue(bob)), 1)
 
-		_, held, err := r.Relay.RevokeStolen(t.Context(), ann.Pub(), operator)
+		done, err := r.Relay.RevokeStolen(t.Context(), ann.Pub(), operator)
 		testkit.Succeeds(t, "revoke", err)
-		testkit.Equal(t, "held", held, 1)
+		testkit.Equal(t, "held", done.Held, 1)
 		e, _ := r.enrolment(ann)
 		testkit.Equal(t, "revoked host", e.Name+" "+e.Account, "ann acme")
 		refused(t, "return", r.TryEnrol(ann, "", "other"), relay.Forbidden, "REVOKED")

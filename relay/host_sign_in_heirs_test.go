@@ -69,9 +69,9 @@ func TestHeirOfABlockedOrStolenHost(t *testing.T) {
 		r.wantEnrolment(thief, signIn("laptop"), wire.ReasonSignInUsed)
 		r.liftNewestDenial()
 		r.wantEnrolment(thief, signIn("laptop"), "")
-		_, held, err := r.Relay.RevokeStolen(t.Context(), stolen.Pub(), operator)
+		done, err := r.Relay.RevokeStolen(t.Context(), stolen.Pub(), operator)
 		testkit.NoError(t, err)
-		testkit.Equal(t, "held", held, 1)
+		testkit.Equal(t, "held", done.Held, 1)
 		testkit.Equal(t, "log entries", len(r.log("revoke")), 2)
 	})
 }

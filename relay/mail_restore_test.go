@@ -56,8 +56,8 @@ func TestHostsKnownOnlyByRestoredMailCanBeRevoked(t *testing.T) {
 		r.pushed(thief, relaytest.Mail(thief, desk), "accepted")
 		r.restore(backup, source)
 
-		was, held, err := r.Relay.RevokeStolen(t.Context(), thief.Pub(), operator)
-		testkit.Equal(t, "revoke as stolen", fmt.Sprint(was, held, err), fmt.Sprint(true, 1, nil))
+		done, err := r.Relay.RevokeStolen(t.Context(), thief.Pub(), operator)
+		testkit.Equal(t, "revoke as stolen", fmt.Sprint(done.Changed, done.Held, err), fmt.Sprint(true, 1, nil))
 		r.revoke(desk)
 		r.wantShutOut(thief, desk)
 		if _, err := r.Relay.RevokeHost(t.Context(), wiretest.NewHost("typo").Pub(), operator); !errors.Is(err, store.ErrNotFound) {
@@ -98,7 +98,7 @@ func TestRecordAppliesToRestoredMail(t *testing.T) {
 		snapshot := r.snapshot()
 		r.Clock.Advance(time.Minute)
 		r.revoke(retired)
-		_, _, err := r.Relay.RevokeStolen(t.Context(), thief.Pub(), operator)
+		_, err := r.Relay.RevokeStolen(t.Context(), thief.Pub(), operator)
 		testkit.NoError(t, err)
 		record := testkit.Must(r.copyable().RevocationRecord(t.Context()))
 		r.Clock.Advance(time.Minute)

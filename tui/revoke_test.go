@@ -43,7 +43,7 @@ func TestJourneyRevokeStolen(t *testing.T) {
 	}
 }
 
-func TestRevokeStolenNamesTheInvite(t *testing.T) {
+func TestRevokeStolenEndsTheInvite(t *testing.T) {
 	r := newApprovalRelay(t)
 	invite, token, errInvite := r.relay.CreateInvite(t.Context(), 3, time.Hour, relay.Action{Actor: "ann"})
 	h := wiretest.NewHost("laptop")
@@ -51,8 +51,8 @@ func TestRevokeStolenNamesTheInvite(t *testing.T) {
 	proof, errProof := json.Marshal(wire.InviteProof{Token: token})
 	q := relay.EnrolRequest{Host: h.Name, Key: h.Pub().String(), Proof: proof, Sig: h.Key.Sign(wire.EnrolPayload(challenge, h.Name, h.Pub(), ""))}
 	testkit.NoError(t, errors.Join(errInvite, errChallenge, errProof, r.relay.Enrol(t.Context(), q)))
-	r.showTab(atHosts).press("X").types("stolen").press("enter").types("laptop").press("enter")
-	r.sees("admitted by invite "+invite.ID, "2 uses left")
+	r.showTab(atHosts).press("X").sees("would revoke invite", invite.ID).fits().types("stolen").press("enter").types("laptop").press("enter")
+	r.sees("revoked invite "+invite.ID, "2 uses left")
 }
 
 func TestRevokeNamesTheCredential(t *testing.T) {

@@ -25,9 +25,22 @@ func TestTokensAreCreatedAndRevoked(t *testing.T) {
 	create(holder, "oncall", "", "7d").press("esc").inOrder("▸  oncall", "read-only", "active", "in 7d00h", "token:ops").fits()
 	newDriver(t, admin.ReadOnly(r.local)).command("tokens").sees("oncall").press("x").lacks("Revoke")
 
-	s.press("x", "up").types("left").press("enter").types("ops").press("enter").sees("still work: oncall")
-	s.press("esc").sees("revoked").lacks("x revoke").press("l").sees("token:ops", "token-create")
+	s.press("K").sees("keep what it created", "work: oncall").press("up").types("renewed").press("enter").types("ops").press("enter").sees("still work: oncall")
+	s.press("esc").sees("revoked").press("K").lacks("Revoke token").press("l").sees("token:ops", "token-create")
 	s.command("tokens oncall").press("x").sees("optional").press("enter").types("oncall").press("enter").sees("revoked token oncall")
+}
+
+func TestTokenIsRevokedWithWhatItCreated(t *testing.T) {
+	t.Parallel()
+	r := newRealRelay(t)
+	holder := admin.Action{Actor: "token:oncall tcp:192.0.2.7 cli:root"}
+	testkit.Must(r.local.CreateToken(t.Context(), admin.CreateTokenAction{Action: admin.Action{Actor: "cli:root"}, Name: "oncall"}))
+	r.advance(time.Second)
+	testkit.Must(r.local.CreateToken(t.Context(), admin.CreateTokenAction{Action: holder, Name: "second"}))
+	invite := testkit.Must(r.local.CreateInvite(t.Context(), admin.CreateInviteAction{Action: holder, Uses: 2, ExpiresIn: 3600})).Invite
+	s := r.command("tokens").press("down", "x").inOrder("Revoke token oncall", "This also revokes", "second", invite.ID).fits()
+	s.types("oncall").press("enter").sees("Also revoked", "second", invite.ID)
+	s.press("esc").lacks("active")
 }
 
 func TestStolenTokenIsRevokedWithItsDescendants(t *testing.T) {

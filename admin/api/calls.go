@@ -245,8 +245,15 @@ func (c *Client) CreateToken(ctx context.Context, a admin.CreateTokenAction) (ad
 	return invoke(ctx, c, createToken, a)
 }
 
+// RevokeToken omits KeepDescendants for a relay that refuses the field, but does what it asks anyway.
 func (c *Client) RevokeToken(ctx context.Context, a admin.RevokeTokenAction) (admin.TokenResult, error) {
-	return invoke(ctx, c, revokeToken, a)
+	r, err := invoke(ctx, c, revokeToken, a)
+	isRenewal := a.KeepDescendants && !a.Stolen
+	if isRenewal && errors.Is(err, admin.ErrBadRequest) && c.alwaysKeepsDescendants(ctx) {
+		a.KeepDescendants = false
+		return invoke(ctx, c, revokeToken, a)
+	}
+	return r, err
 }
 
 func (c *Client) Deliveries(ctx context.Context, f admin.DeliveryFilter) (admin.Page[admin.Delivery], error) {

@@ -24,9 +24,13 @@ type addedField struct {
 	feature    string // completes "does not support"
 }
 
+// descendantsEndSince is the first release whose plain revocation of a token also ends its descendants.
+const descendantsEndSince = "0.13.0"
+
 // addedFields lists the newest first, so that an error names a version that accepts the whole
 // request. The tests in .ci/compat find a missing entry.
 var addedFields = []addedField{
+	{"/v1/tokens/revoke", "keep_descendants", descendantsEndSince, "choosing whether a token's descendants stay"},
 	{"/v1/tokens/revoke", "stolen", "0.12.0", "revoking a token as stolen"},
 	{"/v1/restore/dry-run", "upload", "0.12.0", "restoring an uploaded file"},
 	{"/v1/tokens/create", "backups", "0.11.0", "tokens for backups"},
@@ -88,10 +92,21 @@ func (c *Client) isOlderThan(ctx context.Context, release string) bool {
 	if err != nil {
 		return errors.Is(err, errUnknownRoute) // only the first release lacks this call
 	}
-	return slices.ContainsFunc(list, func(r admin.Replica) bool {
-		version := parseVersion(r.Version)
-		return r.Live && version != nil && slices.Compare(version, parseVersion(release)) < 0
-	})
+	return slices.ContainsFunc(list, func(r admin.Replica) bool { return r.Live && isBefore(r.Version, release) })
+}
+
+// alwaysKeepsDescendants reports whether every live replica is known to revoke only the named token.
+func (c *Client) alwaysKeepsDescendants(ctx context.Context) bool {
+	list, err := c.Replicas(ctx)
+	live := slices.DeleteFunc(list, func(r admin.Replica) bool { return !r.Live })
+	mayEndThem := func(r admin.Replica) bool { return !isBefore(r.Version, descendantsEndSince) }
+	return err == nil && len(live) > 0 && !slices.ContainsFunc(live, mayEndThem)
+}
+
+// isBefore reports whether a version is known to be older than a release.
+func isBefore(version, release string) bool {
+	numbers := parseVersion(version)
+	return numbers != nil && slices.Compare(numbers, parseVersion(release)) < 0
 }
 
 // parseVersion returns the three numbers at the start of a version, or nil.

@@ -80,6 +80,42 @@ func TestFieldsThatARelayIsTooOldFor(t *testing.T) {
 	}
 }
 
+// Without its field, a renewal would end the token's descendants at a newer replica.
+func TestRenewalOmitsItsFieldOnlyIfEveryReplicaIsOlder(t *testing.T) {
+	older, newer := admin.Replica{Version: "0.12.0", Live: true}, admin.Replica{Version: "0.13.0", Live: true}
+	for _, tt := range []struct {
+		name     string
+		replicas []admin.Replica
+		stolen   bool
+		omits    bool
+	}{
+		{"an older relay", []admin.Replica{older}, false, true},
+		{"a newer replica that has stopped", []admin.Replica{older, {Version: "0.13.0"}}, false, true},
+		{"a rolling upgrade", []admin.Replica{older, newer}, false, false},
+		{"a malformed version", []admin.Replica{older, {Version: "test", Live: true}}, false, false},
+		{"no replica is listed", []admin.Replica{}, false, false},
+		{"a stolen token", []admin.Replica{older}, true, false},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				switch {
+				case r.URL.Path == replicas.path:
+					writeJSON(w, http.StatusOK, tt.replicas)
+				case strings.Contains(string(testkit.Must(io.ReadAll(r.Body))), "keep_descendants"):
+					writeJSON(w, http.StatusBadRequest, errorResponse{Error: decoderRefusal, Code: "BAD_REQUEST"})
+				default:
+					writeJSON(w, http.StatusOK, admin.TokenResult{Changed: true})
+				}
+			}))
+			defer server.Close()
+			c := testkit.Must(Remote(server.URL, TokenPrefix+strings.Repeat("ab", 32)))
+			r, err := c.RevokeToken(t.Context(), admin.RevokeTokenAction{Name: "old", KeepDescendants: true, Stolen: tt.stolen})
+			testkit.Equal(t, "revoked", r.Changed, tt.omits)
+			testkit.Equal(t, "refused", err != nil, !tt.omits)
+		})
+	}
+}
+
 func TestRouteThatARelayIsTooOldFor(t *testing.T) {
 	_, err := newRefusingRelay(t).Replicas(t.Context())
 	testkit.Contains(t, "the error", fmt.Sprint(err), "this relay's version does not support this feature: upgrade it")

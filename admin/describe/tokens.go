@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 // OwnTokenWarning returns the warning that must come first if a revocation ends the caller's token, or "".
@@ -20,15 +21,14 @@ func OwnTokenWarning(r admin.TokenResult) string {
 	return "This ends the token that you are using. To keep access, you need another: create it on the relay's machine."
 }
 
-// RevokedToken describes the access that a revoked token has given out, and what a stolen one has
-// done. name is the name or ID that the operator gave.
-func RevokedToken(r admin.TokenResult, name string) (lines []string) {
-	if r.Stolen == nil {
-		lines = describeSurvivors(r, name)
-	} else {
-		lines = slices.Concat(describeEnded(r), describeTheft(*r.Stolen))
+// RevokedToken describes the access that ends with a token and the access that stays, and what a stolen
+// one has done. r is the result of a.
+func RevokedToken(r admin.TokenResult, a admin.RevokeTokenAction) []string {
+	lines := slices.Concat(describeEnded(r), Survivors(r, a))
+	if r.Stolen != nil {
+		lines = append(lines, describeTheft(*r.Stolen)...)
 	}
-	lines = append(lines, Namesakes(r)...)
+	lines = append(lines, Namesakes(r, a)...)
 	if r.Incomplete != "" {
 		lines = append(lines, "These lists may be incomplete, so repeat the command: "+r.Incomplete)
 	}
@@ -36,42 +36,52 @@ func RevokedToken(r admin.TokenResult, name string) (lines []string) {
 }
 
 // Namesakes describes the other tokens that the operator may have meant by a revoked token's name.
-func Namesakes(r admin.TokenResult) (lines []string) {
+func Namesakes(r admin.TokenResult, a admin.RevokeTokenAction) (lines []string) {
 	for _, t := range r.Namesakes {
-		lines = append(lines, fmt.Sprintf("This does not cover what another token of this name did, which was created at %s. If that one was stolen, run: agentmbx relay admin tokens revoke %s --stolen",
-			display.Time(t.CreatedAt), t.ID))
+		text := "This does not cover what another token of this name did, which was created at " + display.Time(t.CreatedAt) + ". "
+		if a.Stolen {
+			lines = append(lines, text+fmt.Sprintf("If that one was stolen, run: agentmbx relay admin tokens revoke %s --stolen", t.ID))
+		} else if !a.KeepDescendants {
+			lines = append(lines, text+fmt.Sprintf("To end what that one created, run: agentmbx relay admin tokens revoke %s", t.ID))
+		}
 	}
 	return lines
 }
 
-// describeSurvivors describes the access that outlasts an ordinary revocation.
-func describeSurvivors(r admin.TokenResult, name string) []string {
-	isOlderRelay := len(r.Descendants) == 0 && len(r.Namesakes) == 0
-	if isOlderRelay && len(r.Created) > 0 {
-		return nameList("These tokens were created with it, and still work", r.Created)
+// Survivors describes the access that a token has given out, and that outlasts its revocation.
+func Survivors(r admin.TokenResult, a admin.RevokeTokenAction) []string {
+	active := descendantNames(r, func(t relay.TokenDescendant) bool { return t.State == relay.TokenActive })
+	if len(r.Descendants) == 0 && len(r.Namesakes) == 0 { // a relay before 0.12.0 lists only these
+		active = r.Created
 	}
-	active, ended := splitDescendants(r, func(t relay.TokenDescendant) bool { return t.State == relay.TokenActive })
 	lines := slices.Concat(
 		nameList("These tokens were created with it or its descendants, and still work", active),
-		nameList("These invites were created with it or its descendants, and are still open", inviteIDs(r)),
-		nameList("These descendants no longer work", ended))
-	if len(active) > 0 || len(r.Invites) > 0 {
-		lines = append(lines, "If it was stolen, end them all: agentmbx relay admin tokens revoke "+name+" --stolen")
+		nameList("These invites were created with it or its descendants, and are still open", inviteIDs(r, store.InviteOpen)))
+	switch {
+	case len(lines) == 0 || a.KeepDescendants:
+		return lines
+	case r.KeepsCaller:
+		return append(lines, "The token that you are using stays, with what it created.")
 	}
-	return lines
+	return append(lines, fmt.Sprintf("This relay's version revokes only the token itself. To end them all, run: agentmbx relay admin tokens revoke %s --stolen", strings.ToLower(a.Name)))
 }
 
-// describeEnded describes the access that ends with a stolen token.
+// EndedWith returns the names of the descendants and the IDs of the invites that a revocation ends.
+func EndedWith(r admin.TokenResult) (tokens, invites []string) {
+	return descendantNames(r, func(t relay.TokenDescendant) bool { return t.Changed }), inviteIDs(r, store.InviteRevoked)
+}
+
 func describeEnded(r admin.TokenResult) []string {
 	also := "Also revoked"
 	if r.DryRun {
 		also = "This also revokes"
 	}
-	revoked, earlier := splitDescendants(r, func(t relay.TokenDescendant) bool { return t.Changed })
+	tokens, invites := EndedWith(r)
+	earlier := descendantNames(r, func(t relay.TokenDescendant) bool { return !t.Changed && t.State != relay.TokenActive })
 	return slices.Concat(
-		nameList(also+" the tokens that descend from it", revoked),
-		nameList(also+" the open invites that it or its descendants created", inviteIDs(r)),
-		nameList("These descendants were already revoked", earlier))
+		nameList(also+" the tokens that descend from it", tokens),
+		nameList(also+" the open invites that it or its descendants created", invites),
+		nameList("These descendants had already ended", earlier))
 }
 
 func describeTheft(theft admin.TokenTheft) (lines []string) {
@@ -93,21 +103,21 @@ func describeTheft(theft admin.TokenTheft) (lines []string) {
 	return append(lines, "Finish the checklist in docs/operate/admin.md#an-admin-laptop-was-stolen")
 }
 
-// splitDescendants returns the names of the descendants that match, and of the others.
-func splitDescendants(r admin.TokenResult, match func(relay.TokenDescendant) bool) (matching, others []string) {
+func descendantNames(r admin.TokenResult, match func(relay.TokenDescendant) bool) (names []string) {
 	for _, t := range r.Descendants {
 		if match(t) {
-			matching = append(matching, t.Name)
-		} else {
-			others = append(others, t.Name)
+			names = append(names, t.Name)
 		}
 	}
-	return matching, others
+	return names
 }
 
-func inviteIDs(r admin.TokenResult) (ids []string) {
-	for _, i := range r.Invites {
-		ids = append(ids, i.ID)
+// inviteIDs returns the IDs of the result's invites that have a state. An invite can be in both lists.
+func inviteIDs(r admin.TokenResult, state string) (ids []string) {
+	for _, i := range slices.Concat(r.RevokedInvites, r.Invites) {
+		if i.State == state && !slices.Contains(ids, i.ID) {
+			ids = append(ids, i.ID)
+		}
 	}
 	return ids
 }

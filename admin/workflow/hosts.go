@@ -49,8 +49,8 @@ func Forget(ctx context.Context, svc admin.API, a admin.ForgetAction, hosts []ad
 	return all, nil
 }
 
-// Revoke revokes one host and, if it was stolen, holds the mail that it has sent. The notes say
-// what is left to do about its mail, invites and peers.
+// Revoke revokes one host and, if it was stolen, its open invites, and holds the mail that it has sent.
+// The notes say what has happened to its mail and invites, and what is left to do.
 func Revoke(ctx context.Context, svc admin.API, a admin.HostAction, stolen bool) (r admin.StolenResult, notes []string, err error) {
 	if !stolen {
 		r.HostResult, err = svc.Revoke(ctx, a)
@@ -68,6 +68,21 @@ func Revoke(ctx context.Context, svc admin.API, a admin.HostAction, stolen bool)
 	}
 	held := fmt.Sprintf("%s %s that it sent: see agentmbx relay admin quarantine", verb, display.Plural(r.Held, "item"))
 	return r, append([]string{held}, r.Advice()...), nil
+}
+
+// PlanStolenInvites returns lines that say what revoking the hosts as stolen would do to their invites.
+// A failure is one of the lines, because it must not prevent the revocation.
+func PlanStolenInvites(ctx context.Context, svc admin.API, actor string, hosts []admin.Enrolment) (lines []string) {
+	for _, h := range hosts {
+		r, err := svc.RevokeStolen(ctx, admin.HostAction{Action: admin.Action{Actor: actor, Reason: "plan"}, Key: h.Key, DryRun: true})
+		if err != nil {
+			return append(lines, "the open invites cannot be listed: "+err.Error())
+		}
+		for _, note := range r.InviteNotes() {
+			lines = append(lines, describe.HostLabel(h.Host)+": "+note)
+		}
+	}
+	return lines
 }
 
 // decisionBatch keeps a request with long host names within the size limit of the admin API.

@@ -196,9 +196,9 @@ func TestMailOfAStolenHostIsHeldWhenItIsMergedLater(t *testing.T) {
 
 // revokeStolen revokes a host whose mail the store lacks.
 func (r *mailRig) revokeStolen(name string) {
-	_, held, err := r.Relay.RevokeStolen(r.t.Context(), hostKey(name), testAction)
+	done, err := r.Relay.RevokeStolen(r.t.Context(), hostKey(name), testAction)
 	testkit.NoError(r.t, err)
-	testkit.Equal(r.t, "held at once", held, 0)
+	testkit.Equal(r.t, "held at once", done.Held, 0)
 }
 
 func TestCopyLeavesTheOriginalsMailAlone(t *testing.T) {

@@ -124,7 +124,7 @@ var (
 	EnrolmentPending = declare(Kind{ID: "enrolment-pending", Severity: Notice, Shared: true, Alert: "enrolment-pending", AlertAfter: promptly,
 		Summary: "a host is waiting for approval", Next: "approve or reject it", Docs: "docs/operate/access.md#approve-a-host"})
 	TokenExpiring = declare(Kind{ID: "admin-token-expiring", Severity: Notice, Shared: true, Private: true, AlertAfter: promptly,
-		Summary: "an admin token that is in use, or the last with full access, expires within 14 days, or has just expired", Next: "give its holder a new token, and revoke this one",
+		Summary: "an admin token that is in use, or the last with full access, expires within 14 days, or has just expired", Next: "give its holder a new token, and revoke this one with --keep-descendants",
 		Docs: "docs/operate/admin.md#a-token-for-cron"})
 	IssuerUnusable = declare(Kind{ID: "issuer-unusable", Severity: Critical,
 		Summary: "new hosts are refused: the keys of the accounts issuer are too old", Next: "check that the relay can reach the issuer", Docs: "docs/integrations/accounts.md#what-happens-when"})

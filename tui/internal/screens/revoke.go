@@ -15,7 +15,7 @@ import (
 
 // revocation is a way to revoke hosts.
 type revocation struct {
-	stolen bool   // also hold the mail that they have sent
+	stolen bool   // also hold the mail that they have sent, and revoke their open invites
 	typed  string // the text by which the operator named the one host, or ""
 }
 
@@ -44,7 +44,13 @@ func (v revocation) dialog(e kit.Env, hosts []admin.Enrolment) kit.Dialog {
 		Title:       title,
 		TakesAccess: true,
 		Lines:       text,
-		More:        func(ctx context.Context) ([]string, error) { return sentMailLines(ctx, e.Service, hosts, sentMail) },
+		More: func(ctx context.Context) ([]string, error) {
+			lines, err := sentMailLines(ctx, e.Service, hosts, sentMail)
+			if err == nil && v.stolen {
+				lines = append(lines, workflow.PlanStolenInvites(ctx, e.Service, e.Actor, hosts)...)
+			}
+			return lines, err
+		},
 		ConfirmWord: display.Agree(len(hosts), typeable(current.Name, current.Fingerprint), fmt.Sprintf("revoke %d", len(hosts))),
 		Reason:      kit.RequiredReason,
 		Apply: func(ctx context.Context, a admin.Action, _ kit.Form) (kit.Result, error) {

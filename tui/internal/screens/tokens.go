@@ -15,6 +15,7 @@ import (
 
 func newTokens(filter string) kit.Screen {
 	isActive := func(t relay.AdminToken) bool { return t.State == relay.TokenActive }
+	isUnrevoked := func(t relay.AdminToken) bool { return t.State != relay.TokenRevoked }
 	return kit.NewList(kit.ListSpec[relay.AdminToken]{
 		Title: "Tokens", Caption: "named admin tokens, newest first; those in the settings are not listed", Empty: "no tokens",
 		Columns: []widget.Column{{Title: "NAME", IsName: true}, {Title: "ACCESS"}, {Title: "STATE", Tone: stateTone},
@@ -31,7 +32,8 @@ func newTokens(filter string) kit.Screen {
 		},
 		Actions: []kit.Action[relay.AdminToken]{
 			{Key: keyCreate, NoRow: true, Dialog: createTokenDialog},
-			{Key: keyRevoke, Applies: isActive, Dialog: revokeTokenDialog},
+			{Key: keyRevoke, Dialog: revokeTokenDialog},
+			{Key: widget.Bind("revoke, keep descendants", "K"), Rare: true, Applies: isUnrevoked, Dialog: revokeRenewedTokenDialog},
 			{Key: widget.Bind("revoke as stolen", "X"), Rare: true, Dialog: revokeStolenTokenDialog},
 			{Key: widget.Bind("log", "l"), Run: func(_ kit.Env, t relay.AdminToken) kit.Effect {
 				return kit.Effect{Jump: "log actor:" + t.ActorPrefix()}
@@ -68,33 +70,47 @@ func parseToken(f kit.Form) (a admin.CreateTokenAction, err error) {
 }
 
 func revokeTokenDialog(e kit.Env, rows []relay.AdminToken) kit.Dialog {
-	name := rows[0].Name
-	return kit.Dialog{Title: "Revoke token " + name + "?", TakesAccess: true, ConfirmWord: name, Reason: kit.OptionalReason,
-		Lines: []string{"The relay refuses its next request and ends its open ones. If you are connected with this token, you lose access.",
-			"The tokens and invites that were created with it keep working. To end those too, revoke it as stolen (X)."},
-		Apply: applyTokenRevocation(e, admin.RevokeTokenAction{Name: name}),
-	}
+	d := tokenRevocationDialog(e, rows[0], admin.RevokeTokenAction{})
+	d.Title = "Revoke token " + rows[0].Name + " and what it created?"
+	d.Lines = []string{"The relay refuses its next request and ends its open ones. To renew a token, keep its descendants (K) instead."}
+	return d
 }
 
-// revokeStolenTokenDialog selects the token by its ID, because a newer one may have its name.
+func revokeRenewedTokenDialog(e kit.Env, rows []relay.AdminToken) kit.Dialog {
+	d := tokenRevocationDialog(e, rows[0], admin.RevokeTokenAction{KeepDescendants: true})
+	d.Title = "Revoke token " + rows[0].Name + " and keep what it created?"
+	d.Lines = []string{"The relay refuses its next request and ends its open ones."}
+	return d
+}
+
 func revokeStolenTokenDialog(e kit.Env, rows []relay.AdminToken) kit.Dialog {
-	t := rows[0]
-	return kit.Dialog{Title: "Revoke stolen token " + t.Name + " and its descendants?", TakesAccess: true, ConfirmWord: t.Name, Reason: kit.OptionalReason,
+	d := tokenRevocationDialog(e, rows[0], admin.RevokeTokenAction{Stolen: true})
+	d.Title = "Revoke stolen token " + rows[0].Name + " and its descendants?"
+	return d
+}
+
+// tokenRevocationDialog returns a dialog without a title, which plans and applies a revocation of t.
+func tokenRevocationDialog(e kit.Env, t relay.AdminToken, revoke admin.RevokeTokenAction) kit.Dialog {
+	revoke.Name = t.Name
+	if revoke.Stolen || t.State != relay.TokenActive { // a newer token may have its name
+		revoke.Name = t.ID
+	}
+	run := func(ctx context.Context, a admin.Action, dryRun bool) (admin.TokenResult, error) {
+		call := revoke
+		call.Action, call.DryRun = a, dryRun
+		return e.Service.RevokeToken(ctx, call)
+	}
+	return kit.Dialog{TakesAccess: true, ConfirmWord: t.Name, Reason: kit.OptionalReason,
 		Plan: func(ctx context.Context) (lines []string, _ error) {
-			r, err := e.Service.RevokeToken(ctx, admin.RevokeTokenAction{Action: admin.Action{Actor: e.Actor}, Name: t.ID, Stolen: true, DryRun: true})
+			r, err := run(ctx, admin.Action{Actor: e.Actor}, true)
 			if warning := describe.OwnTokenWarning(r); warning != "" {
 				lines = []string{warning, ""}
 			}
-			return append(lines, describe.RevokedToken(r, t.ID)...), err
+			return append(lines, describe.RevokedToken(r, revoke)...), err
 		},
-		Apply: applyTokenRevocation(e, admin.RevokeTokenAction{Name: t.ID, Stolen: true}),
-	}
-}
-
-func applyTokenRevocation(e kit.Env, revoke admin.RevokeTokenAction) kit.Write {
-	return func(ctx context.Context, a admin.Action, _ kit.Form) (kit.Result, error) {
-		revoke.Action = a
-		r, err := e.Service.RevokeToken(ctx, revoke)
-		return kit.Result{Text: "revoked token " + r.Name, Lines: describe.RevokedToken(r, revoke.Name)}, err
+		Apply: func(ctx context.Context, a admin.Action, _ kit.Form) (kit.Result, error) {
+			r, err := run(ctx, a, false)
+			return kit.Result{Text: "revoked token " + r.Name, Lines: describe.RevokedToken(r, revoke)}, err
+		},
 	}
 }

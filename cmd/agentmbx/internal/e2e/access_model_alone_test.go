@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -39,15 +40,10 @@ var loneRestrictions = []loneRestriction{
 		s.act(true, "tokens", "revoke", s.tokens[0].name)
 		s.model.add(fact{kind: factTokenRevoked, text: s.tokens[0].secret})
 	}},
-	{name: "stolen token", authority: approvalAuthority,
-		before: func(s *scenario, _ *hostKey) {
-			created, _ := s.act(true, "tokens", "create", "laptop")
-			laptop := decode[admin.TokenResult](s.t, created)
-			s.addToken(&modelToken{name: laptop.Name, id: laptop.ID, secret: laptop.Token})
-			s.giveOutAccess(s.tokens[1], "helper")
-			s.giveOutAccess(s.tokens[2], "monitor")
+	{name: "stolen token", authority: approvalAuthority, before: createTokenFamily,
+		apply: func(s *scenario, _ *hostKey) {
+			s.revokeFamily(modelRevocation{target: s.tokens[1], scope: relay.AsStolen})
 		},
-		apply: func(s *scenario, _ *hostKey) { s.revokeStolenToken(s.tokens[1]) },
 	},
 	{name: "block after an unblock", authority: approvalAuthority,
 		before: func(s *scenario, _ *hostKey) {
@@ -75,6 +71,34 @@ var loneRestrictions = []loneRestriction{
 	}},
 	{name: "replacement", authority: accountAuthority, apply: func(s *scenario, _ *hostKey) { s.replaceLostHost() }},
 	{name: "departure", authority: accountAuthority, apply: func(s *scenario, k *hostKey) { s.takeName(k.host, s.leaveAs(k)) }},
+	{name: "descendants of a renewed token", authority: approvalAuthority,
+		before: func(s *scenario, k *hostKey) {
+			createTokenFamily(s, k)
+			s.act(true, "tokens", "revoke", s.tokens[1].name, "--keep-descendants")
+			s.model.add(fact{kind: factTokenRevoked, text: s.tokens[1].secret})
+		},
+		apply: func(s *scenario, _ *hostKey) { s.revokeFamily(modelRevocation{target: s.tokens[1]}) },
+	},
+	{name: "invite of a stolen host", authority: approvalAuthority,
+		before: func(s *scenario, _ *hostKey) {
+			s.presentInvite(s.createInvite(2), true)
+			s.revokeKey(s.hosts[2].current(), false)
+		},
+		apply: func(s *scenario, _ *hostKey) {
+			k := s.hosts[2].current()
+			got, _ := s.act(true, "hosts", "revoke", k.Pub().String(), "--stolen")
+			s.checkNamedInvites(k, got)
+		},
+	},
+}
+
+// createTokenFamily adds a second token, its child and its grandchild, and invites of the first two.
+func createTokenFamily(s *scenario, _ *hostKey) {
+	created, _ := s.act(true, "tokens", "create", "laptop")
+	laptop := decode[admin.TokenResult](s.t, created)
+	s.addToken(&modelToken{name: laptop.Name, id: laptop.ID, secret: laptop.Token})
+	s.giveOutAccess(s.tokens[1], "helper")
+	s.giveOutAccess(s.tokens[2], "monitor")
 }
 
 // wayBack is a way to return to a store from before the relay was replaced.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
@@ -78,31 +79,29 @@ func (s *scenario) invitesThatAdmitted(k *hostKey) []*modelInvite {
 	})
 }
 
-// checkNamedInvites requires the result of revoke --stolen to name each invite with which the
-// thief could enrol again, and no other. The operator then revokes some of them.
+// checkNamedInvites requires revoke --stolen to have revoked and named each invite with which the
+// thief could enrol again, and no other.
 func (s *scenario) checkNamedInvites(k *hostKey, revocation commandResult) {
-	named := decode[struct{ Invites []relay.Invite }](s.t, revocation).Invites
+	named := decode[admin.StolenResult](s.t, revocation).RevokedInvites
 	if len(s.invites) == 0 && len(named) == 0 {
 		return
 	}
 	// The relay is asked for the state, because a restore may have closed an invite.
 	listed := decode[struct{ Items []relay.Invite }](s.t, s.relay.online("admin", "invites", "list", "--json")).Items
 	for _, invite := range s.invites {
-		isOpen := func(i relay.Invite) bool { return i.ID == invite.id && i.State == store.InviteOpen }
+		isOpen := slices.ContainsFunc(listed, func(i relay.Invite) bool { return i.ID == invite.id && i.State == store.InviteOpen })
 		isNamed := slices.ContainsFunc(named, func(i relay.Invite) bool { return i.ID == invite.id })
 		everAdmitted := slices.ContainsFunc(s.model.all(factApproved), func(use *fact) bool { return use.text == invite.token && use.key.host == k.host })
-		switch hasUses := slices.ContainsFunc(listed, isOpen); {
-		case !isNamed && hasUses && slices.Contains(s.invitesThatAdmitted(k), invite):
-			s.t.Fatalf("revoke --stolen does not name %s, which admitted %s and still has uses:\n%s", invite, k, revocation.out)
+		switch {
+		case isOpen && slices.Contains(s.invitesThatAdmitted(k), invite):
+			s.t.Fatalf("revoke --stolen leaves %s open, which admitted %s:\n%s", invite, k, revocation.out)
 		case !isNamed:
 			continue
-		case !hasUses || !everAdmitted:
-			s.t.Fatalf("revoke --stolen names %s, which has no uses or did not admit %s:\n%s", invite, k, revocation.out)
+		case !everAdmitted || s.model.inviteRefusal(invite) != "":
+			s.t.Fatalf("revoke --stolen revokes %s, which had no uses or did not admit %s:\n%s", invite, k, revocation.out)
 		}
-		s.reach(inviteNamed)
-		if s.chance(70) {
-			s.revokeInvite(invite)
-		}
+		s.reach(hostInviteEnded)
+		s.model.add(fact{kind: factInviteRevoked, text: invite.token})
 	}
 }
 

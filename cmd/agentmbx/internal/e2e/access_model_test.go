@@ -29,9 +29,11 @@ const (
 	revocationMerged     = "only the bucket has a revocation after a rollback"
 	revocationPassedOver = "a recovery passes over the machine that has a revocation"
 	rotatedSecond        = "a home rotates its key after another copy has"
-	inviteNamed          = "a stolen host's invite still has uses"
-	grandchildEnded      = "a token that descends from a stolen one through another is revoked"
-	stolenInviteEnded    = "an invite of a stolen token or its descendants is revoked"
+	hostInviteEnded      = "a stolen host's open invite is revoked"
+	grandchildEnded      = "a token that descends from a revoked one through another is revoked"
+	tokenInviteEnded     = "an invite of a revoked token or its descendants is revoked"
+	callerKept           = "a token revokes one from which it descends, and stays"
+	shortTokenLimited    = "a short-lived token tries to create a longer one"
 	changedDuringPlan    = "access changes between the plan of a restore and the restart"
 	rekeyedAtStart       = "a start replaces the relay key"
 	nameFreedByLeaving   = "a new host takes the name of one that has left"
@@ -49,7 +51,9 @@ const databaseEmptied = "a replica has a backup of an emptied database"
 //   - a revoked host can neither enrol, rotate, push nor pull, under any of its keys;
 //   - a private relay admits only the hosts that the operator let in;
 //   - a revoked admin token is refused, and every other one has exactly its access;
-//   - the revocation of a stolen token ends its descendants and their invites, and no others;
+//   - the revocation of a token ends its descendants and their invites, except the caller's, and no others;
+//   - a short-lived token creates none that outlives it;
+//   - the revocation of a stolen host ends the open invites that admitted it, and no others;
 //   - held and discarded mail is not delivered;
 //   - admitted hosts work, and their other mail is delivered;
 //   - a restore over the store keeps the queued mail, even if its sender stays away;
@@ -74,8 +78,9 @@ func TestAccessModel(t *testing.T) {
 		runSeeds(t, seeds)
 		return
 	}
-	wantReached(t, runSeeds(t, quickSeeds), revokedByFormerKey, authorityRemembered, revocationMerged, revocationPassedOver, rotatedSecond, inviteNamed,
-		changedDuringPlan, rekeyedAtStart, nameFreedByLeaving, leaveReplayed, lostHostReplaced, accountFlooded, grandchildEnded, stolenInviteEnded)
+	wantReached(t, runSeeds(t, quickSeeds), revokedByFormerKey, authorityRemembered, revocationMerged, revocationPassedOver, rotatedSecond, hostInviteEnded,
+		changedDuringPlan, rekeyedAtStart, nameFreedByLeaving, leaveReplayed, lostHostReplaced, accountFlooded, grandchildEnded, tokenInviteEnded,
+		callerKept, shortTokenLimited)
 }
 
 func wantReached(t *testing.T, reached []string, situations ...string) {

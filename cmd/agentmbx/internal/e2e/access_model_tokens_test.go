@@ -17,7 +17,8 @@ type modelToken struct {
 	name, id, secret string
 	creator          *modelToken // nil if it was created on the relay's machine
 	readOnly         bool
-	backups          bool // a read-only token may take backups
+	backups          bool  // a read-only token may take backups
+	life             int64 // in seconds, if it is short-lived
 	// unconfirmed is set once the operator or a restore may have revoked the token.
 	unconfirmed bool
 }
@@ -34,7 +35,7 @@ func (s *scenario) changeTokens() {
 		s.tokensWereLost = s.tokensWereLost || len(s.model.known(kind)) < len(s.model.all(kind))
 	}
 	name := fmt.Sprint("operator", s.tokenRand.IntN(3))
-	switch n := s.tokenRand.IntN(9); {
+	switch n := s.tokenRand.IntN(10); {
 	case n < 2 || len(s.tokens) < 2:
 		s.logf("create the token %s", name)
 		backups := n == 0 && len(s.tokens)%2 == 0
@@ -43,10 +44,10 @@ func (s *scenario) changeTokens() {
 			s.addToken(&modelToken{name: name, id: created.ID, secret: created.Token, readOnly: n == 0, backups: backups})
 		}
 	case n < 4:
-		s.logf("revoke the token %s", name)
+		s.logf("revoke the token %s, and keep its descendants", name)
 		named := matching(s.tokens, func(t *modelToken) bool { return t.name == name })
 		known := matching(named, func(t *modelToken) bool { return t.isIn(s.model.known(factToken)) })
-		s.act(len(known) > 0, "tokens", "revoke", name)
+		s.act(len(known) > 0, "tokens", "revoke", name, "--keep-descendants")
 		for _, t := range named {
 			if t.unconfirmed = true; slices.Contains(known, t) {
 				s.model.add(fact{kind: factTokenRevoked, text: t.secret})
@@ -57,7 +58,7 @@ func (s *scenario) changeTokens() {
 			s.useToken(fmt.Sprint("operator", s.tokenRand.IntN(8)))
 		}
 	default:
-		s.stealToken()
+		s.revokeCreator()
 	}
 }
 
@@ -112,7 +113,7 @@ func (s *scenario) checkTokens() {
 			continue
 		}
 		read := adminStatus(s.t, url+"/v1/tokens?limit=1", t.secret, "")
-		write := adminStatus(s.t, url+"/v1/tokens/create", t.secret, `{"actor":"test","name":"probe","dry_run":true}`)
+		write := adminStatus(s.t, url+"/v1/tokens/create", t.secret, `{"actor":"test","name":"probe","expires_in_s":60,"dry_run":true}`)
 		// Only a token that may download gets as far as the check of the actor, which is blank.
 		download := adminStatus(s.t, url+"/v1/backups/download", t.secret, `{"actor":"","name":"latest"}`)
 		want := [3]int{http.StatusOK, http.StatusOK, http.StatusBadRequest}
@@ -126,6 +127,13 @@ func (s *scenario) checkTokens() {
 		}
 		if got := [3]int{read, write, download}; got != want {
 			s.t.Fatalf("token %d (%s): a read, a write and a download got %v; want %v", i, t.name, got, want)
+		}
+		if !revoked && t.life != 0 {
+			s.reach(shortTokenLimited)
+			longer := fmt.Sprintf(`{"actor":"test","name":"probe","expires_in_s":%d,"dry_run":true}`, t.life+1)
+			if got := adminStatus(s.t, url+"/v1/tokens/create", t.secret, longer); got != http.StatusConflict {
+				s.t.Fatalf("%s is short-lived, but a token that outlives it got the status %d", t, got)
+			}
 		}
 	}
 }

@@ -177,9 +177,10 @@ func newAdminForget(e cmdutil.Streams) *cobra.Command {
 		Use:   "forget {HOST | -}",
 		Short: "Remove an idle enrolment without banning its key",
 		Long: `Remove an enrolment with its name, published keys, sender list, approval and quota.
-The key is not banned: the host enrols again automatically when it returns, and its
-sequence numbers continue. Denials and account blocks still apply to it. A revoked
-host, or one with mail in its queue, is skipped.` + bulkHostsHelp,
+The key is not banned: the host may enrol again, and its sequence numbers continue.
+On a private relay it needs a new approval or invite, and with accounts a valid sign-in.
+Denials and account blocks still apply to it. A revoked host, or one with mail in its
+queue, is skipped.` + bulkHostsHelp,
 		Example: `  agentmbx relay admin hosts forget old-laptop --reason "retired" --yes
   agentmbx relay admin hosts list --not-seen 90d --all --json |
     agentmbx relay admin hosts forget - --not-seen 90d --reason "idle" --yes`,

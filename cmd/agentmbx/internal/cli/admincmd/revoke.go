@@ -30,7 +30,7 @@ To confirm, type the host's name or pass --yes.` + bulkHostsHelp,
 		Args: hostsArg,
 	}
 	r := revocation{e: e, flags: cmdutil.BindAction(cmd, true)}
-	cmd.Flags().BoolVar(&r.stolen, "stolen", false, "also hold the mail that the host has sent and list its peers and open invites, even if it is already revoked")
+	cmd.Flags().BoolVar(&r.stolen, "stolen", false, "also hold the mail that the host has sent, revoke the open invites that it used and list its peers, even if it is already revoked")
 	piped := bindPipedHosts(e, cmd)
 	return onRelay(e, cmd).Action(r.flags, awaitingBucket(e, r.flags, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		if piped.hosts != nil {
@@ -60,7 +60,7 @@ func (r revocation) revokeOne(ctx context.Context, svc admin.API, text string) (
 		return nil, err
 	}
 	plan := fmt.Sprintf("revoke %s permanently, with %s in its queue", describe.HostLabel(cmp.Or(h.RotatedTo, h.Host)), display.Plural(h.Items, "item"))
-	r.planRemains([]admin.Enrolment{h})
+	r.planRemains(ctx, svc, []admin.Enrolment{h})
 	if err := r.flags.Confirm(r.e, plan, cmp.Or(h.Name, h.Fingerprint), h.Fingerprint); err != nil {
 		return nil, err
 	}
@@ -81,11 +81,12 @@ func (r revocation) revokeList(ctx context.Context, svc admin.API, hosts []strin
 		}
 		return result.HostResult, err
 	})
-	return hostsAction{verb: "revoke", past: "revoked", find: r.findHost, apply: apply, plan: r.planRemains}.run(ctx, r.e, svc, r.flags, hosts)
+	plan := func(hosts []admin.Enrolment) { r.planRemains(ctx, svc, hosts) }
+	return hostsAction{verb: "revoke", past: "revoked", find: r.findHost, apply: apply, plan: plan}.run(ctx, r.e, svc, r.flags, hosts)
 }
 
-// planRemains prints what the hosts leave behind: their credentials and their sent mail.
-func (r revocation) planRemains(hosts []admin.Enrolment) {
+// planRemains prints what the hosts leave behind: their credentials, their sent mail and their invites.
+func (r revocation) planRemains(ctx context.Context, svc admin.API, hosts []admin.Enrolment) {
 	if line := describe.Credentials(hosts); line != "" {
 		fmt.Fprintln(r.e.Err, cmdutil.Printable(line))
 	}
@@ -102,6 +103,11 @@ func (r revocation) planRemains(hosts []admin.Enrolment) {
 	}
 	if items > 0 {
 		fmt.Fprintf(r.e.Err, "sent mail still on the relay: %s (%s)\n", display.Plural(items, "item"), effect)
+	}
+	if r.stolen && !r.flags.Yes && !r.flags.DryRun { // otherwise the result lists them
+		for _, line := range workflow.PlanStolenInvites(ctx, svc, r.flags.Action().Actor, hosts) {
+			r.e.Advise(cmdutil.Printable(line))
+		}
 	}
 }
 

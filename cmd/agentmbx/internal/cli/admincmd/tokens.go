@@ -58,7 +58,8 @@ func newTokensCreate(e cmdutil.Streams) *cobra.Command {
 		Short: "Create a named admin token",
 		Long: `Create a token, and print it or write it to a new private file. The relay stores only a
 hash, so it cannot be shown again. Without --read-only or --backups, it allows every admin
-action, including the creation of further tokens.
+action, including the creation of further tokens. A token that was created for 14 days or
+less cannot create one that outlives it.
 
 --backups is for cron. Such a token is read-only, but may also take a regular backup, and
 download or drill a backup that the relay lists. It may not name another file on the relay,
@@ -102,7 +103,8 @@ use options such as --plain, or download an unencrypted backup of a relay that e
 		}
 		if err := saveToken(*file, r.Token); err != nil {
 			a.Reason = "its file could not be written"
-			_, revokeErr := svc.RevokeToken(ctx, admin.RevokeTokenAction{Action: a.Action, Name: r.Name}) // frees the name
+			// This frees the name. The new token has no descendants, but an ancestor of the same name may have.
+			_, revokeErr := svc.RevokeToken(ctx, admin.RevokeTokenAction{Action: a.Action, Name: r.Name, KeepDescendants: true})
 			return nil, errors.Join(err, revokeErr)
 		}
 		r.Token = ""

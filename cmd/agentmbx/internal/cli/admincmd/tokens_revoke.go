@@ -3,7 +3,7 @@ package admincmd
 import (
 	"context"
 	"fmt"
-	"strings"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -16,24 +16,30 @@ import (
 func newTokensRevoke(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "revoke NAME",
-		Short: "Revoke a named admin token",
+		Short: "Revoke a named admin token and what it created",
 		Long: `Revoke a token. Every replica refuses its next request and ends its open ones.
 
 Its descendants are the tokens that were created with it, with one of those, and so on.
-The command names them and their open invites, but they keep working. With --stolen, it
-revokes them too, in one transaction. It then lists the hosts that they admitted and
-their other changes, which you must review.
+The same transaction revokes them and the open invites of all these tokens, even if the
+token has expired or is already revoked. If the token that you are using is a descendant,
+it stays, with what it created. To renew a token, pass --keep-descendants.
+
+With --stolen, no descendant stays. The command then lists the hosts that these tokens
+admitted and their other changes, which you must review.
 
 If a name has been reused, only the descendants of its current token count. For an
 earlier one, give its ID instead of NAME; the command prints that if it matters.`,
 		Example: `  agentmbx relay admin tokens revoke oncall --reason "left the team" --yes
+  agentmbx relay admin tokens revoke owner --keep-descendants --reason renewed --yes
   agentmbx relay admin tokens revoke owner --stolen --dry-run`,
 		Args: cmdutil.NArgs(1, 1, "the name of a token"),
 	}
 	f := cmdutil.BindAction(cmd, false)
-	stolen := cmd.Flags().Bool("stolen", false, "also revoke its descendants and their open invites, and list what they did, even if it is already revoked")
+	stolen := cmd.Flags().Bool("stolen", false, "revoke all its descendants, including your own token, and list what they did")
+	keep := cmd.Flags().Bool("keep-descendants", false, "keep the tokens and invites that it created, as in a renewal")
+	cmd.MarkFlagsMutuallyExclusive("stolen", "keep-descendants")
 	run := func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
-		return revokeToken(ctx, e, svc, f, admin.RevokeTokenAction{Action: f.Action(), Name: input.Trim(args[0]), Stolen: *stolen})
+		return revokeToken(ctx, e, svc, f, admin.RevokeTokenAction{Action: f.Action(), Name: input.Trim(args[0]), Stolen: *stolen, KeepDescendants: *keep})
 	}
 	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		if runsWithoutBucket(ctx, svc) { // a caller that revokes its own token cannot ask afterwards
@@ -55,8 +61,8 @@ func revokeToken(ctx context.Context, e cmdutil.Streams, svc admin.API, f *cmdut
 	}
 	what := fmt.Sprintf(" the token %s with %s access (last used: %s)", r.Name, r.Permission(), timeOrNever(r.LastUsedAt))
 	if r.Changed && !f.DryRun {
-		if !f.Yes { // the operator may be about to revoke the stolen token's replacement
-			for _, line := range describe.Namesakes(r) {
+		if !f.Yes { // otherwise the result says what stays
+			for _, line := range slices.Concat(describe.Survivors(r, a), describe.Namesakes(r, a)) {
 				e.Advise(line)
 			}
 		}
@@ -73,21 +79,17 @@ func revokeToken(ctx context.Context, e cmdutil.Streams, svc admin.API, f *cmdut
 	if !r.Changed {
 		headline = "the token " + r.Name + " is already revoked"
 	}
-	return cmdutil.Advice(r, append([]string{headline}, describe.RevokedToken(r, strings.ToLower(a.Name))...)...), nil
+	return cmdutil.Advice(r, append([]string{headline}, describe.RevokedToken(r, a)...)...), nil
 }
 
-// describeRevokedWith completes the plan for a stolen token.
+// describeRevokedWith completes the plan with what ends together with the token.
 func describeRevokedWith(r admin.TokenResult) (text string) {
-	if r.Stolen == nil {
-		return ""
+	tokens, invites := describe.EndedWith(r)
+	for _, name := range tokens {
+		text += ", the token " + name
 	}
-	for _, t := range r.Descendants {
-		if t.Changed {
-			text += ", the token " + t.Name
-		}
-	}
-	for _, i := range r.Invites {
-		text += ", the invite " + i.ID
+	for _, id := range invites {
+		text += ", the invite " + id
 	}
 	return text
 }
