@@ -72,6 +72,9 @@ type MessageMeta struct {
 }
 
 func newMessageMeta(m wire.Meta) MessageMeta {
+	if m.Origin != "" && m.Origin != "agent" { // a reader that distrusts "external" must distrust an unknown origin too
+		m.Origin = "external"
+	}
 	return MessageMeta{
 		Mentions: nilIfEmpty(m.Mentions), Directives: nilIfEmpty(m.Directives), TaskRefs: nilIfEmpty(m.TaskRefs),
 		Hop: m.Hop, Origin: m.Origin, Project: m.Project, ProjectKey: m.ProjectKey, SenderVerification: m.SenderVerification,

@@ -24,9 +24,8 @@ func (c *envelopeCheck) checkMeta() error {
 			n, err := c.checkInteger("meta.hop")
 			c.require(n >= 0 && n <= 1000, "meta.hop")
 			return err
-		case "origin":
-			s, err := c.checkString("meta.origin")
-			c.require(string(s) == "agent" || string(s) == "external", "meta.origin")
+		case "origin": // other programs add values to this and to sender_verification
+			_, err := c.checkShortString(300, "meta.origin")
 			return err
 		case "project":
 			_, err := c.checkShortString(300, "meta.project")
@@ -35,8 +34,7 @@ func (c *envelopeCheck) checkMeta() error {
 			_, err := c.checkShortString(300, "meta.project_key")
 			return err
 		case "sender_verification":
-			s, err := c.checkString("meta.sender_verification")
-			c.require(string(s) == "unverified" || string(s) == "leased", "meta.sender_verification")
+			_, err := c.checkShortString(300, "meta.sender_verification")
 			return err
 		case "local_names":
 			return c.checkLocalNames()
