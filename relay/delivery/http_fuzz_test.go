@@ -35,7 +35,10 @@ func jsonWith(member string) func([]byte) bool {
 }
 
 func FuzzReadSlack(f *testing.F) {
-	fuzzReply(f, parseSlackResponse, func(b []byte) bool { return string(bytes.TrimSpace(b)) == "ok" }, "no_service", " ok\n", "OK")
+	confirms := func(b []byte) bool {
+		return string(bytes.TrimSpace(b)) == "ok" || jsonWith("true")(b) || jsonWith(`"success"`)(b) || jsonWith(`"webhook_id"`)(b)
+	}
+	fuzzReply(f, parseSlackResponse, confirms, "no_service", " ok\n", "OK", `{"success":true}`, `{"ok":false,"error":{"code":1},"result":[]}`)
 }
 
 func FuzzReadDiscord(f *testing.F) {

@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 	"strings"
@@ -39,14 +40,48 @@ var slackPermanentErrors = []string{
 	"no_service_id", "no_team", "posting_to_general_channel_denied", "team_disabled", "user_not_found",
 }
 
-// parseSlackResponse parses "ok" or an error code, which is one lower-case word.
+// parseSlackResponse parses "ok", an error code, which is one lower-case word, or a JSON object.
 func parseSlackResponse(status int, body []byte) serviceReply {
 	word := strings.TrimSpace(string(body))
 	switch {
+	case strings.HasPrefix(word, "{"):
+		return parseSlackJSON(body)
 	case word == "" || len(word) > 64 || strings.Trim(word, "_abcdefghijklmnopqrstuvwxyz") != "":
 		return serviceReply{}
 	case word == "ok":
 		return serviceReply{accepted: true}
 	}
 	return serviceReply{permanent: isPermanentStatus(status) || slices.Contains(slackPermanentErrors, word), message: word}
+}
+
+// parseSlackJSON parses the response of a server that uses JSON. It confirms the message only if
+// one member reports success and none reports a failure.
+func parseSlackJSON(body []byte) serviceReply {
+	var a struct {
+		OK        *bool  `json:"ok"`         // Slack's workflows, Zulip
+		Success   *bool  `json:"success"`    // Rocket.Chat
+		Result    any    `json:"result"`     // Zulip
+		WebhookID string `json:"webhook_id"` // Discord returns the created message
+		Error     any    `json:"error"`
+		Errors    []any  `json:"errors"`
+		Message   any    `json:"message"` // explains an error of Mattermost or Discord
+		Msg       string `json:"msg"`     // explains an error of Zulip
+	}
+	if wire.Decode(body, &a) != nil {
+		return serviceReply{}
+	}
+	confirmed := a.Result == "success" || a.WebhookID != ""
+	failed := a.Result == "error" || len(a.Errors) > 0 || !slices.Contains([]any{nil, false, ""}, a.Error)
+	for _, flag := range []*bool{a.OK, a.Success} {
+		if flag != nil {
+			confirmed, failed = confirmed || *flag, failed || !*flag
+		}
+	}
+	if confirmed && !failed {
+		return serviceReply{accepted: true}
+	}
+	// A gateway may use these members too, so the status does not make an error permanent.
+	code, _ := a.Error.(string)
+	message, _ := a.Message.(string)
+	return serviceReply{permanent: slices.Contains(slackPermanentErrors, code), message: cmp.Or(code, message, a.Msg)}
 }
