@@ -25,8 +25,17 @@ var (
 	ErrReadOnly = errors.New("MBX_BACKUP_READ_ONLY forbids writing to the bucket")
 )
 
-// translateError classifies the error of a request and adds the next step. A missing object
-// is fs.ErrNotExist; a missing bucket is not.
+// translateObjectError is translateError for a request about an object that may not exist. A
+// missing object is fs.ErrNotExist; a missing bucket is not.
+func translateObjectError(ctx context.Context, op string, at Location, err error) error {
+	if response, ok := errors.AsType[minio.ErrorResponse](err); ok && response.Code == minio.NoSuchKey {
+		return fmt.Errorf("%s %s: %w", op, at, fs.ErrNotExist)
+	}
+	return translateError(ctx, op, at, err)
+}
+
+// translateError classifies the error of a request and adds the next step. The result is never
+// fs.ErrNotExist.
 func translateError(ctx context.Context, op string, at Location, err error) error {
 	if err == nil {
 		return nil
@@ -45,8 +54,6 @@ func translateError(ctx context.Context, op string, at Location, err error) erro
 		return fmt.Errorf("%s %s: %w", op, at, ErrReadOnly)
 	case proxyErr != nil:
 		cause = proxyErr.Error()
-	case errors.As(err, &response) && response.Code == minio.NoSuchKey:
-		return fmt.Errorf("%s %s: %w", op, at, fs.ErrNotExist)
 	case errors.As(err, &response):
 		cause = fmt.Sprintf("HTTP %d, %.60q: %.200q", response.StatusCode, response.Code, response.Message)
 		if s := response.StatusCode; s >= 300 && s < 500 && s != http.StatusRequestTimeout && s != http.StatusTooManyRequests && response.Code != "RequestTimeout" {
@@ -70,6 +77,8 @@ func nextStep(e minio.ErrorResponse) string {
 	switch {
 	case e.Code == minio.InvalidRegion && regionName().MatchString(e.Region):
 		return "set AWS_REGION=" + e.Region + ", and check that any AWS_ENDPOINT_URL belongs to that region"
+	case e.Code == minio.NoSuchKey: // the server took the bucket in the path for an object
+		return "if the host name in AWS_ENDPOINT_URL includes the bucket's name, remove that part; otherwise check AWS_S3_URL_STYLE"
 	case e.Code == codeSkew:
 		return "correct this machine's clock"
 	case e.Code == "InvalidObjectState":

@@ -124,7 +124,7 @@ func (c *Client) getObjectFrom(ctx context.Context, at Location, w io.Writer, of
 		}
 		body, _, header, err := c.s3.GetObject(withObjectLimit(ctx, limit+1), at.Bucket, at.Key, o)
 		if err != nil {
-			return translateError(ctx, "download", at, err)
+			return translateObjectError(ctx, "download", at, err)
 		}
 		src := &sourceReader{r: body}
 		if offset > 0 && header.Get("Content-Range") == "" { // the server ignored the range

@@ -110,7 +110,7 @@ func (c *Client) removeVersion(ctx context.Context, at Location, id string) erro
 	if c.appendOnly {
 		return nil
 	}
-	err := translateError(ctx, "delete", at, c.s3.RemoveObject(ctx, at.Bucket, at.Key, minio.RemoveObjectOptions{VersionID: id}))
+	err := translateObjectError(ctx, "delete", at, c.s3.RemoveObject(ctx, at.Bucket, at.Key, minio.RemoveObjectOptions{VersionID: id}))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if errors.Is(err, ErrRejected) {

@@ -69,17 +69,21 @@ func (c Config) endpointURL() (*url.URL, error) {
 	}
 	u, err := url.Parse(s)
 	if err != nil || !isServerURL(u) {
-		return nil, errors.New("AWS_ENDPOINT_URL is invalid: expected https://HOST[:PORT], without credentials or a bucket name")
+		return nil, errors.New("AWS_ENDPOINT_URL is invalid: expected https://HOST[:PORT], without credentials or a query")
+	}
+	if strings.Trim(u.Path, "/") != "" {
+		return nil, errors.New("AWS_ENDPOINT_URL has a path, which is not supported: if that is a bucket name, move it to MBX_BACKUP_URL; " +
+			"if the provider requires it, as Supabase Storage does, use another provider")
 	}
 	return u, nil
 }
 
-// isServerURL reports whether u names an HTTP or HTTPS server, without credentials, a path or a query.
+// isServerURL reports whether u names an HTTP or HTTPS server, without credentials or a query.
 func isServerURL(u *url.URL) bool {
 	if u.Scheme != "https" && u.Scheme != "http" {
 		return false
 	}
-	return u.Hostname() != "" && u.User == nil && strings.Trim(u.Path, "/") == "" && u.RawQuery == ""
+	return u.Hostname() != "" && u.User == nil && u.RawQuery == ""
 }
 
 // usesPaths reports whether a bucket is named in the URL's path instead of its host.

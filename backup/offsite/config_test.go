@@ -3,8 +3,10 @@ package offsite
 import (
 	"context"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log"
 	"net"
 	"net/http"
@@ -23,7 +25,9 @@ func TestInvalidConfig(t *testing.T) {
 		"AWS_ACCESS_KEY_ID":           {Endpoint: "https://s3.example"},
 		"AWS_ENDPOINT_URL is not set": {Region: "auto"},
 		"without credentials":         {Endpoint: "https://user:hunter2@s3.example"},
-		"or a bucket name":            {Endpoint: "https://s3.example/backups"},
+		"if that is a bucket name":    {Endpoint: "https://s3.example/backups"},
+		"has a path":                  {Endpoint: "project.example/storage/v1/s3"},
+		"or a query":                  {Endpoint: "https://s3.example/?key=hunter2"},
 		"use path or virtual":         {URLStyle: "dns"},
 	} {
 		_, err := NewClient(c).Folders(t.Context(), prefix)
@@ -31,6 +35,27 @@ func TestInvalidConfig(t *testing.T) {
 			t.Errorf("%+v: got %v; want %q", c, err, want)
 		}
 	}
+}
+
+// If the endpoint names the bucket too, the server takes a listing for the download of an object.
+func TestListingIsNeverAMissingFile(t *testing.T) {
+	r := newRig(t)
+	r.server.SetFault(func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+		s3test.Fail(w, http.StatusNotFound, "NoSuchKey")
+	})
+	r.client.versioned.Store(true)
+	_, errFolders := r.client.Folders(t.Context(), prefix)
+	_, errList := r.List(t.Context())
+	_, errVersions := r.client.listVersions(t.Context(), prefix)
+	for what, err := range map[string]error{"folders": errFolders, "backups": errList, "versions": errVersions, "upload": r.client.putBytes(t.Context(), prefix, nil)} {
+		wantError(t, what, err, "if the host name in AWS_ENDPOINT_URL includes the bucket's name")
+		if !errors.Is(err, ErrRejected) || errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("%s: got %v; want ErrRejected, and not fs.ErrNotExist", what, err)
+		}
+	}
+	_, err := r.client.getSmall(t.Context(), prefix, 1)
+	testkit.ErrorIs(t, "a download", err, fs.ErrNotExist)
+	testkit.NoError(t, r.client.removeObject(t.Context(), prefix))
 }
 
 func TestURLStyles(t *testing.T) {

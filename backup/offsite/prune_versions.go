@@ -159,7 +159,7 @@ func (f *Folder) removeIfOurs(ctx context.Context, s folderScan, r Retention, si
 		defer f.client.reserveRead(ctx, last.size)()
 		signed, err := f.client.getVersion(ctx, last)
 		if err != nil {
-			return translateError(ctx, "download an old version of", last.at, err)
+			return translateObjectError(ctx, "download an old version of", last.at, err)
 		}
 		d, damage := parseSigned[struct {
 			ID, Writer    string    // a marker has the first, and other documents the second
