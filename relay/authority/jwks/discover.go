@@ -99,7 +99,7 @@ func (f *fetcher) getKeySet(ctx context.Context, address string) (map[string]pub
 // with their home page. It is false for a key set that was found but rejected.
 func isNoKeySet(err error) bool {
 	var t fetchError
-	return errors.As(err, &t) && !isOutage(err) && !slices.Contains([]fetchError{errTooManyKeys, errNoUsableKey, errOnlyPrivate, errDuplicateKid, errPrivateKey}, t)
+	return errors.As(err, &t) && !isOutage(err) && !isNoKeys(err) && !slices.Contains([]fetchError{errTooManyKeys, errDuplicateKid, errPrivateKey}, t)
 }
 
 // discoverKeysURL returns the jwks_uri of the first valid discovery document.

@@ -9,6 +9,7 @@ import (
 	"encoding/json/jsontext"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/lestrrat-go/jwx/v2/jwa"
 	"github.com/lestrrat-go/jwx/v2/jwk"
@@ -34,6 +35,7 @@ const (
 	errNotKeySet    = fetchError("the response is not a JSON Web Key Set")
 	errTooManyKeys  = fetchError("the key set has more than 100 keys")
 	errNoUsableKey  = fetchError("the key set has no usable signing key: publish an Ed25519, P-256 or RSA key (2048 to 8192 bits) with a kid")
+	errPlainBase64  = fetchError("the key set has no usable signing key, because it uses plain or padded base64: the issuer must encode n, e, x and y in base64url without padding")
 	errDuplicateKid = fetchError("two keys in the key set have the same kid")
 	errOnlyPrivate  = fetchError("the key set has a private key and no usable signing key: replace that key at the issuer")
 	errPrivateKey   = fetchError("the key set contains a private key: replace that key at the issuer")
@@ -42,7 +44,7 @@ const (
 // isNoKeys reports whether err is about a valid key set without a usable key. Unlike other
 // errors, that shows that the issuer has withdrawn its earlier keys.
 func isNoKeys(err error) bool {
-	return errors.Is(err, errNoUsableKey) || errors.Is(err, errOnlyPrivate)
+	return errors.Is(err, errNoUsableKey) || errors.Is(err, errPlainBase64) || errors.Is(err, errOnlyPrivate)
 }
 
 // verifiers holds a verifier for each accepted algorithm.
@@ -111,6 +113,7 @@ func readKeySet(doc []byte) (map[string]publicKey, error) {
 	kidCount := map[string]int{}
 	var rsaKeys []jwkMembers
 	var invalid fetchError
+	noKey := errNoUsableKey
 	for _, raw := range set.Keys {
 		var k jwkMembers
 		if !decodeObject(raw, &k) {
@@ -120,6 +123,9 @@ func readKeySet(doc []byte) (map[string]publicKey, error) {
 		kidCount[kid.value]++
 		if !k.forTokens() || !validKid(kid) {
 			continue
+		}
+		if k.usesPlainBase64() {
+			noKey = errPlainBase64
 		}
 		switch {
 		case readString(k.Kty).value == "RSA":
@@ -142,7 +148,7 @@ func readKeySet(doc []byte) (map[string]publicKey, error) {
 		if cmp.Or(invalid, skipped) == errPrivateKey {
 			return nil, errOnlyPrivate
 		}
-		return nil, cmp.Or(skipped, errNoUsableKey)
+		return nil, cmp.Or(skipped, noKey)
 	}
 	if invalid != "" {
 		return nil, invalid
@@ -194,6 +200,12 @@ func (m jwkMembers) forTokens() bool {
 		return false
 	}
 	return m.KeyOps == nil || allowsVerify(m.KeyOps)
+}
+
+// usesPlainBase64 reports whether a public member has characters that base64 has and a JWK's
+// base64url lacks.
+func (m jwkMembers) usesPlainBase64() bool {
+	return slices.ContainsFunc([]jsontext.Value{m.N, m.E, m.X, m.Y}, func(v jsontext.Value) bool { return strings.ContainsAny(readString(v).value, "+/=") })
 }
 
 func allowsVerify(ops jsontext.Value) bool {

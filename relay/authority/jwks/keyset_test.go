@@ -130,6 +130,7 @@ func TestSetsWithoutKeys(t *testing.T) {
 	ed, es := jwkstest.NewKey("EdDSA", "new-ed"), jwkstest.NewKey("ES256", "new-es")
 	rsa := obj{"kty": "RSA", "kid": "rsa", "n": "AQAB", "e": "AQAB"}
 	p256 := elliptic.P256().Params()
+	const plainBase64 = "the key set has no usable signing key, because it uses plain or padded base64: the issuer must encode n, e, x and y in base64url without padding"
 	off := jwkstest.B64(new(big.Int).Sub(p256.P, big.NewInt(2)).Bytes())
 	r := newFreshRig(t)
 	for _, c := range []struct {
@@ -150,9 +151,11 @@ func TestSetsWithoutKeys(t *testing.T) {
 		{"kid of 129", setOf(jwkWith(ed, obj{"kid": strings.Repeat("k", 129)})), noUsableKey},
 		{"31 bytes", setOf(jwkWith(ed, obj{"x": jwkstest.B64(make([]byte, 31))})), noUsableKey},
 		{"33 bytes", setOf(jwkWith(ed, obj{"x": jwkstest.B64(make([]byte, 33))})), noUsableKey},
-		{"x padded", setOf(jwkWith(ed, obj{"x": ed.JWK()["x"].(string) + "="})), noUsableKey},
+		{"x padded", setOf(jwkWith(ed, obj{"x": ed.JWK()["x"].(string) + "="})), plainBase64},
 		{"x missing", setOf(jwkWith(ed, obj{"x": nil}), jwkWith(es, obj{"x": nil})), noUsableKey},
-		{"y padded", setOf(jwkWith(es, obj{"y": es.JWK()["y"].(string) + "="})), noUsableKey},
+		{"y padded", setOf(jwkWith(es, obj{"y": es.JWK()["y"].(string) + "="})), plainBase64},
+		{"RSA in plain base64", setOf(obj{"kty": "RSA", "kid": "rsa", "n": strings.Repeat("/", 344), "e": "AQAB"}), plainBase64},
+		{"plain base64 only for encryption", setOf(obj{"kty": "RSA", "kid": "rsa", "use": "enc", "n": strings.Repeat("/", 344), "e": "AQAB"}), noUsableKey},
 		{"y missing", setOf(jwkWith(es, obj{"y": nil})), noUsableKey},
 		{"not on the curve", setOf(jwkWith(es, obj{"x": off})), noUsableKey},
 		{"the point of nothing", setOf(jwkWith(es, obj{"x": jwkstest.B64(make([]byte, 32)), "y": jwkstest.B64(make([]byte, 32))})), noUsableKey},
