@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
-// No error about a bad DSN repeats any part of it.
+// No error about a bad DSN repeats any part of it, apart from the names of parameters.
 func TestErrorsOmitTheDSN(t *testing.T) {
 	t.Parallel()
 	d := migrated(t)
@@ -31,11 +31,14 @@ func TestErrorsOmitTheDSN(t *testing.T) {
 		{"nobody there", fmt.Sprintf("postgres://marked_role:%s@%s/marked_database", secret, testkit.RefusingAddr(t)), "connection refused"},
 		{"somebody who does not answer", fmt.Sprintf("postgres://marked_role:%s@%s/marked_database", secret, silent.Addr()), "timed out"},
 		{"connect_timeout", fmt.Sprintf("postgres://marked_role:%s@%s/marked_database?connect_timeout=1", secret, silent.Addr()), "timed out"},
-		{"unknown setting", good + "&marked_setting=1", "rejected a setting"},
+		{"unknown setting", good + "&no_such_setting=marked", "rejected a setting"},
+		{"another client's parameters", good + "&schema=marked&application_name=marked&pgbouncer=true", "another client: pgbouncer, schema ("},
+		{"a setting of the server alone", good + "&ssl=marked", "another client: ssl ("},
+		{"the rest of a password", good + "&password=" + secret + "2&marked=1", "password"},
 		{"no such host", fmt.Sprintf("postgres://marked_role:%s@marked..host/marked_database", secret), "cannot resolve the host name"},
 		{"no address", "postgres://marked_role:" + secret + "@host:port/marked_database", "the database URL is invalid"},
 		{"words", "host=/marked user=marked_role password='" + secret, "the database URL is invalid"},
-		{"an unknown word", "postgres://marked_role:" + secret + "@127.0.0.1/marked_database?sslmode=" + secret, "the database URL is invalid"},
+		{"an unknown word", "postgres://marked_role:" + secret + "@127.0.0.1/marked_database?sslmode=" + secret, "the database URL is invalid: sslmode must be"},
 	} {
 		wait := time.Minute
 		if tt.name == "somebody who does not answer" {

@@ -34,7 +34,7 @@ func connectError(err *pgconn.ConnectError) error {
 		case pg.Code == protocolViolation && pg.Message == "SSL required":
 			needsTLS = &Error{"PgBouncer requires TLS: set sslmode=verify-full or sslmode=require in the database URL", pg.Code}
 		default:
-			return loginError(pg)
+			return loginError(pg, err.Config)
 		}
 	}
 	if needsTLS != nil {
@@ -52,14 +52,16 @@ func connectError(err *pgconn.ConnectError) error {
 }
 
 // loginError explains the codes that have a different meaning during login.
-func loginError(pg *pgconn.PgError) error {
+func loginError(pg *pgconn.PgError, c *pgconn.Config) error {
 	switch {
 	case pg.Code == invalidAuthorization && pg.Routine == "ClientAuthentication":
 		return &Error{"pg_hba.conf does not allow this connection: add a rule for this client, role and database, or set the sslmode and sslcert that its rule requires", pg.Code}
 	case pg.Code == insufficientPrivilege:
 		return &Error{"the login role may not connect: GRANT CONNECT on the database to it, and remove settings that it may not change from the database URL", pg.Code}
-	case pg.Code == undefinedObject, pg.Code == invalidParameter:
-		return &Error{"the server rejected a setting: check the parameters in the database URL and in PGOPTIONS", pg.Code}
+	case pg.Code == undefinedObject, pg.Code == invalidParameter, pg.Code == fixedParameter:
+		return &Error{"the server rejected a setting: check the parameters in the database URL and in PGOPTIONS" + nameParameters(c, isSettingName), pg.Code}
+	case pg.Code == protocolViolation && pg.Routine == "": // a pooler, which may not have checked the password yet
+		return &Error{poolerAdvice(pg) + nameParameters(c, isCommonParameter), pg.Code}
 	}
 	return serverError(pg)
 }

@@ -26,6 +26,7 @@ const (
 	invalidAuthorization  = "28000"
 	undefinedObject       = "42704"
 	invalidParameter      = "22023"
+	fixedParameter        = "55P02" // only the server's configuration may set it
 	internalError         = "XX000"
 	insufficientPrivilege = "42501"
 )

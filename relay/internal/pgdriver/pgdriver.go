@@ -29,7 +29,7 @@ func ParseDSN(dsn string) (*pgxpool.Config, error) {
 		return nil, fmt.Errorf("cannot read a file named in the database URL (%w): check sslrootcert, sslcert and sslkey", file.Err)
 	}
 	if err != nil {
-		return nil, ErrDSN
+		return nil, explainDSN(dsn)
 	}
 	c.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeExec // leaves no prepared statement behind
 	c.ConnConfig.ConnectTimeout = cmp.Or(c.ConnConfig.ConnectTimeout, connectTimeout)
