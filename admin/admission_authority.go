@@ -74,7 +74,10 @@ func (s *survey) checkAuthority(r store.Reader) error {
 	case state.Configured.Name == "" && state.Stored.Private():
 		s.add(health.AuthorityRemembered.Because("", state.Stored.String()))
 	}
-	return s.l.o.Relay.Unreviewed(r, wire.PublicKey{}, func(relay.JoinRequest) bool {
+	return s.l.o.Relay.Unreviewed(r, wire.PublicKey{}, func(host relay.JoinRequest) bool {
+		if s.inherited.includes(host.Since) {
+			return true
+		}
 		s.add(health.EnrolmentReview.If(true))
 		return false
 	})

@@ -128,11 +128,11 @@ func (l *Local) evidenceCounts(r store.Reader) (*evidence.Counts, error) {
 }
 
 // evidenceConditions reports poison events and a failing sink.
-func evidenceConditions(s Status) (found []health.Condition) {
+func evidenceConditions(s Status, inherited inheritance) (found []health.Condition) {
 	if s.Evidence == nil {
 		return nil
 	}
-	if n := s.Evidence.ByState[evidence.Poison]; n > 0 {
+	if n := s.Evidence.ByState[evidence.Poison]; n > 0 && n != inherited.Poison {
 		found = append(found, health.EvidencePoison.When(fmt.Sprintf("evidence has poison events (%d) that cannot be projected; requeue or discard them: agentmbx relay admin evidence list", n)))
 	}
 	if j := s.Job(JobEvidence); j != nil && j.Last != nil && j.Last.Outcome == store.OutcomeFailed && !s.Evidence.Oldest.IsZero() {

@@ -106,6 +106,7 @@ func (s *survey) readGrowth(ctx context.Context) (*growth, error) {
 	}); err != nil && !errors.Is(err, capability.ErrUnsupported) { // such a store has no history
 		return nil, fmt.Errorf("read the history of the traffic: %w", err)
 	}
+	hours = slices.DeleteFunc(hours, func(h store.Rollup) bool { return s.inherited.includes(h.At) })
 	value = projectGrowth(s.Status, hours, hour, horizon, time.Duration(l.o.Relay.Limits().RetentionDays)*day)
 	cache.mu.Lock()
 	defer cache.mu.Unlock()

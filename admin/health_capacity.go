@@ -19,6 +19,9 @@ func (s *survey) checkQueues(r store.Reader) error {
 	if err != nil {
 		return err
 	}
+	if queues, err = s.inherited.omitQueues(r, queues); err != nil {
+		return err
+	}
 	s.checkQuotas(queues)
 	stuck, err := purgeCondition(r, s.Job(JobPurge))
 	if err != nil {
@@ -112,10 +115,13 @@ func (s *survey) checkNotices(r store.Reader) error {
 		return nil
 	}
 	s.checkDisk()
-	s.checkBacklog()
+	if err := s.checkBacklog(r); err != nil {
+		return err
+	}
 	pending, err := s.l.o.Relay.Pending(r)
 	s.Pending = len(pending)
-	if s.Pending > 0 { // one condition for all, so that unenrolled hosts cannot multiply the alerts
+	isOwn := func(host relay.JoinRequest) bool { return !s.inherited.includes(host.LastSeen) }
+	if slices.ContainsFunc(pending, isOwn) { // one condition for all, so that unenrolled hosts cannot multiply the alerts
 		s.add(health.EnrolmentPending.When("a host is waiting for approval: " + seePending))
 	}
 	return err
@@ -152,12 +158,21 @@ func describeFreeSpace(size store.Size) string {
 }
 
 // checkBacklog finds that the held items and the alerts to review are piling up.
-func (s *survey) checkBacklog() {
-	held, toReview := s.Totals.Held, s.Deliveries[store.DeliveryReview]
+func (s *survey) checkBacklog(r store.Reader) error {
+	held, err := s.countOwnHeld(r)
+	if err != nil {
+		return err
+	}
+	deliveries, _, err := s.countOwnUnresolved(r)
+	if err != nil {
+		return err
+	}
+	toReview := deliveries[store.DeliveryReview]
 	var growing bool
 	s.baselines.Backlog, growing = s.ledger.Backlog.Observe(held+toReview, s.l.now())
 	if growing {
 		s.add(health.Backlog.When(fmt.Sprintf("%s: %s, %s that may have arrived; see: agentmbx relay admin quarantine, agentmbx relay admin alerts",
 			display.PluralOf(held+toReview, "entry needs review", "entries need review"), display.Plural(held, "held item"), display.Plural(toReview, "alert"))))
 	}
+	return nil
 }

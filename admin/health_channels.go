@@ -54,13 +54,17 @@ func (s *survey) checkDeliveries(r store.Reader) (err error) {
 		return err
 	}
 	s.Waiting = new(deliverySummary(oldest))
-	unnotified, err := readUnnotified(r)
+	counts, since, err := s.countOwnUnresolved(r)
+	if err != nil || since.IsZero() {
+		return err
+	}
+	unnotified, err := s.l.readUnnotified(r)
 	kind := health.AlertsUnresolved
-	if len(unnotified) == 0 && s.Deliveries[store.DeliveryFailed] == 0 {
+	if len(unnotified) == 0 && counts[store.DeliveryFailed] == 0 {
 		kind = health.AlertsToReview
 	}
-	c := kind.When(describeUnresolved(s.Deliveries, oldest.EndedAt))
-	c.AlertAt, c.RepeatAt = lastSummaryTime(oldest.EndedAt).Add(24*time.Hour), lastSummaryTime(s.l.now())
+	c := kind.When(describeUnresolved(counts, since))
+	c.AlertAt, c.RepeatAt = lastSummaryTime(since).Add(24*time.Hour), lastSummaryTime(s.l.now())
 	s.add(c)
 	return err
 }
@@ -86,7 +90,11 @@ const recentUnresolved = 20
 
 // readUnnotified returns the channels with unresolved deliveries that they were not notified
 // of, and when the newest of those ended.
-func readUnnotified(r store.Reader) (map[string]time.Time, error) {
+func (l *Local) readUnnotified(r store.Reader) (map[string]time.Time, error) {
+	inherited, err := l.readInheritance(r)
+	if err != nil {
+		return nil, err
+	}
 	notified, err := storeio.StateJSON[map[string]time.Time](r, store.StateAlertsNotified)
 	if err != nil {
 		return nil, err
@@ -95,6 +103,9 @@ func readUnnotified(r store.Reader) (map[string]time.Time, error) {
 	for _, state := range []string{store.DeliveryReview, store.DeliveryFailed} {
 		read := 0
 		if err := r.Deliveries(state, nil, func(d store.Delivery) bool {
+			if inherited.includes(d.CreatedAt) {
+				return false
+			}
 			if d.EndedAt.After(notified[d.Channel]) && d.EndedAt.After(newest[d.Channel]) {
 				newest[d.Channel] = d.EndedAt
 			}
@@ -142,7 +153,7 @@ func (l *Local) notifyChannels(ctx context.Context, schedule map[string]followUp
 	if !ok {
 		return nil
 	}
-	unnotified, err := storeio.View(store.WithRecurring(ctx, "unnotified"), l.store, readUnnotified)
+	unnotified, err := storeio.View(store.WithRecurring(ctx, "unnotified"), l.store, l.readUnnotified)
 	if err != nil {
 		return err
 	}

@@ -34,7 +34,8 @@ type survey struct {
 	folder     backupjobs.FolderStatus
 	lastBackup backupjobs.LastBackup
 
-	expiryCovered time.Time // MailExpiring reports the mail that was urgent by then
+	inherited     inheritance // zero unless the relay is a staging copy
+	expiryCovered time.Time   // MailExpiring reports the mail that was urgent by then
 }
 
 // checkedJobs are the jobs whose state a condition depends on.
@@ -90,7 +91,7 @@ func (s *survey) run(ctx context.Context) (err error) {
 	if ages := l.o.AmbiguousAges(); ages != "" {
 		s.add(health.AgeAmbiguous.Because("", ages))
 	}
-	s.add(evidenceConditions(s.Status)...)
+	s.add(evidenceConditions(s.Status, s.inherited)...)
 	s.checkEvidenceFile(ctx)
 	s.checkCertificate()
 	bucket, err := l.backups.CheckBucket(ctx, s.Job(JobBackup), s.lastBackup)
@@ -165,6 +166,9 @@ func (s *survey) checkStore(r store.Reader) error {
 		return err
 	}
 	s.CreatedAt = in.CreatedAt
+	if s.inherited, err = s.l.readInheritance(r); err != nil {
+		return err
+	}
 	if s.thorough {
 		if s.ledger, err = health.ReadLedger(r); err != nil {
 			return err

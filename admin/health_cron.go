@@ -46,7 +46,12 @@ func (l *Local) findStoppedBackups(r store.Reader) (_ health.Condition, last tim
 	if l.backups.Policy().Backup.Spec != "" || !l.serving.Load() { // a command may not know the relay's schedule
 		return absent, last, nil
 	}
+	inherited, err := l.readInheritance(r)
+	if err != nil {
+		return absent, last, err
+	}
 	times, err := readBackupTimes(r)
+	times = slices.DeleteFunc(times, inherited.includes)
 	if err != nil || len(times) == 0 {
 		return absent, last, err
 	}

@@ -86,11 +86,14 @@ func (s *survey) checkDownloadRhythm(r store.Reader) error {
 // findStoppedDownloads returns the condition DownloadsStopped.
 func (l *Local) findStoppedDownloads(r store.Reader) (health.Condition, error) {
 	absent := health.DownloadsStopped.If(false)
-	if l.o.ReadOnlyBucket != "" { // a copy has inherited the history of the original
-		return absent, nil
+	inherited, err := l.readInheritance(r)
+	isAllInherited := l.isCopy() && inherited.At.IsZero()
+	if err != nil || isAllInherited {
+		return absent, err
 	}
 	now := l.now()
 	h, err := readDownloads(r, now)
+	h.Times = slices.DeleteFunc(h.Times, inherited.includes)
 	pause, isRegular := h.longestPause()
 	if err != nil || !isRegular || now.Sub(h.Last) <= pause {
 		return absent, err

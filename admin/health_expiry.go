@@ -93,7 +93,7 @@ func (s *survey) advanceExpiryScan(ctx context.Context, now time.Time) (*expiryS
 		if pass.began.IsZero() {
 			pass = expiryPass{began: now, queues: queues}
 		}
-		q := store.ExpiryQuery{After: pass.cursor, Until: now.Add(expiryNotice + expiryRescan), Notice: expiryNotice, Limit: expiryStepItems}
+		q := store.ExpiryQuery{After: pass.cursor, Until: now.Add(expiryNotice + expiryRescan), ListFrom: s.inherited.At, Notice: expiryNotice, Limit: expiryStepItems}
 		step, err := storeio.View(ctx, s.l.store, func(r store.Reader) (store.ExpiryStep, error) {
 			in, err := r.Info()
 			if err != nil {

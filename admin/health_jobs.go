@@ -27,14 +27,15 @@ type checkedJob struct {
 // checkJobs checks the stored runs of backups and drills.
 func (s *survey) checkJobs() {
 	policy := s.l.backups.Policy()
-	backups := checkedJob{*s.Job(JobBackup), policy.Backup, health.BackupFailed, health.BackupOverdue, "recent data may not be backed up"}
-	drills := checkedJob{*s.Job(JobDrill), policy.Drill, health.DrillFailed, health.DrillOverdue, "backups may not be restorable"}
+	backups := checkedJob{s.inherited.omitRuns(*s.Job(JobBackup)), policy.Backup, health.BackupFailed, health.BackupOverdue, "recent data may not be backed up"}
+	drills := checkedJob{s.inherited.omitRuns(*s.Job(JobDrill)), policy.Drill, health.DrillFailed, health.DrillOverdue, "backups may not be restorable"}
 	s.checkLastRun(backups)
 	s.checkLastRun(drills)
 	if backups.LastOK != nil {
 		s.checkLastBackup(backups.State)
 	}
-	s.add(backups.checkOverdue(s.CreatedAt, s.l.o.Now()), drills.checkOverdue(s.CreatedAt, s.l.o.Now()))
+	created := cmp.Or(s.inherited.At, s.CreatedAt)
+	s.add(backups.checkOverdue(created, s.l.o.Now()), drills.checkOverdue(created, s.l.o.Now()))
 }
 
 // The alert for a failed run waits retryWait for its retry to start, and longestRetry for that to end.

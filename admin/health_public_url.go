@@ -22,7 +22,7 @@ func (l *Local) followPublicURL(ctx context.Context) {
 	}
 	target := l.targetAt(l.o.PublicURL)
 	w := publicurl.Watcher{URL: target.URL, Probe: target.Probe, PeerReaches: l.peerReachesURL, Store: l.store, Log: l.log, Now: l.now}
-	w.IsCopy = l.o.Rehearsal || l.o.ReadOnlyBucket != ""
+	w.IsCopy = l.isCopy()
 	w.Report = func(reached bool, problem error) {
 		l.reachesURL.Store(reached)
 		l.monitor.Report(health.PublicURLFailing, "", problem)

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -21,7 +20,7 @@ func (s *survey) checkRecoverable(r store.Reader) error {
 	}
 	changed, err := s.l.backups.CheckRecipients(r, *s.Job(JobBackup))
 	s.add(changed, s.l.checkRehearsal())
-	if err != nil || s.l.hasBucket() {
+	if err != nil || s.l.hasBucket() || s.l.isStaging() { // a staging copy would upload nothing anyway
 		return err
 	}
 	use, err := s.l.readBucketUse(r)
@@ -34,7 +33,7 @@ const longestRehearsal = time.Hour
 
 // checkRehearsal finds a rehearsal. One that lasts or accepts mail may be production.
 func (l *Local) checkRehearsal() health.Condition {
-	rehearsal := l.o.Rehearsal || cmp.Or(l.ownSetup(), &Setup{}).Rehearsal
+	rehearsal := l.isRehearsal()
 	inUse := l.o.Now().Sub(l.started) > longestRehearsal || l.o.Relay.Counts().Accepted > 0
 	if inUse {
 		return health.BucketReadOnly.If(rehearsal)

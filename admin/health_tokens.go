@@ -25,7 +25,7 @@ func (s *survey) checkTokens(r store.Reader) error {
 	}
 	var idle []relay.AdminToken
 	for _, t := range list {
-		isInUse := s.l.o.Now().Sub(t.LastUsedAt) <= longestRoutine
+		isInUse := s.l.o.Now().Sub(t.LastUsedAt) <= longestRoutine && !s.inherited.includes(t.LastUsedAt)
 		if isInUse && t.State != relay.TokenRevoked {
 			s.add(describeExpiring(t, "is in use"))
 		} else if givesLastingAccess(t) {

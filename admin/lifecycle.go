@@ -32,12 +32,20 @@ func (l *Local) Started(ctx context.Context) error {
 			l.log.Warn("each backup stays in the folder of the replica that takes it; set MBX_BACKUP_URL to keep backups in a bucket")
 		}
 		joined := l.replicas.elector.Join(ctx)
-		return errors.Join(joined, l.store.Update(ctx, func(tx store.Tx) error { return l.logSelf(tx, "start") }))
+		return errors.Join(joined, l.store.Update(ctx, func(tx store.Tx) error {
+			if err := l.recordInheritance(tx); err != nil {
+				return err
+			}
+			return l.logSelf(tx, "start")
+		}))
 	}
 	l.resumeRestores(ctx)
 	l.markLeftOutMail(ctx)
 	now := l.now()
 	return l.store.Update(ctx, func(tx store.Tx) error {
+		if err := l.recordInheritance(tx); err != nil {
+			return err
+		}
 		text, err := describeCrash(tx)
 		if err != nil {
 			return err

@@ -58,6 +58,8 @@ type Options struct {
 	Offsite *Offsite
 	// ReadOnlyBucket is the URL of a bucket that is only restored from. Offsite is then nil.
 	ReadOnlyBucket string
+	// IsCopy is set if the relay runs as a rehearsal or a staging copy. ReadOnlyBucket implies it.
+	IsCopy bool
 	// RestoreIfEmpty is set if the relay is meant to restore itself from a bucket.
 	RestoreIfEmpty bool
 	// Rehearsal is set if the caller has turned the alerts and the heartbeat off, because the

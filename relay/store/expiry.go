@@ -12,6 +12,8 @@ type ExpiryQuery struct {
 	From  time.Time // see Info.ExpiryFrom
 	After time.Time // the End of the previous step, or zero
 	Until time.Time // hosts are listed only for messages that expire by then
+	// ListFrom, if it is later than From, lists hosts only for messages that were accepted from then.
+	ListFrom time.Time
 	// Notice is how long before its expiry a message is urgent. For one that is kept less than four
 	// times as long, a quarter of that time applies.
 	Notice time.Duration

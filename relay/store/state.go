@@ -25,6 +25,7 @@ const (
 	StateBadBackups       = staterow.BadBackups
 	StateBucketDismissed  = staterow.BucketDismissed
 	StateDownloads        = staterow.Downloads
+	StateInherited        = staterow.Inherited
 	StateExpirySeen       = staterow.ExpirySeen
 	StateJobRequest       = staterow.JobRequest
 	StateKeyMismatch      = staterow.KeyMismatch

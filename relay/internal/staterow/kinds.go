@@ -48,6 +48,7 @@ var Kinds = []Kind{
 	{AlertsNotified, "0.9.0", Newest, Keep, Keep, AsMissing},
 	{Copied, "0.6.0", Newest, Keep, Keep, Fails},
 	{ExpirySeen, "0.12.0", Newest, Keep, Keep, AsMissing},
+	{Inherited, "0.13.0", Newest, Keep, Keep, AsMissing},
 	{KeyMismatch, "0.9.0", Newest, Keep, Keep, AsMissing},
 	{Probe, "0.8.0", Newest, Keep, Keep, AsSet},
 	{PublicURL, "0.9.0", Newest, Keep, Keep, AsMissing},
@@ -166,6 +167,8 @@ const (
 	// ExpirySeen is a time. The operator has acknowledged mail-expiring for the hosts with a message
 	// that was close to its expiry by then.
 	ExpirySeen = "expiry-seen"
+	// Inherited is an admin.inheritance. Only a staging copy has it.
+	Inherited = "inherited"
 	// KeyMismatch is the last admin.keyMismatch.
 	KeyMismatch = "key-mismatch"
 	// Probe is when the health monitor last tested a write.

@@ -107,6 +107,7 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 			return nil, err
 		}
 	}
+	o.IsCopy = s.S3.ReadOnly
 	if bucket := s.Offsite(pub); bucket != nil && s.S3.ReadOnly {
 		o.ReadOnlyBucket = bucket.URL()
 	} else if bucket != nil {

@@ -28,7 +28,7 @@ func (r Reader) ScanExpiry(q store.ExpiryQuery) (step store.ExpiryStep, err erro
 		return store.ExpiringHost{Key: row.Key(0), Name: row.Text(1), UrgentAt: row.Time(2), ExpiresAt: row.Time(3)}
 	}, `SELECT target_pubkey, (SELECT host_name FROM enrolments WHERE host_pubkey = m.target_pubkey), min(urgent_at), min(expires_at)
 		FROM (SELECT target_pubkey, expires_at, expires_at - `+notice+" AS urgent_at"+waitingMessages+" ORDER BY expires_at LIMIT ?5) m GROUP BY target_pubkey",
-		step.First.UnixMilli()-1, min(end, q.Until.UnixMilli()), q.From.UnixMilli(), q.Notice.Milliseconds(), int64(math.MaxInt64)) // a limit keeps the grouping from choosing the index
+		step.First.UnixMilli()-1, min(end, q.Until.UnixMilli()), max(q.From.UnixMilli(), q.ListFrom.UnixMilli()), q.Notice.Milliseconds(), int64(math.MaxInt64)) // a limit keeps the grouping from choosing the index
 	return step, err
 }
 
