@@ -87,7 +87,7 @@ func TestCommandOutput(t *testing.T) {
 // TestPolicyCommandOutput is like TestCommandOutput, for the commands that 0.7.0 added.
 func TestPolicyCommandOutput(t *testing.T) {
 	t.Parallel()
-	requireKeptFrom(t, releases[v070:], 220, func(b build) set {
+	requireKept(t, 220, func(b build) set {
 		f, found := unpack(t, b, fixture070), set{}
 		f.useBucket()
 		f.enrol(f.startRelay(), "waiting", "")
@@ -119,7 +119,7 @@ func TestPolicyCommandOutput(t *testing.T) {
 // TestAccessCommandOutput is like TestCommandOutput, for the commands that 0.8.0 added.
 func TestAccessCommandOutput(t *testing.T) {
 	t.Parallel()
-	requireKeptFrom(t, releases[v080:], 120, func(b build) set {
+	requireKept(t, 120, func(b build) set {
 		d, found := newDeployment(t, b), set{}
 		d.start()
 		for _, line := range []string{
@@ -150,5 +150,48 @@ func (s *sandbox) recordOutput(found set, line string) {
 	found[fmt.Sprintf("%s: exit status %d", line, code)] = true
 	if output != nil {
 		found.addFields(line+": JSON ", output)
+	}
+}
+
+// TestRemoteCommandOutput is like TestCommandOutput, for a remote relay. It also mixes the versions
+// of the command and the relay.
+func TestRemoteCommandOutput(t *testing.T) {
+	t.Parallel()
+	record := func(t *testing.T, command, relay build) set {
+		d, found := newWithWaitingMail(t), set{}
+		d.binary, d.env = relay.binary, append(d.env, "MBX_ADMIN_LISTEN=127.0.0.1:0")
+		remote := d.using(command).with("MBX_RELAY_DIR=", "MBX_ADMIN_URL="+d.start().adminURL(), "MBX_ADMIN_TOKEN_FILE=tokens/owner")
+		d.awaitCopy()
+		for _, line := range []string{
+			"relay admin queues list",
+			"relay admin items list",
+			"relay admin hosts list",
+			"relay admin hosts revoke home --reason test --yes",
+			"relay admin hosts revoke laptop --stolen --reason test --yes",
+			"relay admin invites create",
+			"relay admin tokens create extra",
+			"relay admin tokens revoke extra --reason test --yes",
+			"relay admin tokens revoke owner-child --stolen --reason test --yes",
+			"relay admin tokens list",
+			"relay backup copy.db.age",
+			"relay drill copy.db.age --upload --identity age-identity.txt",
+			"relay restore copy.db.age --upload --restart --dry-run",
+			"relay backups prune --dry-run",
+			"relay config reload",
+			"relay rotate-epoch",
+		} {
+			remote.recordOutput(found, line)
+			if !found[line+": exit status 0"] {
+				t.Errorf("%s: the %s command fails at the %s relay", line, command.name, relay.name)
+			}
+		}
+		return found
+	}
+	released := record(t, release, release)
+	for _, mix := range [][2]build{{current, current}, {release, current}, {current, release}} {
+		t.Run(mix[0].name+" command, "+mix[1].name+" relay", func(t *testing.T) {
+			t.Parallel()
+			requireIntended(t, released.without(record(t, mix[0], mix[1])))
+		})
 	}
 }

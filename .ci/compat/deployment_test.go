@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 )
@@ -98,14 +99,17 @@ func (d *deployment) keepOnlyTheSavedFile() {
 	d.turnSchedulesOff()
 }
 
-// migrateWithTheRelease has 0.8.0 move the store to a new database.
-func (d *deployment) migrateWithTheRelease() {
-	_, dsn := newDatabase(d.t)
-	setting := "MBX_RELAY_DATABASE_URL=" + dsn
-	release := d.with(setting)
-	release.binary = releases[v080].binary
-	release.run("relay migrate --to postgres")
-	d.replaceIn("relay/agentmbx.env", "\nMBX_RELAY_KEY=", "\n"+setting+"\nMBX_RELAY_KEY=")
+// newMigratedDeployment is like newDeployment, after 0.8.0 has moved the store to PostgreSQL.
+func newMigratedDeployment(t *testing.T, b build) *deployment {
+	f, migrated := unpackAsWritten(t, b, fixture080), unpackAsWritten(t, b, fixture080Copies)
+	check(t, os.Remove(filepath.Join(f.dir, "relay/relay.db")))
+	check(t, tool(migrated.dir, "cp", "-Rp", "migrated/.", f.dir))
+	f.postponeExpiry(time.Since(writtenAt[fixture080]))
+	server, dsn := newDatabase(t)
+	server.Exec(t, dsn, readFile(t, f.dir, "postgres.sql"))
+	d := serveDeployment(f)
+	d.replaceIn("relay/agentmbx.env", "\nMBX_RELAY_KEY=", "\nMBX_RELAY_DATABASE_URL="+dsn+"\nMBX_RELAY_KEY=")
+	return d
 }
 
 func (d *deployment) observeLists() map[string]any {
@@ -125,14 +129,10 @@ func (d *deployment) observeLists() map[string]any {
 
 func TestStoredDeployment(t *testing.T) {
 	t.Parallel()
-	for name, prepare := range map[string]func(*deployment){
-		"SQLite":     func(*deployment) {},
-		"PostgreSQL": (*deployment).migrateWithTheRelease,
-	} {
+	for name, open := range map[string]func(*testing.T, build) *deployment{"SQLite": newDeployment, "PostgreSQL": newMigratedDeployment} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			d := newDeployment(t, current)
-			prepare(d)
+			d := open(t, current)
 			relay := d.start()
 			d.expectObserved("lists", d.observeLists())
 			d.checkAccess(relay, "spent", "revoked")

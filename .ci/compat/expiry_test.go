@@ -65,6 +65,8 @@ func (f *fixture) postponeExpiry(by time.Duration) {
 			p.inBackup(path)
 		case filepath.Base(filepath.Dir(path)) == "access":
 			p.inRecord(path)
+		case strings.HasSuffix(filepath.Dir(filepath.Dir(path)), "-mail"):
+			p.inSegment(path)
 		case name == "postgres.sql":
 			p.write(path, p.inText(readFile(f.t, path))+fmt.Sprintf("UPDATE agentmbx_relay.dedup SET accepted_at = accepted_at + %d;\n", p.by.Milliseconds()))
 		case path == filepath.Join(f.dir, "links/pair"):
@@ -109,7 +111,7 @@ func column(t *testing.T, db *sql.DB, query string, args ...any) (values []strin
 }
 
 func openDatabase(t *testing.T, path ...string) *sql.DB {
-	db, err := sql.Open("sqlite", filepath.Join(path...)+"?_pragma=synchronous(off)")
+	db, err := sql.Open("sqlite", filepath.Join(path...)+"?_pragma=synchronous(off)&_pragma=busy_timeout(60000)")
 	check(t, err)
 	return db
 }
@@ -153,7 +155,7 @@ func (p postponement) inLink(path string) {
 	p.write(path, text)
 }
 
-// A document is a backup's manifest or a revocation record.
+// A document is a backup's manifest, a revocation record or a segment's header.
 type document map[string]json.RawMessage
 
 func (p postponement) readDocument(path string) (d document) {
@@ -167,17 +169,40 @@ func (p postponement) set(d document, name string, value any) {
 	d[name] = encoded
 }
 
-// writeDocument signs d again if it was signed.
-func (p postponement) writeDocument(path string, d document, context string) {
+// signAgain renews the signature of d, if it has one.
+func (p postponement) signAgain(d document, context string) {
 	if d["signature"] != nil {
 		delete(d, "signature")
 		message, err := json.Marshal(d)
 		check(p.t, err)
 		p.set(d, "signature", p.bucketKey().Sign(append([]byte(context), message...)))
 	}
+}
+
+func (p postponement) writeDocument(path string, d document, context string) {
+	p.signAgain(d, context)
 	encoded, err := json.MarshalIndent(d, "", "  ")
 	check(p.t, err)
 	p.write(path, string(encoded))
+}
+
+// inSegment edits an encrypted segment of waiting mail, whose name also has an expiry. It follows the
+// released format, independently of the code under test.
+func (p postponement) inSegment(path string) {
+	header, payload, _ := bytes.Cut([]byte(readFile(p.t, path)), []byte{0})
+	var d document
+	check(p.t, json.Unmarshal([]byte(p.inText(string(header))), &d))
+	if string(d["encrypted"]) == "true" { // the others have no mail
+		payload, _ = p.inGzip(p.decrypt(payload))
+		payload = p.encrypt(payload)
+	}
+	sum := sha256.Sum256(payload)
+	p.set(d, "sha256", sum[:])
+	p.signAgain(d, "agentmbx off-site mail v1\n")
+	header, err := json.Marshal(d)
+	check(p.t, err)
+	check(p.t, os.Remove(path))
+	p.write(filepath.Join(filepath.Dir(path), p.inText(filepath.Base(path))), string(header)+"\x00"+string(payload))
 }
 
 // inBackup edits the backup that a manifest describes, and updates its sizes and hashes there.
@@ -236,7 +261,7 @@ func (p postponement) inRecord(path string) {
 	}
 	d, mac := p.readDocument(path), hmac.New(sha256.New, derive("digest"))
 	if record.Encrypted {
-		fmt.Fprintf(mac, "[%v] %s", p.identity().Recipient(), payload)
+		fmt.Fprintf(mac, "[%v] %s", p.recipient(), payload)
 		payload = p.encrypt(payload)
 	} else {
 		fmt.Fprintf(mac, "[] %s", payload)
@@ -273,37 +298,45 @@ func (p postponement) writeAndClose(w io.WriteCloser, data []byte) {
 	check(p.t, w.Close())
 }
 
-func (p postponement) decrypt(data []byte) []byte {
-	r, err := age.Decrypt(bytes.NewReader(data), p.identity())
-	check(p.t, err)
+func (f *fixture) decrypt(data []byte) []byte {
+	r, err := age.Decrypt(bytes.NewReader(data), f.identity())
+	check(f.t, err)
 	data, err = io.ReadAll(r)
-	check(p.t, err)
+	check(f.t, err)
 	return data
 }
 
 func (p postponement) encrypt(data []byte) []byte {
 	var out bytes.Buffer
-	w, err := age.Encrypt(&out, p.identity().Recipient())
+	w, err := age.Encrypt(&out, p.recipient())
 	check(p.t, err)
 	p.writeAndClose(w, data)
 	return out.Bytes()
 }
 
 // secret returns the first group of pattern in the first of the files that exists.
-func (p postponement) secret(pattern string, files ...string) string {
+func (f *fixture) secret(pattern string, files ...string) string {
 	for _, file := range files {
-		if data, err := os.ReadFile(filepath.Join(p.dir, file)); err == nil {
+		if data, err := os.ReadFile(filepath.Join(f.dir, file)); err == nil {
 			return regexp.MustCompile(pattern).FindStringSubmatch(string(data))[1]
 		}
 	}
-	p.t.Fatalf("the fixture has none of %q", files)
+	f.t.Fatalf("the fixture has none of %q", files)
 	return ""
 }
 
-func (p postponement) identity() *age.X25519Identity {
-	identity, err := age.ParseX25519Identity(p.secret(`(AGE-SECRET-KEY-\w+)`, "age-identity.txt", "relay/agentmbx.env"))
-	check(p.t, err)
-	return identity
+// identity returns the fixture's age identity, which is classic or post-quantum.
+func (f *fixture) identity() age.Identity {
+	identities, err := age.ParseIdentities(strings.NewReader(f.secret(`(AGE-SECRET-KEY-[\w-]+)`, "age-identity.txt", "relay/agentmbx.env")))
+	check(f.t, err)
+	return identities[0]
+}
+
+func (f *fixture) recipient() age.Recipient {
+	if hybrid, ok := f.identity().(*age.HybridIdentity); ok {
+		return hybrid.Recipient()
+	}
+	return f.identity().(*age.X25519Identity).Recipient()
 }
 
 // bucketKey returns the key of the relay that wrote to the bucket.
@@ -363,5 +396,19 @@ func TestExpiryIsPostponed(t *testing.T) {
 		}
 		d.keepOnlyTheSavedFile()
 		d.run("relay restore", bucketURL)
+	}
+}
+
+// TestExpiryOfWaitingMailIsPostponed does the same for the segments in the 0.12.0 fixture's bucket.
+func TestExpiryOfWaitingMailIsPostponed(t *testing.T) {
+	t.Parallel()
+	f := unpackAsWritten(t, current, fixture0120)
+	f.postponeExpiry(40 * 365 * 24 * time.Hour)
+	f.useBucket()
+	f.loseVolume()
+	f.run("relay restore", bucketURL)
+	items := listAt(f.json("relay admin items list"), "items")
+	if text := fmt.Sprint(items); len(items) < 4 || expiryText.MatchString(text) {
+		t.Errorf("got %s; want the waiting mail, with no expiry before 2076", text)
 	}
 }

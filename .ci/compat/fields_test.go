@@ -8,7 +8,6 @@ import (
 	"go/constant"
 	"go/types"
 	"maps"
-	"path/filepath"
 	"reflect"
 	"regexp"
 	"slices"
@@ -45,23 +44,6 @@ func jsonFields(typ types.Type) set {
 	return fields
 }
 
-// TestExportedJSONFields compares struct tags, which apidiff ignores.
-func TestExportedJSONFields(t *testing.T) {
-	requireKeptInSource(t, 1000, func(b build) set {
-		found := set{}
-		for _, p := range load(t, b) {
-			for _, name := range p.Types.Scope().Names() {
-				if obj, ok := p.Types.Scope().Lookup(name).(*types.TypeName); ok && obj.Exported() && importable(p) {
-					for field := range jsonFields(obj.Type()) {
-						found[p.PkgPath+"."+name+": JSON field "+field] = true
-					}
-				}
-			}
-		}
-		return found
-	})
-}
-
 // jsonObjects returns the fields of each tagged struct and map[string]any literal in p.
 func jsonObjects(p *packages.Package) map[ast.Expr]set {
 	objects := map[ast.Expr]set{}
@@ -87,83 +69,60 @@ func jsonObjects(p *packages.Package) map[ast.Expr]set {
 // be rewritten freely. TestResponses and TestInterop check the protocol.
 var parsersAndTools = regexp.MustCompile(`/(wire|server|relayclient|lan|load|bench|\w+test)$`)
 
-// logFlags is a released struct that was never encoded. It has tags only because it embeds
-// admin.LogFilter, which TestExportedJSONFields covers.
-const logFlags = "5955e4d/cmd/agentmbx/internal/cli/connect/log.go:33:15"
-
-// hostPage is a released struct that was only decoded. A streaming parser now reads the same
-// members, which the tests of parseHosts cover.
-const hostPage = "5955e4d/cmd/agentmbx/internal/cli/admincmd/bulk_hosts.go:120:12"
-
-// TestPrivateJSONFields covers types that may be renamed or moved, such as those behind
-// --json. Each needs a successor with all its fields: in the same package, in one that its
-// aliases lead to, or in a new one.
-func TestPrivateJSONFields(t *testing.T) {
-	objects := map[*packages.Package]map[ast.Expr]set{}
-	for _, p := range load(t, current) {
-		objects[p] = jsonObjects(p)
-	}
-	for _, release := range releases {
-		checkPrivateFields(t, release, objects)
-	}
-}
-
-// mergedPackages names the package that has taken over the types of a deleted internal one.
-var mergedPackages = map[string]string{"admin/internal/alerting": "admin/internal/health"}
-
-// typeHomes returns path, the package that it was merged into, and the packages of the types
-// that its aliases name.
-func typeHomes(pkgs []*packages.Package, path string) set {
-	homes := set{path: true}
-	for from, to := range mergedPackages {
-		if module, found := strings.CutSuffix(path, from); found {
-			homes[module+to] = true
-		}
-	}
-	for _, p := range pkgs {
-		if p.PkgPath != path {
-			continue
-		}
+// namedObjects returns the JSON fields of a build's exported types, by package and name.
+func namedObjects(t *testing.T, b build) map[string]set {
+	objects := map[string]set{}
+	for _, p := range load(t, b) {
 		for _, name := range p.Types.Scope().Names() {
-			obj, isType := p.Types.Scope().Lookup(name).(*types.TypeName)
-			if !isType {
-				continue
-			}
-			if target, ok := types.Unalias(obj.Type()).(*types.Named); ok && inModule(target.Obj().Pkg()) {
-				homes[target.Obj().Pkg().Path()] = true
+			if obj, ok := p.Types.Scope().Lookup(name).(*types.TypeName); ok && obj.Exported() {
+				objects[p.PkgPath+"."+name] = jsonFields(obj.Type())
 			}
 		}
 	}
-	return homes
+	return objects
 }
 
-func checkPrivateFields(t *testing.T, release build, objects map[*packages.Package]map[ast.Expr]set) {
-	released := set{}
-	for _, p := range load(t, release) {
-		released[p.PkgPath] = true
+// TestJSONFields compares struct tags. A type may be renamed or moved, but needs a successor with
+// all its fields. An exported type that keeps its name is its own successor.
+func TestJSONFields(t *testing.T) {
+	var successors []set
+	for _, p := range load(t, current) {
+		successors = slices.AppendSeq(successors, maps.Values(jsonObjects(p)))
 	}
-	for _, old := range load(t, release) {
-		if parsersAndTools.MatchString(old.PkgPath) {
+	var changes []string
+	compared := 0
+	compare := func(where string, fields set, candidates []set) {
+		missing := fields.without(nil)
+		for _, candidate := range candidates {
+			if m := fields.without(candidate); len(m) < len(missing) {
+				missing = m
+			}
+		}
+		for _, field := range missing {
+			changes = append(changes, where+": JSON field "+field)
+		}
+		compared += len(fields)
+	}
+
+	named := namedObjects(t, current)
+	for name, fields := range namedObjects(t, release) {
+		if own, kept := named[name]; kept {
+			compare(name, fields, []set{own})
+		} else {
+			compare(name, fields, successors)
+		}
+	}
+	for _, p := range load(t, release) {
+		if parsersAndTools.MatchString(p.PkgPath) {
 			continue
 		}
-		var successors []set
-		homes := typeHomes(load(t, current), old.PkgPath)
-		for _, p := range load(t, current) {
-			if homes[p.PkgPath] || !released[p.PkgPath] {
-				successors = slices.AppendSeq(successors, maps.Values(objects[p]))
-			}
-		}
-		for expr, fields := range jsonObjects(old) {
-			missing := fields.without(nil)
-			for _, successor := range successors {
-				if m := fields.without(successor); len(m) < len(missing) {
-					missing = m
-				}
-			}
-			where := strings.TrimPrefix(old.Fset.Position(expr.Pos()).String(), filepath.Dir(release.source)+"/")
-			if len(missing) > 0 && where != logFlags && where != hostPage {
-				t.Errorf("removed or changed: JSON fields %q, released in %s", missing, where)
-			}
+		for expr, fields := range jsonObjects(p) {
+			compare(strings.TrimPrefix(p.Fset.Position(expr.Pos()).String(), release.source+"/"), fields, successors)
 		}
 	}
+	if compared < 2000 {
+		t.Fatalf("the release has %d fields; want at least 2000", compared)
+	}
+	slices.Sort(changes)
+	requireIntended(t, changes)
 }

@@ -21,9 +21,14 @@ const (
 	fixture090  = "testdata/release-fc46857"
 	fixture0100 = "testdata/release-0b70b54"
 	fixture0110 = "testdata/release-eaaec5b"
+	fixture0120 = "testdata/release-de03ba3"
+
+	// These have further data of a release.
+	fixture070Access = "testdata/release-5955e4d-access"
+	fixture080Copies = "testdata/release-72a9489-copies"
 )
 
-// writtenAt says when each fixture was complete.
+// writtenAt says when each fixture that has an expiry was complete.
 var writtenAt = map[string]time.Time{
 	fixture060:  time.Date(2026, 12, 25, 1, 0, 0, 0, time.UTC),
 	fixture070:  time.Date(2026, 12, 26, 18, 0, 0, 0, time.UTC),
@@ -31,6 +36,7 @@ var writtenAt = map[string]time.Time{
 	fixture090:  time.Date(2027, 1, 1, 2, 0, 0, 0, time.UTC),
 	fixture0100: time.Date(2027, 1, 2, 18, 48, 0, 0, time.UTC),
 	fixture0110: time.Date(2027, 1, 4, 19, 31, 0, 0, time.UTC),
+	fixture0120: time.Date(2027, 1, 8, 11, 15, 0, 0, time.UTC),
 }
 
 // A fixture is a sandbox with a copy of the data that a release wrote.
@@ -59,10 +65,10 @@ func unpackAsWritten(t *testing.T, b build, dir string) *fixture {
 	return f
 }
 
-// newFixture unpacks the data of 0.6.0, which every build can open.
+// newFixture unpacks the data of 0.6.0.
 func newFixture(t *testing.T, b build) *fixture {
 	f := unpack(t, b, fixture060)
-	// The data has an unresolved alert delivery to the channel "ops". Since 0.9.0, a relay with that
+	// The data has an unresolved alert delivery to the channel "ops". A relay with that
 	// channel becomes healthy after 35 seconds, so its status would depend on how long a test takes.
 	f.redirectAlerts("other")
 	return f

@@ -8,7 +8,6 @@ replace github.com/agentmbx/agentmbx => ../..
 require (
 	filippo.io/age v1.4.0
 	github.com/agentmbx/agentmbx v0.0.0
-	golang.org/x/exp v0.0.0-20261211212107-2c960c75c82f
 	golang.org/x/tools v0.54.0
 	modernc.org/sqlite v1.64.0
 )

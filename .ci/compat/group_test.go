@@ -39,10 +39,7 @@ func awaitPeers(h host, sync func(), want string) {
 
 // TestStoredGroup upgrades a part of the group, so that each version reads the other's lists.
 func TestStoredGroup(t *testing.T) {
-	eachRelease(t, releases[v090:], checkStoredGroup)
-}
-
-func checkStoredGroup(t *testing.T, release build) {
+	t.Parallel()
 	for _, old := range []string{"home", "ann"} {
 		t.Run(old+" is not upgraded", func(t *testing.T) {
 			t.Parallel()
@@ -120,7 +117,7 @@ func TestStoredAlertsAreResolved(t *testing.T) {
 // TestWorkerCommandOutput is like TestCommandOutput, for the commands that 0.9.0 added.
 func TestWorkerCommandOutput(t *testing.T) {
 	t.Parallel()
-	requireKeptFrom(t, releases[v090:], 80, func(b build) set {
+	requireKept(t, 80, func(b build) set {
 		d, found := newGroup(t, b), set{}
 		d.start()
 		for _, line := range []string{

@@ -96,7 +96,7 @@ func (s server) enrolWithProof(key clientKey, prove func(challenge string) strin
 	status, body := s.call("POST /v1/relay/enrol", fmt.Sprintf(`{"host":%q,"pubkey":%q,"sig":%q%s}`, key.Name, key.Pubkey, sig, proof))
 	result, response := fmt.Sprint(status), decode(s.t, body)
 	fields := []string{"code", "reason"}
-	if at(response, "code") == "REVOKED" { // releases before 0.9.0 gave no reason with it
+	if at(response, "code") == "REVOKED" { // the fixtures before 0.9.0 expect no reason with it
 		fields = fields[:1]
 	}
 	for _, field := range fields {

@@ -2,8 +2,6 @@ package compat
 
 import (
 	"fmt"
-	"slices"
-	"strings"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -11,10 +9,7 @@ import (
 
 // TestInterop exchanges mail and receipts between released and current processes.
 func TestInterop(t *testing.T) {
-	eachRelease(t, releases, checkInterop)
-}
-
-func checkInterop(t *testing.T, release build) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name        string
 		alpha, beta build
@@ -46,9 +41,6 @@ func checkInterop(t *testing.T, release build) {
 			}
 			exchange(t, alpha, beta, sync)
 			exchange(t, beta, alpha, sync)
-			if tt.alpha == current && slices.Contains(releases[:v0110], tt.beta) {
-				checkUnansweredRequest(t, alpha, beta, sync)
-			}
 			for _, h := range []host{alpha, beta} {
 				if got := listAt(h.json("inbox --all owner"), "messages"); len(got) > 0 {
 					t.Errorf("alerts at %s: got %v; want none", h.name, got)
@@ -58,76 +50,59 @@ func checkInterop(t *testing.T, release build) {
 	}
 }
 
-// checkUnansweredRequest checks that a host before 0.11.0 drops a request, and that its sender times out.
-func checkUnansweredRequest(t *testing.T, asking, old host, sync func()) {
-	eventually(t, func() error {
-		cmd := asking.command("peers mailboxes --timeout 2s", old.name)
-		if output, err := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != 6 || !strings.Contains(string(output), "too old") {
-			return fmt.Errorf("got %v and %q; want exit code 6, and that the host may be too old", err, output)
-		}
-		return nil
-	})
-	sync()
-	if got := listAt(old.json("relay quarantine"), "items"); len(got) > 0 {
-		t.Errorf("quarantine at %s: got %v; want nothing", old.name, got)
-	}
-}
-
 // A released sender accepts the outcome of a task that a current worker is running after an early reply.
 func TestStopAfterAnEarlyReply(t *testing.T) {
-	eachRelease(t, releases[v0110:], func(t *testing.T, release build) {
-		old, studio := newHost(t, release, "old"), newHost(t, current, "studio")
-		pairOnLAN(old, studio)
-		const script = `"$0" reply "$MBX_TASK_ID" --body "On it."; exec /bin/sleep 1000`
-		worker := testkit.Start(t, studio.command("work --mailbox builder -- /bin/sh -c", script, current.binary))
-		worker.WaitForText("ready", 1)
-		task := textAt(old.json("send builder@studio --subject s --body b --wait-reply --timeout 1m"), "reply_to")
-		if got := old.json("cancel --stop --yes --timeout 1m", task); !matches(got, map[string]any{"tasks.0.outcome": "stopped", "tasks.0.problem": nil}) {
-			t.Errorf("got %v; want the outcome stopped", got)
-		}
-		worker.WaitForText("task stopped", 1)
-		worker.Stop()
-		if thread := listAt(studio.json("thread", task), "messages"); len(thread) != 2 {
-			t.Errorf("got the thread %v; want the task and one reply", thread)
-		}
-	})
+	t.Parallel()
+	old, studio := newHost(t, release, "old"), newHost(t, current, "studio")
+	pairOnLAN(old, studio)
+	const script = `"$0" reply "$MBX_TASK_ID" --body "On it."; exec /bin/sleep 1000`
+	worker := testkit.Start(t, studio.command("work --mailbox builder -- /bin/sh -c", script, current.binary))
+	worker.WaitForText("ready", 1)
+	task := textAt(old.json("send builder@studio --subject s --body b --wait-reply --timeout 1m"), "reply_to")
+	if got := old.json("cancel --stop --yes --timeout 1m", task); !matches(got, map[string]any{"tasks.0.outcome": "stopped", "tasks.0.problem": nil}) {
+		t.Errorf("got %v; want the outcome stopped", got)
+	}
+	worker.WaitForText("task stopped", 1)
+	worker.Stop()
+	if thread := listAt(studio.json("thread", task), "messages"); len(thread) != 2 {
+		t.Errorf("got the thread %v; want the task and one reply", thread)
+	}
 }
 
 // TestGroupThroughAnOldRelay forms a group beside a released host, which must get nothing but the
 // ordinary mail of a peer that leaves.
 func TestGroupThroughAnOldRelay(t *testing.T) {
-	eachRelease(t, releases[v080:], func(t *testing.T, release build) {
-		relay := newSandbox(t, release).startRelay()
-		home, ann, bob, old := newHost(t, current, "home"), newHost(t, current, "ann"), newHost(t, current, "bob"), newHost(t, release, "old")
-		sync := func() {
-			for _, h := range []host{home, ann, bob, old} {
-				h.run("daemon --once --no-lan")
-			}
+	t.Parallel()
+	relay := newSandbox(t, release).startRelay()
+	home, ann, bob, old := newHost(t, current, "home"), newHost(t, current, "ann"), newHost(t, current, "bob"), newHost(t, release, "old")
+	sync := func() {
+		for _, h := range []host{home, ann, bob, old} {
+			h.run("daemon --once --no-lan")
 		}
-		old.run("relay set", relay.url())
-		plain := textAt(old.json("pair --relay"), "link")
-		home.run("join", plain)
-		link := textAt(home.json("pair --group --uses 2"), "link")
-		ann.run("join", link)
-		bob.run("join", link)
-		sync()
-		exchange(t, ann, bob, sync)
-		home.run("join", plain)
-		home.run("peers remove bob")
-		sync()
-		if got := listAt(ann.json("peers"), "peers"); len(got) != 1 {
-			t.Errorf("ann's peers after bob's removal: got %v; want only home", got)
-		}
-		home.run("leave --yes")
-		sync()
-		inbox := old.json("inbox --all owner")
-		if len(listAt(inbox, "messages")) != 1 || textAt(inbox, "messages.0.subject") != "home has left" {
-			t.Errorf("the old host's inbox: got %v; want only the notice", inbox)
-		}
-		if got := listAt(old.json("relay quarantine"), "items"); len(got) > 0 {
-			t.Errorf("the old host's quarantine: got %v; want none", got)
-		}
-	})
+	}
+	old.run("relay set", relay.url())
+	plain := textAt(old.json("pair --relay"), "link")
+	home.run("join", plain)
+	link := textAt(home.json("pair --group --uses 2"), "link")
+	ann.run("join", link)
+	bob.run("join", link)
+	sync()
+	exchange(t, ann, bob, sync)
+	home.run("join", plain)
+	home.run("peers remove bob")
+	sync()
+	if got := listAt(ann.json("peers"), "peers"); len(got) != 1 {
+		t.Errorf("ann's peers after bob's removal: got %v; want only home", got)
+	}
+	home.run("leave --yes")
+	sync()
+	inbox := old.json("inbox --all owner")
+	if len(listAt(inbox, "messages")) != 1 || textAt(inbox, "messages.0.subject") != "home has left" {
+		t.Errorf("the old host's inbox: got %v; want only the notice", inbox)
+	}
+	if got := listAt(old.json("relay quarantine"), "items"); len(got) > 0 {
+		t.Errorf("the old host's quarantine: got %v; want none", got)
+	}
 }
 
 // A host has one mailbox whose name no other host uses.
@@ -161,11 +136,7 @@ func exchange(t *testing.T, from, to host, sync func()) {
 		ids = append(ids, textAt(from.json("send", recipient, "--subject", subject, "--body", body), "id"))
 	}
 	awaitReceipts := func(state string, did any) {
-		want := map[string]any{"confirmations.0.recipient": address, "confirmations.0.state": state, "confirmations.0.did": did}
-		// Over the LAN, 0.6.0 can still show handed-over after the first receipt.
-		if state == "acked" {
-			want["routes.0.state"] = "confirmed"
-		}
+		want := map[string]any{"confirmations.0.recipient": address, "confirmations.0.state": state, "confirmations.0.did": did, "routes.0.state": "confirmed"}
 		eventually(t, func() error {
 			sync()
 			for _, id := range ids {

@@ -12,54 +12,26 @@ import (
 	"time"
 )
 
-// mcpCorrections lists the intended differences from a release, by its index. Copy each from the
-// failure of TestMCP, with a comment that gives the reason. The changelog must announce it.
-var mcpCorrections = map[int][]string{
-	v0100: {
-		// The wait reported a timeout after 3 of its 40 seconds.
-		"wait after a progress note: timed_out_early: got false; want true",
-	},
-}
-
-// TestMCP has the same conversation with the latest release and with the working tree.
+// TestMCP has the same conversation with the release and with the working tree.
 func TestMCP(t *testing.T) {
 	t.Parallel()
-	changes, intended := mcpChanges(t, latest, current), mcpCorrections[len(releases)-1]
-	for _, change := range changes {
-		if !slices.Contains(intended, change) {
-			t.Error(change)
-		}
-	}
-	for _, correction := range intended {
-		if !slices.Contains(changes, correction) {
-			t.Errorf("mcpCorrections lists a change that did not occur: %s", correction)
-		}
-	}
+	requireIntended(t, mcpChanges(t))
 }
 
-// Version 0.10.0 changed five results that programs relied on. The comparison must report each.
-func TestMCPComparisonFindsKnownChanges(t *testing.T) {
+func TestChangedValues(t *testing.T) {
 	t.Parallel()
-	requireBinary(t, releases[v090].binary)
-	changes := mcpChanges(t, releases[v090], releases[v0100])
-	t.Log(strings.Join(changes, "\n"))
-	for _, want := range []string{
-		"wait after a progress note: timed_out_early: got true; want false",
-		"next collects an answer: exit: got 6; want 0",
-		"read many refs: result.untrusted.refs: is missing",
-		"read 7000 bytes: result.untrusted.body: got ",
-		"read 15000 bytes: result.untrusted.body: got ",
-		"read after a status reply: result.state: got read; want acked",
-	} {
-		if !slices.ContainsFunc(changes, func(change string) bool { return strings.HasPrefix(change, want) }) {
-			t.Errorf("the comparison did not report %q", want)
-		}
+	released := decode(t, `{"state": "acked", "count": 1, "refs": ["a", "b"], "rows": [1], "body": "text"}`)
+	changed := decode(t, `{"state": "read", "count": "1", "refs": ["b", "a"], "rows": [1, 2], "added": true}`)
+	want := []string{".body: is missing", ".count: got a string; want a json.Number", ".refs.0: got b; want a", ".refs.1: got a; want b",
+		".rows: got 2 rows; want 1", ".state: got read; want acked"}
+	if got := changedValues("", changed, released); !slices.Equal(got, want) {
+		t.Errorf("got %q; want %q", got, want)
 	}
 }
 
-// mcpChanges lists what a client of released would find changed.
-func mcpChanges(t *testing.T, released, changed build) (changes []string) {
-	before, after := converse(t, released), converse(t, changed)
+// mcpChanges lists what a client of the release would find changed.
+func mcpChanges(t *testing.T) (changes []string) {
+	before, after := converse(t, release), converse(t, current)
 	for _, step := range slices.Sorted(maps.Keys(before.steps)) {
 		for _, change := range changedValues("", after.steps[step], before.steps[step]) {
 			changes = append(changes, step+": "+strings.TrimPrefix(change, "."))
@@ -152,10 +124,8 @@ func converse(t *testing.T, b build) *conversation {
 	c.makeMistakes(lead)
 	c.sendLargeMail(lead, tester)
 	c.reportProgress(lead, tester)
-	if !slices.Contains(releases[:v0110], b) {
-		c.stopTasks(lead, tester)
-		c.listMailboxes(lead, newHost(t, b, "beta"), daemon)
-	}
+	c.stopTasks(lead, tester)
+	c.listMailboxes(lead, newHost(t, b, "beta"), daemon)
 	return c
 }
 
@@ -244,7 +214,7 @@ func (c *conversation) reportProgress(lead, tester *mcpClient) {
 	task = ask("slow")
 	c.call("progress note", tester, "mbx_reply", `{"id":%q,"body":"Working.","kind":"status","ack":false}`, task)
 	c.wait("take the progress note", lead, task, 1)
-	// Version 0.10.0 ends this wait after 3 seconds. The timeout is far longer, so that load cannot hide that.
+	// The timeout is long, so that load cannot hide a wait that ends early.
 	c.wait("wait after a progress note", lead, task, 40)
 	c.call("late answer", tester, "mbx_reply", `{"id":%q,"body":"Passed."}`, task)
 	c.wait("take the late answer", lead, task, 1)

@@ -4,9 +4,10 @@ import (
 	"fmt"
 	"maps"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 )
 
 var (
@@ -17,8 +18,11 @@ var (
 	documented = regexp.MustCompile("(?m)^\\| `((?:agentmbx|ibex_relay|ibex_process)_\\w+)")
 )
 
+// openMetrics lets a test read the metrics on the mail port.
+const openMetrics = "MBX_METRICS=open"
+
 // TestMetrics compares the metric and label names that a relay with mail, a hosted relay,
-// an evidence relay and a replica with a bucket serve.
+// an evidence relay, and a replica and a relay with a bucket serve.
 func TestMetrics(t *testing.T) {
 	t.Parallel()
 	released := set{}
@@ -27,18 +31,18 @@ func TestMetrics(t *testing.T) {
 		if b != current {
 			want = documentedMetrics(t, b)
 		}
-		f := newFixture(t, b)
+		f, hosted, replica := newFixture(t, b), newSandbox(t, b), unpack(t, b, fixture070)
+		for _, s := range []*sandbox{f.sandbox, hosted, replica.sandbox} {
+			s.env = append(s.env, openMetrics)
+		}
 		relay := f.startRelay()
 		relay.call("GET /v2/relay/items", "") // counts as a refusal
 		f.run("relay backup")
-		servers := []server{relay, newSandbox(t, b).startHosted(f.startIssuer()), newSandbox(t, b).startEvidence()}
-		if b != releases[v060] { // 0.6.0 has no replicas and no bucket
-			replica := unpack(t, b, fixture070)
-			replica.usePostgres()
-			replica.useBucket()
-			servers = append(servers, replica.startRelay())
-			replica.run("relay backup")
-		}
+		replica.usePostgres()
+		replica.useBucket()
+		withBucket := newSandbox(t, b).with(s3test.Start(t).Env()...).with(openMetrics, "MBX_BACKUP_URL="+bucketURL, "MBX_BACKUP_ALLOW_UNENCRYPTED=true")
+		servers := []server{relay, hosted.startHosted(f.startIssuer()), newSandbox(t, b).startEvidence(), replica.startRelay(), withBucket.startRelay()}
+		replica.run("relay backup")
 		found := scrapeUntil(t, want, servers...)
 		maps.Copy(released, found)
 		return found
@@ -47,14 +51,11 @@ func TestMetrics(t *testing.T) {
 
 //test:api
 func TestTransientMetrics(t *testing.T) {
-	requireKeptInSource(t, 3, func(b build) set { return constants(t, b, "^"+transient.String()+"$") })
+	requireKept(t, 3, func(b build) set { return constants(t, b, "^"+transient.String()+"$") })
 }
 
 func documentedMetrics(t *testing.T, b build) set {
-	relayPage, evidencePage := "docs/reference/metrics.md", "docs/integrations/evidence.md"
-	if slices.Contains(releases[:v090], b) {
-		relayPage, evidencePage = "docs/watching.md", "docs/evidence.md"
-	}
+	const relayPage, evidencePage = "docs/reference/metrics.md", "docs/integrations/evidence.md"
 	docs, names := readFile(t, b.source, relayPage)+readFile(t, b.source, evidencePage), set{}
 	for _, m := range documented.FindAllStringSubmatch(docs, -1) {
 		if !transient.MatchString(m[1]) {

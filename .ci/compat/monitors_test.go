@@ -61,12 +61,15 @@ func (m *monitor) awaitAfter(n int, call string) {
 	})
 }
 
+func productionSettings(key string) []string {
+	return []string{"MBX_BACKUP_URL=" + bucketURL, "MBX_BACKUP_ALLOW_UNENCRYPTED=true", "MBX_RELAY_RESTORE_IF_EMPTY=true", "MBX_RELAY_KEY=" + strings.TrimSpace(key)}
+}
+
 // newProduction returns a stopped relay with a backup in its bucket. It has been recovered once,
 // so its log resembles that of a copy.
 func newProduction(t *testing.T, b build, m *monitor) *sandbox {
 	s := newSandbox(t, b)
-	s.env = slices.Concat(s.env, m.env, s3test.Start(t).Env(), []string{"MBX_BACKUP_URL=" + bucketURL, "MBX_BACKUP_ALLOW_UNENCRYPTED=true",
-		"MBX_RELAY_RESTORE_IF_EMPTY=true", "MBX_RELAY_KEY=" + strings.TrimSpace(s.run("relay keygen"))})
+	s.env = slices.Concat(s.env, m.env, s3test.Start(t).Env(), productionSettings(s.run("relay keygen")))
 	for range 2 {
 		check(t, os.RemoveAll(filepath.Join(s.dir, "relay")))
 		relay := s.startRelay()
@@ -97,9 +100,9 @@ func (s *sandbox) wantSilent(m *monitor) {
 }
 
 // wantReporting serves a copy twice. It must be healthy and use m.
-func (s *sandbox) wantReporting(m *monitor, serveArgs ...string) {
+func (s *sandbox) wantReporting(m *monitor) {
 	s.t.Helper()
-	first := s.startRelay(serveArgs...)
+	earlier, first := len(m.list()), s.startRelay()
 	s.run("relay backup") // the stop could interrupt the scheduled one, and a relay without a backup is unhealthy
 	first.stop()
 	before, relay := len(m.list()), s.startRelay()
@@ -110,42 +113,49 @@ func (s *sandbox) wantReporting(m *monitor, serveArgs ...string) {
 	}
 	s.run("relay rotate-epoch")
 	m.awaitAfter(before, "heartbeat")
-	m.awaitAfter(before, "epoch-rotated")
+	m.awaitAfter(earlier, "epoch-rotated") // an old store gets an epoch at its first start, and a second alert would wait
 }
 
-func TestRehearsalOfAnyVersionIsSilent(t *testing.T) {
-	eachRelease(t, append([]build{current}, releases[v080:]...), func(t *testing.T, b build) {
-		m, own := newMonitor(t), newMonitor(t)
-		production := newProduction(t, b, m)
-		production.readOnlyCopy("restored", m).wantSilent(m)
-		check(t, tool(production.dir, "cp", "-Rp", "relay", "snapshot"))
-		production.readOnlyCopy("snapshot", m).wantSilent(m)
-		production.readOnlyCopy("staging", own).with("MBX_RELAY_STAGING=true").wantReporting(own)
-	})
+func TestRehearsalIsSilent(t *testing.T) {
+	t.Parallel()
+	for name, open := range map[string]func(*testing.T, *monitor) *sandbox{
+		"current": func(t *testing.T, m *monitor) *sandbox { return newProduction(t, current, m) },
+		"release": func(t *testing.T, m *monitor) *sandbox { return newProduction(t, release, m) },
+		"0.8.0":   newStoredProduction,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			m, own := newMonitor(t), newMonitor(t)
+			production := open(t, m)
+			production.readOnlyCopy("rehearsal", m).wantSilent(m)
+			check(t, tool(production.dir, "cp", "-Rp", "relay", "copy"))
+			production.readOnlyCopy("copy", m).wantSilent(m)
+			production.readOnlyCopy("staging", own).with("MBX_RELAY_STAGING=true").wantReporting(own)
+		})
+	}
 }
 
-// Version 0.8.0 has no MBX_RELAY_STAGING.
+// newStoredProduction is like newProduction, for version 0.8.0. Its marker in the bucket names no monitors.
+func newStoredProduction(t *testing.T, m *monitor) *sandbox {
+	f := unpackAsWritten(t, current, fixture080Copies)
+	f.turnSchedulesOff()
+	f.env = slices.Concat(f.env, m.env, f.uploadBucket().Env(), productionSettings(readFile(t, f.dir, "production.key")))
+	return f.sandbox
+}
+
+// Version 0.8.0 has no MBX_RELAY_STAGING. It has served both copies, each under its folder's name.
 func TestStagingCopyKeepsItsMonitors(t *testing.T) {
 	t.Parallel()
 	m := newMonitor(t)
-	production := newProduction(t, releases[v080], m)
-	check(t, tool(production.dir, "cp", "-Rp", "relay", "snapshot"))
+	production := newStoredProduction(t, m)
 	for _, folder := range []string{"restored", "snapshot"} {
 		own := newMonitor(t)
-		staging := production.readOnlyCopy(folder, own)
-		staging.binary = releases[v080].binary
-		relay := staging.startRelay()
-		own.await("heartbeat")
-		relay.stop()
-		staging.binary = current.binary
-		_, port, _ := strings.Cut(relay.addr, ":")
-		staging.wantReporting(own, "--port", port)
+		production.readOnlyCopy(folder, own).with("RAILWAY_REPLICA_ID=" + folder).wantReporting(own)
 		production.readOnlyCopy(folder, m).wantSilent(m)
 	}
 
 	// Production is upgraded, and gets monitors that are newer than its last backup.
 	later, own := newMonitor(t), newMonitor(t)
-	production.binary = current.binary
 	relay := production.with(later.env...).startRelay()
 	eventually(t, func() error {
 		if _, status := production.try("relay status"); at(status, "relay.offsite.checked_at") == nil {

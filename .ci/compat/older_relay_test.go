@@ -18,30 +18,29 @@ import (
 // rawRefusal matches the words with which a release's decoders and router refuse what they do not know.
 var rawRefusal = regexp.MustCompile(`unknown (object member|parameter|field)|no parameter|no such (call|admin API endpoint)`)
 
-// TestReleasesRefuseNewFeaturesPlainly sends each field of each admin call to every release. A
+// TestReleaseRefusesNewFeaturesPlainly sends each field of each admin call to the release. A
 // failure means that addedFields in admin/api lacks the field.
-func TestReleasesRefuseNewFeaturesPlainly(t *testing.T) {
-	eachRelease(t, releases, func(t *testing.T, release build) {
-		s := newSandbox(t, release)
-		s.startRelay()
-		client := reflect.ValueOf(api.At(filepath.Join(s.dir, "relay")))
-		sent := 0
-		for method := range reflect.TypeFor[admin.API]().Methods() {
-			if !method.IsExported() {
-				continue
-			}
-			for field, args := range argumentsByField(t.Context(), method.Type) {
-				results := client.MethodByName(method.Name).Call(args)
-				if err, failed := results[len(results)-1].Interface().(error); failed && rawRefusal.MatchString(err.Error()) {
-					t.Errorf("%s with %s: got %q; want plain words", method.Name, field, err)
-				}
-				sent++
-			}
+func TestReleaseRefusesNewFeaturesPlainly(t *testing.T) {
+	t.Parallel()
+	s := newSandbox(t, release)
+	s.startRelay()
+	client := reflect.ValueOf(api.At(filepath.Join(s.dir, "relay")))
+	sent := 0
+	for method := range reflect.TypeFor[admin.API]().Methods() {
+		if !method.IsExported() {
+			continue
 		}
-		if sent < 250 {
-			t.Errorf("sent %d requests; want at least 250", sent)
+		for field, args := range argumentsByField(t.Context(), method.Type) {
+			results := client.MethodByName(method.Name).Call(args)
+			if err, failed := results[len(results)-1].Interface().(error); failed && rawRefusal.MatchString(err.Error()) {
+				t.Errorf("%s with %s: got %q; want plain words", method.Name, field, err)
+			}
+			sent++
 		}
-	})
+	}
+	if sent < 250 {
+		t.Errorf("sent %d requests; want at least 250", sent)
+	}
 }
 
 // argumentsByField returns a call's arguments with zero values, and again with each field set alone.
@@ -107,17 +106,5 @@ func fill(v reflect.Value) {
 		}
 	default:
 		v.Set(reflect.ValueOf(1).Convert(v.Type()))
-	}
-}
-
-func TestBackupTokenAtAnOlderRelay(t *testing.T) {
-	t.Parallel()
-	s := newSandbox(t, releases[v0100])
-	s.startRelay()
-	s.binary = current.binary
-	const want = "does not support tokens for backups: upgrade it to 0.11.0"
-	cmd := s.command("relay admin tokens create cron --backups")
-	if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != 2 || !strings.Contains(string(out), want) {
-		t.Errorf("got %s, %s; want exit code 2 and %q", cmd.ProcessState, out, want)
 	}
 }

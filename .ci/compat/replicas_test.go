@@ -93,9 +93,6 @@ func (c *cluster) checkRevoked(relay server) {
 func (c *cluster) checkHealthy(stage string, leader *replica) {
 	c.t.Helper()
 	began := time.Now()
-	if leader.binary == releases[v070].binary { // it does not poll, but lists the bucket after a backup
-		leader.run("relay backup")
-	}
 	eventually(c.t, func() error {
 		_, status := leader.try("relay status")
 		listed, err := time.Parse(time.RFC3339, textAt(status, "relay.offsite.checked_at"))
@@ -116,33 +113,32 @@ func (c *cluster) checkHealthy(stage string, leader *replica) {
 //
 //test:realclock
 func TestRollingUpgrade(t *testing.T) {
-	eachRelease(t, releases[v070:], func(t *testing.T, release build) {
-		c := newCluster(t, release)
-		last, first := c.replicas[0], c.replicas[1]
-		last.run("relay backup")
+	t.Parallel()
+	c := newCluster(t, release)
+	last, first := c.replicas[0], c.replicas[1]
+	last.run("relay backup")
 
-		first.restart(current, last)
-		c.work()
-		c.checkHealthy("the release leads", last)
+	first.restart(current, last)
+	c.work()
+	c.checkHealthy("the release leads", last)
 
-		last.restart(release, first)
-		c.work()
-		c.checkHealthy("the working tree leads", first)
+	last.restart(release, first)
+	c.work()
+	c.checkHealthy("the working tree leads", first)
 
-		last.restart(current, first)
-		first.restart(current, last)
-		c.checkHealthy("both are upgraded", last)
-		if log := last.run("relay admin log --all --json"); strings.Contains(log, "bucket-conflict") {
-			t.Errorf("the relay log reports another relay:\n%s", log)
-		}
+	last.restart(current, first)
+	first.restart(current, last)
+	c.checkHealthy("both are upgraded", last)
+	if log := last.run("relay admin log --all --json"); strings.Contains(log, "bucket-conflict") {
+		t.Errorf("the relay log reports another relay:\n%s", log)
+	}
 
-		for _, r := range c.replicas {
-			r.relay.stop()
-		}
-		recovered := newSandbox(t, current).with(c.settings...).with("MBX_RELAY_RESTORE_IF_EMPTY=true")
-		c.checkRevoked(recovered.startRelay())
-		if code, status := recovered.try("relay status"); code != 0 {
-			t.Errorf("status after a recovery exits %d: %v", code, at(status, "relay.problems"))
-		}
-	})
+	for _, r := range c.replicas {
+		r.relay.stop()
+	}
+	recovered := newSandbox(t, current).with(c.settings...).with("MBX_RELAY_RESTORE_IF_EMPTY=true")
+	c.checkRevoked(recovered.startRelay())
+	if code, status := recovered.try("relay status"); code != 0 {
+		t.Errorf("status after a recovery exits %d: %v", code, at(status, "relay.problems"))
+	}
 }

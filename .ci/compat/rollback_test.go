@@ -3,6 +3,7 @@ package compat
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -33,16 +34,39 @@ func (f *fixture) upgradeCopy(pattern, line string, args ...string) string {
 	return added[0]
 }
 
-// rollBack follows docs/deploy/older-versions.md, and leaves the oldest release installed.
+// schemaOf returns the statements that define a database, which may be encrypted to the fixture's identity.
+func (f *fixture) schemaOf(path string) []string {
+	data := []byte(readFile(f.t, path))
+	if strings.HasSuffix(path, ".age") {
+		data = f.decrypt(data)
+	}
+	plain := filepath.Join(f.t.TempDir(), "plain.db")
+	check(f.t, os.WriteFile(plain, data, 0o600))
+	db := openDatabase(f.t, plain)
+	defer db.Close()
+	return column(f.t, db, "SELECT sql FROM sqlite_schema WHERE sql IS NOT NULL ORDER BY name")
+}
+
+// wantOldSchema requires that file has the schema of a database of 0.6.0, so that this version can open it.
+func (f *fixture) wantOldSchema(file, original string) {
+	f.t.Helper()
+	want := f.schemaOf(filepath.Join(unpackAsWritten(f.t, current, fixture060).dir, original))
+	if got := f.schemaOf(file); len(want) == 0 || !slices.Equal(got, want) {
+		f.t.Errorf("%s: got the schema %q; want %q", file, got, want)
+	}
+}
+
+// rollBack requires that file is a whole copy of the store from before its migration.
 func (f *fixture) rollBack(file string) {
 	f.t.Helper()
-	f.binary = releases[v060].binary
+	f.wantOldSchema(file, "relay/relay.db")
+	f.binary = release.binary
 	check(f.t, tool(filepath.Join(f.dir, "relay"), "sh", "-c", `mv relay.db* "$(mktemp -d newer.XXXX)"`))
 	f.run("relay restore --identity age-identity.txt", file)
 	f.checkLists()
 }
 
-func TestOldestReleaseRestoresTheUpgradeCopy(t *testing.T) {
+func TestUpgradeCopyIsTheOldStore(t *testing.T) {
 	for _, command := range []string{"relay log", "relay admin enrolments", "relay backup", "relay backups prune"} {
 		t.Run(command, func(t *testing.T) {
 			f := newFixture(t, current)
@@ -54,9 +78,8 @@ func TestOldestReleaseRestoresTheUpgradeCopy(t *testing.T) {
 func TestSecondUpgradeSavesAFreshCopy(t *testing.T) {
 	f := newFixture(t, current)
 	first := f.upgradeCopy("relay/rollback/*.age", "relay log")
-	f.binary = releases[v060].binary
 	check(t, tool(f.dir, "sh", "-c", "rm relay/relay.db*"))
-	f.run("relay restore --identity age-identity.txt", first) // the old release never serves this store
+	check(t, os.WriteFile(filepath.Join(f.dir, "relay/relay.db"), f.decrypt([]byte(readFile(t, first))), 0o600))
 	f.rollBack(f.upgradeCopy("relay/rollback/*.age", "relay log"))
 }
 
@@ -71,9 +94,7 @@ func TestUpgradeWithoutTheRecipient(t *testing.T) {
 func TestUpgradeWithEncryptionTurnedOff(t *testing.T) {
 	f := newFixture(t, current)
 	check(t, os.WriteFile(filepath.Join(f.dir, "relay/agentmbx.yaml"), []byte("backup: {allow_unencrypted: true}"), 0o600))
-	plain := f.upgradeCopy("relay/rollback/*.db", "relay log")
-	check(t, os.Remove(filepath.Join(f.dir, "relay/agentmbx.yaml"))) // that release does not know the setting
-	f.rollBack(plain)
+	f.rollBack(f.upgradeCopy("relay/rollback/*.db", "relay log"))
 }
 
 func TestRestoreOverAnOldStoreKeepsIt(t *testing.T) {
@@ -90,22 +111,22 @@ func TestRestoreOverAnOldStoreKeepsIt(t *testing.T) {
 	f.rollBack(replaced)
 }
 
-func TestOldestReleaseOpensTheCopyOfAHost(t *testing.T) {
+func TestUpgradeCopyIsTheOldHost(t *testing.T) {
 	f := newFixture(t, current)
 	file := f.upgradeCopy("studio/before-upgrade-*", "peers --home studio")
-	f.binary = releases[v060].binary
+	f.wantOldSchema(file, "studio/host.db")
+	f.binary = release.binary
 	check(t, tool(f.dir, "sh", "-c", `rm studio/host.db* && mv "$0" studio/host.db`, file))
 	f.expectRows("studio_peers", listAt(f.json("peers --home studio"), "peers"))
 	f.expectRows("studio_inbox_reviewer", f.inbox("studio", "reviewer"))
 }
 
-// The reverse does not work, because no release before 0.10.0 can read a backup of schema 9.
-func TestBackupOfAReleasedRelayToAFile(t *testing.T) {
+func TestBackupToAFileBetweenVersions(t *testing.T) {
 	t.Parallel()
-	for _, release := range selected(releases[v070:]) {
-		s := newSandbox(t, release)
+	for relay, command := range map[build]build{release: current, current: release} {
+		s := newSandbox(t, relay)
 		s.startRelay()
-		s.binary = current.binary
+		s = s.using(command)
 		s.run("relay backup mine.db")
 		s.run("relay verify mine.db")
 		s.run("relay drill mine.db")
@@ -114,17 +135,17 @@ func TestBackupOfAReleasedRelayToAFile(t *testing.T) {
 	}
 }
 
-// Leases and the indexes for threads are not a schema version, so both programs can use one home.
-func TestReleasesShareAHomeWithWorkers(t *testing.T) {
-	eachRelease(t, releases[v070:], func(t *testing.T, release build) {
-		old := newHost(t, release, "alpha")
-		worker := *old.sandbox
-		worker.binary = current.binary
-		task := textAt(old.json("send alpha-agent --subject s --body task"), "id")
-		worker.run("next --mailbox alpha-agent --thread", task)
+// Both programs can use one home, also one from before 0.9.0, which lacks the indexes for threads.
+func TestVersionsShareAHomeWithWorkers(t *testing.T) {
+	t.Parallel()
+	for _, old := range []host{newHost(t, release, "alpha"), unpack(t, release, fixture070).homes()[0]} {
+		worker := old.using(current)
+		worker.run("mailbox add builder")
+		task := textAt(worker.json("send builder --subject s --body task"), "id")
+		worker.run("next --mailbox builder --thread", task)
 		worker.run("reply --ack --body done", task)
-		followUp := textAt(old.json("send alpha-agent --subject s --body more --reply-to", task), "id")
-		if got := textAt(worker.json("next --mailbox alpha-agent --thread", task), "id"); got != followUp {
+		followUp := textAt(old.json("send builder --subject s --body more --reply-to", task), "id")
+		if got := textAt(worker.json("next --mailbox builder --thread", task), "id"); got != followUp {
 			t.Errorf("got the message %s; want %s", got, followUp)
 		}
 		old.run("ack", followUp)
@@ -132,32 +153,26 @@ func TestReleasesShareAHomeWithWorkers(t *testing.T) {
 		if got := listAt(worker.json("thread", task), "messages"); len(got) != 1 {
 			t.Errorf("after pruning, got the thread %v; want only the open reply", got)
 		}
-	})
+	}
 }
 
-// A release that does not know tokens for backups takes one for read-only, and keeps it as it is.
-func TestOlderReleaseTakesABackupTokenForReadOnly(t *testing.T) {
+func TestBackupTokenBetweenVersions(t *testing.T) {
 	t.Parallel()
 	s := newSandbox(t, current).with("MBX_ADMIN_LISTEN=127.0.0.1:0")
-	old := s.with()
-	old.binary = releases[v0100].binary
-	wantExitCodes := func(relay server, backup int) {
-		t.Helper()
-		defer relay.stop()
-		s.wantCronExitCodes(relay.adminURL(), backup)
-		old.wantCronExitCodes(relay.adminURL(), backup)
-	}
-	relay := s.startRelay()
+	s.startRelay().stop()
 	s.run("relay admin tokens create cron --backups --out cron.token")
-	wantExitCodes(relay, 0)
-	wantExitCodes(old.startRelay(), 3)
-	wantExitCodes(s.startRelay(), 0)
+	for _, b := range []build{release, current} {
+		relay := s.using(b).startRelay()
+		s.wantCronExitCodes(relay.adminURL())
+		s.using(release).wantCronExitCodes(relay.adminURL())
+		relay.stop()
+	}
 }
 
-// wantCronExitCodes requires that cron.token may read, but not change the relay. backup is the exit code of a backup.
-func (s *sandbox) wantCronExitCodes(adminURL string, backup int) {
+// wantCronExitCodes requires that cron.token may read and take a backup, but not change the relay.
+func (s *sandbox) wantCronExitCodes(adminURL string) {
 	s.t.Helper()
-	for line, want := range map[string]int{"relay admin queues": 0, "relay backup": backup, "relay rotate-epoch": 3} {
+	for line, want := range map[string]int{"relay admin queues": 0, "relay backup": 0, "relay rotate-epoch": 3} {
 		cmd := s.command(line, "--url", adminURL, "--token-file", "cron.token")
 		if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != want {
 			s.t.Errorf("%s: got %s, %s; want exit code %d", line, cmd.ProcessState, out, want)

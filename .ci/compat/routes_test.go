@@ -8,13 +8,14 @@ import (
 	"testing"
 )
 
-// TestRoutes calls every route of every release, as listed in testdata/routes.txt. A route
+// TestRoutes calls every route of the release, as listed in testdata/routes.txt. A route
 // exists if its response differs from the response to an unknown path.
 func TestRoutes(t *testing.T) {
 	t.Parallel()
 	routes := strings.Split(strings.TrimSpace(readFile(t, "testdata/routes.txt")), "\n")
-	requireKeptFrom(t, []build{latest}, len(routes), func(b build) set {
+	requireKept(t, len(routes), func(b build) set {
 		f, found := newFixture(t, b), set{}
+		f.env = append(f.env, openMetrics)
 		f.run("init --name fresh")
 		issuer := f.startIssuer()
 		servers := map[string]server{

@@ -32,7 +32,7 @@ func newSandbox(t *testing.T, b build) *sandbox {
 
 // command splits line at spaces and appends args unchanged.
 func (s *sandbox) command(line string, args ...string) *exec.Cmd {
-	requireBinary(s.t, s.binary)
+	check(s.t, buildOnce())
 	cmd := exec.CommandContext(s.t.Context(), s.binary, append(strings.Fields(line), args...)...)
 	cmd.Dir, cmd.Env = s.dir, s.env
 	return cmd
@@ -73,6 +73,13 @@ func (s *sandbox) try(line string) (code int, output any) {
 // with returns a sandbox in the same directory that has further variables.
 func (s *sandbox) with(env ...string) *sandbox {
 	return &sandbox{s.t, s.binary, s.dir, slices.Concat(s.env, env)}
+}
+
+// using returns a sandbox in the same directory that runs another build.
+func (s *sandbox) using(b build) *sandbox {
+	other := s.with()
+	other.binary = b.binary
+	return other
 }
 
 // These patterns find an address in a server's output.

@@ -4,16 +4,12 @@ import (
 	"fmt"
 	"maps"
 	"regexp"
-	"strings"
 	"testing"
 )
 
 // passingFields are present only while a job, an alert delivery or an evidence export is in progress, or
 // until the public URL first responds. The test's proxy learns a relay's address only after its first probe has begun.
 var passingFields = regexp.MustCompile(`\.jobs\[\]\.(running|wanted)|\.delivery_waiting|\.evidence\.oldest_(waiting|claim)|\.public_url_unreached`)
-
-// nullProblems is how releases before 0.8.0 showed no problems. Since then it is an empty list.
-const nullProblems = ".problems (<nil>)"
 
 // steadyValues are the paths in a relay's status whose values depend only on its store and settings.
 var steadyValues = []string{
@@ -29,19 +25,18 @@ func TestStatusAndOverview(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name  string
-		first int
 		start func(*testing.T, build) (*sandbox, server)
 	}{
-		{"mail, alerts and evidence", v060, func(t *testing.T, b build) (*sandbox, server) {
+		{"mail, alerts and evidence", func(t *testing.T, b build) (*sandbox, server) {
 			f := newFixture(t, b)
 			f.env = append(f.env, "MBX_BACKUP_AGE_IDENTITY_FILE=age-identity.txt")
 			return f.sandbox, f.startRelay()
 		}},
-		{"accounts", v060, func(t *testing.T, b build) (*sandbox, server) {
+		{"accounts", func(t *testing.T, b build) (*sandbox, server) {
 			s := newSandbox(t, b)
 			return s, s.startHosted(s.startIssuer())
 		}},
-		{"a replica with a bucket", v070, func(t *testing.T, b build) (*sandbox, server) {
+		{"a replica with a bucket", func(t *testing.T, b build) (*sandbox, server) {
 			f := unpack(t, b, fixture070)
 			f.usePostgres()
 			f.useBucket()
@@ -49,14 +44,14 @@ func TestStatusAndOverview(t *testing.T) {
 			f.awaitLeadership()
 			return f.sandbox, relay
 		}},
-		{"a move", v080, func(t *testing.T, b build) (*sandbox, server) {
+		{"a move", func(t *testing.T, b build) (*sandbox, server) {
 			d := newDeployment(t, b)
 			return d.sandbox, d.start()
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			requireKeptFrom(t, releases[tt.first:], 300, func(b build) set {
+			requireKept(t, 300, func(b build) set {
 				s, relay := tt.start(t, b)
 				s.run("relay backup")
 				s.run("relay drill")
@@ -64,9 +59,7 @@ func TestStatusAndOverview(t *testing.T) {
 				s.recordStatus(found, "running")
 				relay.stop()
 				s.recordStatus(found, "stopped")
-				maps.DeleteFunc(found, func(entry string, _ bool) bool {
-					return passingFields.MatchString(entry) || strings.HasSuffix(entry, nullProblems)
-				})
+				maps.DeleteFunc(found, func(entry string, _ bool) bool { return passingFields.MatchString(entry) })
 				return found
 			})
 		})
@@ -92,8 +85,8 @@ func TestRowsThatScriptsRead(t *testing.T) {
 	t.Parallel()
 	s, row := newSandbox(t, current), regexp.MustCompile(`(?m)^(store|epoch) +(.*)`)
 	s.startRelay()
-	for line, release := range map[string]int{"relay status": v080, "relay admin overview": v080, "relay status --details": v090} {
-		requireKeptFrom(t, []build{releases[release], latest}, 1, func(b build) set {
+	for _, line := range []string{"relay status", "relay admin overview", "relay status --details"} {
+		requireKept(t, 1, func(b build) set {
 			s.binary = b.binary
 			var rows []string
 			for _, m := range row.FindAllStringSubmatch(s.run(line), -1) {

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -62,7 +61,12 @@ func TestStoredRestoreLog(t *testing.T) {
 	for _, op := range []string{"restore", "backup-download", "backup-prune"} {
 		d.expectObserved("log."+op, d.json("relay log --op", op))
 	}
-	written := at(d.json("relay log --op restore"), "0.receipt")
+	d.wantWholeRestore()
+}
+
+// wantWholeRestore requires that the working tree decodes all of the last restore in the log.
+func (d *deployment) wantWholeRestore() {
+	t, written := d.t, at(d.json("relay log --op restore"), "0.receipt")
 	encoded, err := json.Marshal(written)
 	check(t, err)
 	var receipt backup.RestoreReceipt
@@ -135,7 +139,7 @@ func TestStoredBackupToken(t *testing.T) {
 	d.env = append(d.env, "MBX_ADMIN_LISTEN=127.0.0.1:0")
 	url := d.start().adminURL()
 	d.expectObserved("tokens", at(d.json("relay admin tokens list"), "items"))
-	d.wantCronExitCodes(url, 0)
+	d.wantCronExitCodes(url)
 }
 
 func TestStoredEndOfBackups(t *testing.T) {
@@ -144,10 +148,8 @@ func TestStoredEndOfBackups(t *testing.T) {
 	wantNotice := func(want bool) {
 		t.Helper()
 		defer d.start().stop()
-		_, status := d.try("relay status")
-		conditions := listAt(status, "relay.conditions")
-		if slices.ContainsFunc(conditions, func(c any) bool { return at(c, "id") == "backups-stopped" }) != want {
-			t.Errorf("got the conditions %v; want backups-stopped: %t", conditions, want)
+		if got := d.hasCondition("backups-stopped"); got != want {
+			t.Errorf("the condition backups-stopped: got %t; want %t", got, want)
 		}
 	}
 	wantNotice(false)

@@ -24,11 +24,16 @@ func (f *fixture) edit(file, statement string) {
 	}
 }
 
+// query returns the values of a query that selects one column from a database, one per line.
+func (s *sandbox) query(file, query string, args ...any) string {
+	db := openDatabase(s.t, s.dir, file)
+	defer db.Close()
+	return strings.Join(column(s.t, db, query, args...), "\n")
+}
+
 // fact returns the value of the host's only fact that matches pattern, or "" if there is none.
 func (h host) fact(pattern string) string {
-	db := openDatabase(h.t, h.dir, h.name, "host.db")
-	defer db.Close()
-	return strings.Join(column(h.t, db, "SELECT value FROM facts WHERE name GLOB ?", pattern), "\n")
+	return h.query(h.name+"/host.db", "SELECT value FROM facts WHERE name GLOB ?", pattern)
 }
 
 func TestStoredStopsAndRetries(t *testing.T) {
@@ -67,21 +72,7 @@ func TestStoredLockFiles(t *testing.T) {
 	d.expectObserved("workers", at(status, "workers"))
 	check(t, errors.Join(syscall.Flock(int(held.Fd()), syscall.LOCK_UN), held.Close()))
 
-	worker := ann.command("work --mailbox builder -- /bin/sh -c", "echo attempt $MBX_TASK_ATTEMPT")
-	check(t, worker.Start())
-	defer func() { check(t, errors.Join(worker.Process.Signal(syscall.SIGTERM), worker.Wait())) }()
-	eventually(t, func() error {
-		thread := ann.run("thread", textAt(d.expected, "workers.0.running.0.id"))
-		if !strings.Contains(thread, "attempt 2") {
-			return fmt.Errorf("got the thread %s; want the reply of a second attempt", thread)
-		}
-		for _, lock := range locks {
-			if _, err := os.Stat(lock); err == nil {
-				return fmt.Errorf("%s remains", lock)
-			}
-		}
-		return nil
-	})
+	ann.takeOverTask(textAt(d.expected, "workers.0.running.0.id"), locks)
 }
 
 func TestStoredMailboxSettings(t *testing.T) {
@@ -246,7 +237,7 @@ func TestStoredSession(t *testing.T) {
 // TestTaskCommandOutput is like TestCommandOutput, for the commands that 0.11.0 added.
 func TestTaskCommandOutput(t *testing.T) {
 	t.Parallel()
-	requireKeptFrom(t, releases[v0110:], 50, func(b build) set {
+	requireKept(t, 50, func(b build) set {
 		d, found := newUpgraded(t, "relay"), set{}
 		d.binary = b.binary
 		d.start()

@@ -1,12 +1,14 @@
 package compat
 
 import (
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
@@ -64,33 +66,35 @@ var backends = map[string]func(*fixture){"store": func(*fixture) {}, "postgres":
 func TestStoredPolicies(t *testing.T) {
 	t.Parallel()
 	for section, use := range backends {
-		open := func(t *testing.T, b build) *fixture {
+		open := func(t *testing.T) *fixture {
 			t.Parallel()
-			f := unpack(t, b, fixture070)
+			f := unpack(t, current, fixture070)
 			use(f)
 			return f
 		}
 		t.Run(section+"/stopped", func(t *testing.T) {
-			f := open(t, current)
+			f := open(t)
 			f.expectObserved(section+".lists", f.observeLists())
 		})
 		t.Run(section+"/served", func(t *testing.T) {
-			f := open(t, current)
+			f := open(t)
 			f.expectObserved(section, f.observeRelay())
 		})
-		// A pending host is listed for only a day, so it first retries its enrolment at the
-		// released relay.
+		// A pending host is listed for only a day, so its last request is moved to the present.
 		t.Run(section+"/pending host", func(t *testing.T) {
-			f := open(t, releases[v070])
+			t.Parallel()
+			f := unpack(t, current, fixture070)
+			now := time.Now().UTC().Format("2006-01-02T15:04:05")
+			renew := fmt.Sprintf(`state SET value = replace(replace(value, 'last_seen":"2026-12-26T17:44:13', 'last_seen":"%s'),
+				'last_seen":"2026-12-26T17:44:08', 'last_seen":"%[1]s') WHERE name = 'pending-hosts';`, now)
+			f.edit("relay/relay.db", "UPDATE "+renew)
+			check(t, os.WriteFile(filepath.Join(f.dir, "postgres.sql"), []byte(readFile(t, f.dir, "postgres.sql")+"UPDATE agentmbx_relay."+renew), 0o600))
+			use(f)
 			relay := f.startRelay()
-			f.enrol(relay, "waiting", "")
-			want := listAt(f.json("relay admin enrolments pending"), "items")
-			relay.stop()
-
-			f.binary = current.binary
-			relay = f.startRelay()
-			if got := listAt(f.json("relay admin enrolments pending"), "items"); len(want) != 1 || differences("", got, want) != nil {
-				t.Errorf("pending hosts: got %v; want the one in %v", got, want)
+			want := map[string]any{"key": f.keys["waiting"].Pubkey, "name": "waiting", "address": "127.0.0.1"}
+			got := listAt(f.json("relay admin enrolments pending"), "items")
+			if len(got) != 1 || !matches(got[0], want) || !strings.HasPrefix(textAt(got[0], "since"), "2026-12-26T17:44:") {
+				t.Errorf("pending hosts: got %v; want %v, first seen when the fixture was written", got, want)
 			}
 			f.run("relay admin enrolments approve waiting --yes")
 			if got := f.enrol(relay, "waiting", ""); got != "200" {
@@ -152,10 +156,7 @@ func TestUpgradeWithStoredBucket(t *testing.T) {
 // After an upgrade, a rollback and a second upgrade, a restore must pick the backup that
 // the release took in between.
 func TestRecoveryAfterARollbackAndASecondUpgrade(t *testing.T) {
-	eachRelease(t, releases[v070:], checkRecoveryAfterARollback)
-}
-
-func checkRecoveryAfterARollback(t *testing.T, release build) {
+	t.Parallel()
 	f := unpack(t, current, fixture070)
 	f.useBucket()
 	file := f.upgradeCopy("relay/rollback/before-upgrade-*", "relay backup")

@@ -1,11 +1,11 @@
 package compat
 
 import (
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strconv"
 	"testing"
 )
 
@@ -16,47 +16,51 @@ func (s *sandbox) adminToken(file string) string {
 	return textAt(s.json("relay admin token", file), "sha256")
 }
 
-// TestOperatorScripts requires that a command that succeeded in a release still does, when the
-// shell names both the store and the relay's admin API.
+// TestOperatorScripts requires that a command that succeeds in the release still does, whether the
+// shell names the store, the relay's admin API or both.
 func TestOperatorScripts(t *testing.T) {
 	t.Parallel()
-	requireKept(t, 15, func(b build) set {
+	requireKept(t, 60, func(b build) set {
 		s, found := newSandbox(t, b), set{}
 		record := func(shell string, env []string, lines ...string) {
 			for _, line := range lines {
 				if s.with(env...).command(line).Run() == nil {
-					found[fmt.Sprintf("%s succeeds with %s", line, shell)] = true
+					found[shell+": "+line] = true
 				}
 			}
-			check(t, os.RemoveAll(filepath.Join(s.dir, "copy.db")))
-			check(t, os.RemoveAll(filepath.Join(s.dir, "copy.db.json")))
+			check(t, os.RemoveAll(filepath.Join(s.dir, "new.db")))
+			check(t, os.RemoveAll(filepath.Join(s.dir, "new.db.json")))
 		}
 		script := []string{
-			"relay backup", "relay backup copy.db", "relay verify copy.db", "relay drill copy.db", "relay drill",
+			"relay backup", "relay backup new.db", "relay verify copy.db", "relay drill copy.db", "relay drill",
 			"relay backups", "relay backups prune", "relay status", "relay log", "relay rotate-epoch",
-			"relay config check", "relay config show", "relay admin queues", "relay backup --store-dir relay",
+			"relay config check", "relay config show", "relay admin queues",
 		}
 		relay := s.with("MBX_ADMIN_LISTEN=127.0.0.1:0",
 			"MBX_ADMIN_TOKEN_SHA256="+s.adminToken("full.token"),
 			"MBX_ADMIN_READONLY_TOKEN_SHA256="+s.adminToken("read.token")).startRelay()
+		s.run("relay backup copy.db")
 		url := "MBX_ADMIN_URL=" + relay.adminURL()
-		record("MBX_ADMIN_URL and a full token", []string{url, "MBX_ADMIN_TOKEN_FILE=full.token"}, script...)
-		record("MBX_ADMIN_URL and a read-only token", []string{url, "MBX_ADMIN_TOKEN_FILE=read.token"}, script...)
-		record("MBX_ADMIN_URL and no token", []string{url}, script...)
+		record("only a store", nil, script...)
+		record("only a URL", []string{url, "MBX_ADMIN_TOKEN_FILE=full.token", "MBX_RELAY_DIR="}, script...)
+		record("a store and a URL with a full token", []string{url, "MBX_ADMIN_TOKEN_FILE=full.token"}, script...)
+		record("a store and a URL with a read-only token", []string{url, "MBX_ADMIN_TOKEN_FILE=read.token"}, script...)
+		record("a store and a URL without a token", []string{url}, script...)
+		record("a flag and a URL", []string{url}, "relay backup --store-dir relay", "relay backup new.db --store-dir relay", "relay config show --store-dir relay")
 
 		// Another test may get the stopped relay's port, so these commands use a server that they
 		// must not need.
 		relay.stop()
 		unused := httptest.NewServer(http.NotFoundHandler())
 		defer unused.Close()
-		record("MBX_ADMIN_URL and a stopped relay", []string{"MBX_ADMIN_URL=" + unused.URL, "MBX_ADMIN_TOKEN_FILE=full.token"},
-			"relay backup copy.db", "relay restore copy.db", "relay config check")
+		stopped := []string{"MBX_ADMIN_URL=" + unused.URL, "MBX_ADMIN_TOKEN_FILE=full.token"}
+		record("a store and a URL of a stopped relay", stopped, "relay backup new.db", "relay restore copy.db", "relay config check")
+		record("a flag and a URL of a stopped relay", stopped, "relay restore copy.db --store-dir relay")
 		return found
 	})
 }
 
-// TestAdminURLSelectsTheRemoteRelay covers what 0.8.0 added to those shells: with a token that
-// allows the command, MBX_ADMIN_URL wins over the store.
+// TestAdminURLSelectsTheRemoteRelay requires that MBX_ADMIN_URL wins over the store.
 func TestAdminURLSelectsTheRemoteRelay(t *testing.T) {
 	t.Parallel()
 	s := newSandbox(t, current)
@@ -64,7 +68,7 @@ func TestAdminURLSelectsTheRemoteRelay(t *testing.T) {
 	s.startRelay()
 	shell := s.with("MBX_ADMIN_URL="+remote.adminURL(), "MBX_ADMIN_TOKEN_FILE=full.token")
 	want := at(remote.get("/v2/relay/info"), "relay_pubkey")
-	for _, b := range append(selected(releases[v080:]), current) {
+	for _, b := range []build{release, current} {
 		shell.binary = b.binary
 		for line, path := range map[string]string{"relay status": "relay.relay_pubkey", "relay backup": "relay_pubkey"} {
 			if got := at(shell.json(line), path); got != want {
@@ -82,46 +86,65 @@ type accessHistory struct {
 	enrolledAHost bool
 }
 
-// TestWhoMayEnrol requires that an upgrade either admits the same hosts and is no less healthy,
-// or fails status until the operator sets the authority.
-func TestWhoMayEnrol(t *testing.T) {
+func accessHistories() []accessHistory {
 	const invite = "relay admin invites create"
 	approve := "relay admin enrolments approve --yes " + newClientKey("member").Pubkey
 	reject := "relay admin enrolments reject --yes --reason test " + newClientKey("unwanted").Pubkey
-	eachRelease(t, releases[v070:], func(t *testing.T, release build) {
-		for _, h := range []accessHistory{
-			{name: "open", command: "relay backup", enrolledAHost: true},
-			{name: "open with an unused invite", command: invite, enrolledAHost: true},
-			{name: "open with only an unused invite", command: invite},
-			{name: "open with an approval", command: approve},
-			{name: "open with a rejection", command: reject, enrolledAHost: true},
-			{name: "private", first: "approval", last: "approval", command: approve, enrolledAHost: true},
-			{name: "setting removed", first: "approval", command: approve, enrolledAHost: true},
-			{name: "opened", first: "approval", last: "host-key", command: approve, enrolledAHost: true},
-		} {
-			t.Run(h.name, func(t *testing.T) { checkWhoMayEnrol(t, release, h) })
-		}
-	})
+	return []accessHistory{
+		{name: "open", command: "relay backup", enrolledAHost: true},
+		{name: "open-with-invite", command: invite, enrolledAHost: true},
+		{name: "open-with-only-invite", command: invite},
+		{name: "open-with-approval", command: approve},
+		{name: "open-with-rejection", command: reject, enrolledAHost: true},
+		{name: "private", first: "approval", last: "approval", command: approve, enrolledAHost: true},
+		{name: "setting-removed", first: "approval", command: approve, enrolledAHost: true},
+		{name: "opened", first: "approval", last: "host-key", command: approve, enrolledAHost: true},
+	}
 }
 
-func checkWhoMayEnrol(t *testing.T, release build, h accessHistory) {
-	s := newSandbox(t, release).with("MBX_RELAY_AUTHORITY=" + h.first)
-	relay := s.startRelay()
-	s.run(h.command)
+// play writes the history to a store in the folder with its name. It returns the result of admits for that build.
+func (h accessHistory) play(s *sandbox) (admitted bool, statusCode int) {
+	first := s.with("MBX_RELAY_DIR="+h.name, "MBX_RELAY_AUTHORITY="+h.first)
+	relay := first.startRelay()
+	first.run(h.command)
 	if h.enrolledAHost {
 		if got := relay.enrol(newClientKey("member"), ""); got != "200" {
-			t.Fatalf("enrolment at the release: got %s; want 200", got)
+			s.t.Fatalf("enrolment at the release: got %s; want 200", got)
 		}
 	}
 	relay.stop()
-	s = s.with("MBX_RELAY_AUTHORITY=" + h.last)
-	s.startRelay().stop()
+	last := first.with("MBX_RELAY_AUTHORITY=" + h.last)
+	last.startRelay().stop()
 
 	// The release is asked on a copy, because a stranger's request changes the store.
-	check(t, tool(s.dir, "cp", "-Rp", "relay", "copy"))
-	want, releaseCode := s.with("MBX_RELAY_DIR=copy").admits("stranger")
+	check(s.t, tool(s.dir, "cp", "-Rp", h.name, "copy-of-"+h.name))
+	return last.with("MBX_RELAY_DIR=copy-of-" + h.name).admits("stranger")
+}
 
-	s.binary = current.binary
+// TestWhoMayEnrol requires that an upgrade either admits the same hosts and is no less healthy,
+// or fails status until the operator sets the authority. Version 0.7.0 did not store the authority.
+func TestWhoMayEnrol(t *testing.T) {
+	t.Parallel()
+	for _, h := range accessHistories() {
+		t.Run("release/"+h.name, func(t *testing.T) {
+			t.Parallel()
+			s := newSandbox(t, release)
+			admitted, code := h.play(s)
+			h.checkUpgrade(s, admitted, code)
+		})
+		t.Run("0.7.0/"+h.name, func(t *testing.T) {
+			t.Parallel()
+			f := unpackAsWritten(t, current, fixture070Access)
+			f.turnSchedulesOff()
+			code, err := strconv.Atoi(textAt(f.expected, h.name+".status"))
+			check(t, err)
+			h.checkUpgrade(f.sandbox, at(f.expected, h.name+".admits").(bool), code)
+		})
+	}
+}
+
+func (h accessHistory) checkUpgrade(old *sandbox, want bool, releaseCode int) {
+	t, s := old.t, old.using(current).with("MBX_RELAY_DIR="+h.name, "MBX_RELAY_AUTHORITY="+h.last)
 	got, code := s.admits("stranger")
 	if got == want {
 		if code != 0 && code != releaseCode {

@@ -1,0 +1,86 @@
+package compat
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// An intendedBreak is a change that can stop a program that follows the release's manual.
+type intendedBreak struct {
+	what   string
+	phrase string // its upgrade step in the changelog contains this
+	// seenBy has a pattern for the differences that each test reports because of it. It is empty if
+	// no comparison covers the break.
+	seenBy map[string]string
+}
+
+// intendedBreaks lists every break since the release. Empty it after the next one.
+var intendedBreaks = []intendedBreak{
+	{what: "tokens revoke also revokes the token's descendants", phrase: "--keep-descendants"},
+	{what: "a token for 14 days or less cannot create one that outlives it", phrase: "14 days"},
+	{what: "hosts revoke --stolen also revokes the open invites that the host used", phrase: "hosts revoke --stolen"},
+	{what: "a misspelt variable for the authority, a key or the bucket fails", phrase: "misspel"},
+	{what: "on Railway and under the unit, a new store requires an explicit authority", phrase: "MBX_RELAY_AUTHORITY"},
+	{what: "the mail port serves /metrics only with a token or if they are open", phrase: "MBX_METRICS=open", seenBy: map[string]string{
+		"TestDocumentedDefaults": `^the default of metrics\.serve `,
+		"TestEffectiveDefaults":  `: the default of metrics\.serve `,
+	}},
+	{what: "relay init no longer asks about metrics", phrase: "question"},
+	{what: "a relay from relay init or the unit does not start without its store", phrase: "MBX_RELAY_INIT"},
+	{what: "backups fail if the age identity is unusable", phrase: "age identity"},
+	{what: "a bare m is refused in an age that decides what is deleted", phrase: "3mo"},
+	{what: "relay import always starts a new epoch", phrase: "relay import"},
+	{what: "commands do not fall back from MBX_ADMIN_URL to a local store", phrase: "MBX_ADMIN_URL", seenBy: map[string]string{
+		"TestOperatorScripts": `^a store and a URL without a token: |^a store and a URL with a read-only token: relay (backup|backups prune|drill|rotate-epoch)$`,
+	}},
+	{what: "restore, backup FILE and config show exit with 2 if both a URL and a store are set", phrase: "config show", seenBy: map[string]string{
+		"TestOperatorScripts": `^a store and a URL .*: relay (restore copy\.db|backup new\.db|config show)$`,
+	}},
+	{what: "relay restore of a stopped relay asks on a terminal", phrase: "relay restore"},
+}
+
+// requireIntended reports the differences from the release that no intended break explains. It also
+// reports a break whose differences this test no longer finds.
+func requireIntended(t *testing.T, found []string) {
+	t.Helper()
+	unexplained := slices.Clone(found)
+	for _, b := range intendedBreaks {
+		pattern, listed := b.seenBy[t.Name()]
+		if !listed {
+			continue
+		}
+		explains := regexp.MustCompile(pattern).MatchString
+		if !slices.ContainsFunc(found, explains) {
+			t.Errorf("intendedBreaks has a difference that did not occur: %s: %s", b.what, pattern)
+		}
+		unexplained = slices.DeleteFunc(unexplained, explains)
+	}
+	for _, difference := range unexplained {
+		t.Errorf("removed or changed: %s", difference)
+	}
+}
+
+//test:api
+func TestEveryBreakHasAnUpgradeStep(t *testing.T) {
+	version := regexp.MustCompile(`const Development = "(.+)"`).FindStringSubmatch(readFile(t, current.source, "cmd/agentmbx/internal/cmdutil/version.go"))
+	if version == nil {
+		t.Fatal("found no version in the source")
+	}
+	entry := section(readFile(t, current.source, "docs/CHANGELOG.md"), "## ["+version[1]+"]")
+	steps := strings.Join(strings.Fields(section(entry, "### Upgrade steps")), " ")
+	for _, b := range intendedBreaks {
+		if b.phrase == "" || !strings.Contains(steps, b.phrase) {
+			t.Errorf("%s: the changelog's upgrade steps for %s do not contain %q", b.what, version[1], b.phrase)
+		}
+	}
+}
+
+// section returns the part of a page from a heading to the next one of the same level, or "".
+func section(page, heading string) string {
+	level, _, _ := strings.Cut(heading, " ")
+	_, text, _ := strings.Cut(page, "\n"+heading)
+	text, _, _ = strings.Cut(text, "\n"+level+" ")
+	return text
+}
