@@ -13,7 +13,6 @@ CI_MODULES = $(sort $(dir $(wildcard .ci/*/*.go))) relay/bench/nats
 # KINDS selects tests by what they declare, as in KINDS='crash && !slow'. See docs/develop/testing.md.
 KINDS           ?=
 SIZE            ?= short
-RELEASES        ?= all
 TEST_TIMEOUT    ?= $(if $(SHORT),20m,45m)
 TEST_SKIP       ?=
 TEST_FLAGS      ?=
@@ -81,8 +80,8 @@ test-minio: ## run the bucket tests against MinIO (minio on PATH, or MBX_TEST_MI
 integration: ## install outside services and test against them (SUITES=NAME)
 	@GO=$(GO) .ci/integration $(SUITES)
 
-compat: ## check that the API, commands, protocol and stored data of the releases still work (needs git history; RELEASES=latest runs only that release's binary)
-	MBX_COMPAT_RELEASES=$(RELEASES) $(TEST) --in-memory -C .ci/compat -kinds '$(KINDS)' -timeout 30m ./...
+compat: ## compare with the latest release, and open the stored data of every release (needs git history)
+	$(TEST) --in-memory -C .ci/compat -kinds '$(KINDS)' -timeout 30m ./...
 
 # The race detector instruments every package except these, which took most of the time:
 # SQLite's translated C code, its C library and allocator, scrypt, and Curve25519
@@ -189,7 +188,7 @@ rules: ## check the direction of imports, wording, the kinds of tests, and the n
 lint: fmt rules vet staticcheck ## gofmt, the repository's rules, vet and staticcheck
 
 check: ## run the steps of CI that need only Go and a C compiler (.ci/run full runs all)
-	$(if $(RELEASE_BINARY),,@echo "git history does not have the releases, so compatibility is not checked" >&2)
+	$(if $(RELEASE_BINARY),,@echo "git history does not have the release, so compatibility is not checked" >&2)
 	GO=$(GO) .ci/run lint macos realclock-test realclock-race test race race-program $(if $(RELEASE_BINARY),api upgrade compat)
 
 include .ci/make/bench.mk .ci/make/install.mk

@@ -163,17 +163,17 @@ func TestOneVersion(t *testing.T) {
 	}
 }
 
-// The changelog must use the headings of Keep a Changelog, and only its first version may
-// be unreleased.
+// The changelog must use the headings of Keep a Changelog or "Upgrade steps", and only its first
+// version may be unreleased.
 func TestChangelogForm(t *testing.T) {
 	t.Parallel()
-	title := regexp.MustCompile(`^### (Added|Changed|Deprecated|Removed|Fixed|Security)( .*)?$`)
+	title := regexp.MustCompile(`^### (Upgrade steps|Added|Changed|Deprecated|Removed|Fixed|Security)( .*)?$`)
 	release := regexp.MustCompile(`^## \[[0-9]+\.[0-9]+\.[0-9]+\] - (Unreleased|[0-9]{4}-[0-9]{2}-[0-9]{2})$`)
 	releases := 0
 	for i, line := range strings.Split(read(t, "docs/CHANGELOG.md").text, "\n") {
 		switch {
 		case strings.HasPrefix(line, "### ") && !title.MatchString(line), strings.HasPrefix(line, "## ") && !release.MatchString(line):
-			t.Errorf("docs/CHANGELOG.md:%d: got %q; want a version and a date, or one of the six kinds of change", i+1, line)
+			t.Errorf("docs/CHANGELOG.md:%d: got %q; want a version and a date, \"Upgrade steps\", or one of the six kinds of change", i+1, line)
 		case strings.HasPrefix(line, "## "):
 			if releases++; releases > 1 && strings.HasSuffix(line, "Unreleased") {
 				t.Errorf("docs/CHANGELOG.md:%d: only the newest version may be unreleased", i+1)

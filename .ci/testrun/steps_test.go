@@ -77,7 +77,7 @@ func TestFullRunHasEveryCheck(t *testing.T) {
 	for step := range strings.FieldsSeq(steps) {
 		wantText(t, summary, "==> "+step+" ok ")
 	}
-	if strings.Contains(commands, "gate") || strings.Contains(commands, "RELEASES=") {
+	if strings.Contains(commands, "gate") {
 		t.Errorf("got a selection of the gate in the full run:\n%s", commands)
 	}
 	if commands, _ = runSteps(t, "nothing", 0, "full", "alerts"); commands != "alerts\n" {

@@ -30,7 +30,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # the releases are built from history
+          fetch-depth: 0 # the latest release is built from history
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v3
         with:

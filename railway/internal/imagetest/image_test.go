@@ -7,7 +7,6 @@ package imagetest
 import (
 	"maps"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -36,68 +35,45 @@ func TestRailwayImage(t *testing.T) {
 
 const newVariablesSection = "Remove the variables of 0.11.0"
 
-// The hosts stay on 0.9.0.
+// releaseVersion is the version of the latest release, whose source and binary are in MBX_TEST_RELEASE.
+const releaseVersion = "0.12.0"
+
+// The hosts stay on the release.
 func TestRailwayImageUpgrade(t *testing.T) {
 	o := newOwner(t)
-	commitRelease := func(variable string) string {
-		source := suiteVariable(t, variable)
-		return o.release(source, filepath.Join(source, "bin/agentmbx"))
-	}
-	oldCommit := commitRelease("MBX_TEST_RELEASE")
-	o.editConfig()
-	oldGuide := o.guide
-	blocks := oldGuide.blocks(t, "Deploy a relay", 6)
-	o.run(strings.Join(blocks[:3], "\n"))
-	// That guide leaves accounts to another page, and its railway up does not return.
-	o.run("railway variable set MBX_RELAY_AUTHORITY=jwks MBX_RELAY_ISSUER=https://accounts.example MBX_RELAY_TRUST_PROXY=cloudflare")
-	o.run("railway up --ci")
-	o.run(blocks[4])
-	before := o.takeSnapshot()
-	testkit.Equal(t, "version", before.Version, "0.9.0")
+	source := suiteVariable(t, "MBX_TEST_RELEASE")
+	o.set("COMMIT", o.release(source, filepath.Join(source, "bin/agentmbx")))
+	o.createProject()
+	o.deploy(relayURL, "webhook", "https://alerts.example/ops", "https://heartbeat.example/ping", issuerURL, issuerURL+"/deny.jwt", "yes")
+	testkit.Equal(t, "version", o.takeSnapshot().Version, releaseVersion)
 	o.hosts = startHosts(t)
 	oldBackup := o.backUpThenChange()
-	commit0100 := commitRelease("MBX_TEST_RELEASE_0100")
-	latestCommit := commitRelease("MBX_TEST_LATEST_RELEASE")
 	o.release(repository, testkit.Program(t))
 
 	o.step("upgrade", func() { o.upgrade() })
 	o.step("admin domain", o.addAdminDomain)
-	o.step("restore a backup of 0.9.0", func() {
+	o.step("restore a backup of the release", func() {
 		o.hosts.queueMail(o.t)
 		o.restore(oldBackup)
 	})
-	o.step("restore and undo by the guide of 0.9.0", func() {
-		restore := strings.ReplaceAll(oldGuide.blocks(o.t, "Restore a backup", 1)[0], "https://hosted.example", relayURL)
-		o.set("REMOTE", "/data/backups/"+o.backUpThenChange())
-		o.run(restore)
-		o.set("REMOTE", o.find(`"rollback": "(.+)"`, o.run("railway ssh -- agentmbx relay log --op restore --json")))
-		o.run(restore)
-	})
-	o.step("return to 0.11.0", func() {
-		o.run("railway variable set MBX_BACKUP_KEEP_DAILY=7 MBX_RELAY_LIMIT_MAX_STREAM_S=60 MBX_BACKUP_WAITING_MAIL=on --skip-deploys")
-		o.set("COMMIT", latestCommit)
-		o.follow("Remove the variable of 0.12.0", 1)
+	o.step("return to the release", func() {
 		o.failHalfWay(o.guide.blocks(o.t, "Return to the same schema", 1)[0])
 		o.follow("Return to the same schema", 1)
-		testkit.Equal(o.t, "version", o.takeSnapshot().Version, "0.11.0")
+		testkit.Equal(o.t, "version", o.takeSnapshot().Version, releaseVersion)
 		o.run("agentmbx relay status --context railway") // the admin domain stays on
 	})
-	o.step("upgrade from 0.11.0", func() { o.upgrade() })
-	o.step("return to 0.10.0", func() {
-		o.set("COMMIT", commit0100)
+
+	// The remaining blocks are for earlier versions, but also work with the release.
+	o.step("upgrade, remove the newer variables, and turn the admin domain on again", func() {
+		o.run("railway variable set MBX_BACKUP_KEEP_DAILY=7 MBX_RELAY_LIMIT_MAX_STREAM_S=60 MBX_BACKUP_WAITING_MAIL=on --skip-deploys")
+		o.follow("Remove the variable of 0.12.0", 1)
 		o.follow(newVariablesSection, 1)
-		o.follow("Return to the same schema", 1)
-		testkit.Equal(o.t, "version", o.takeSnapshot().Version, "0.10.0")
-	})
-	o.step("upgrade, and turn the admin domain on again", func() {
 		o.upgrade()
-		const noAlerts, noHeartbeat, publicMetrics = "", "", "no"
-		printed := o.runInTerminal(o.guide.blocks(o.t, adminSection, 4)[0], noAlerts, noHeartbeat, publicMetrics, "y")
+		printed := o.runInTerminal(o.guide.blocks(o.t, adminSection, 4)[0], "y")
 		testkit.Contains(o.t, "the output of relay init", printed, "MBX_ADMIN_LISTEN, which was 127.0.0.1:7375")
 		o.run("agentmbx relay status --context railway")
 	})
-	o.set("COMMIT", oldCommit)
-	o.step("return to 0.9.0", func() {
+	o.step("return with a restore", func() {
 		o.set("BACKUP", oldBackup)
 		o.failHalfWay(o.guide.blocks(o.t, "Return to an older schema", 1)[0])
 		o.returnToOlderSchema()
@@ -128,7 +104,7 @@ func (o *owner) returnToOlderSchema() {
 	o.follow(newVariablesSection, 1)
 	o.follow("Return to an older schema", 1)
 	o.checkRestored(before)
-	testkit.Equal(o.t, "version", o.takeSnapshot().Version, "0.9.0")
+	testkit.Equal(o.t, "version", o.takeSnapshot().Version, releaseVersion)
 	o.checkConfigEdit()
 	o.run("railway ssh -- agentmbx relay backup")
 }
