@@ -30,14 +30,17 @@ var intendedBreaks = []intendedBreak{
 	{what: "relay init no longer asks about metrics", phrase: "question"},
 	{what: "a relay from relay init or the unit does not start without its store", phrase: "MBX_RELAY_INIT"},
 	{what: "backups fail if the age identity is unusable", phrase: "age identity"},
+	{what: "an empty MBX_RELAY_DATABASE_URL creates no SQLite store", phrase: "empty `MBX_RELAY_DATABASE_URL`"},
+	{what: "YAML tags and anchors in text, and invalid bytes in agentmbx.env, are read as typed or refused", phrase: "read as typed"},
 	{what: "a bare m is refused in an age that decides what is deleted", phrase: "3mo"},
 	{what: "relay import always starts a new epoch", phrase: "relay import"},
 	{what: "commands do not fall back from MBX_ADMIN_URL to a local store", phrase: "MBX_ADMIN_URL", seenBy: map[string]string{
 		"TestOperatorScripts": `^a store and a URL without a token: |^a store and a URL with a read-only token: relay (backup|backups prune|drill|rotate-epoch)$`,
 	}},
-	{what: "restore, backup FILE and config show exit with 2 if both a URL and a store are set", phrase: "config show", seenBy: map[string]string{
-		"TestOperatorScripts": `^a store and a URL .*: relay (restore copy\.db|backup new\.db|config show)$`,
+	{what: "the commands that always used the store exit with 2 if both a URL and a store are set", phrase: "config show", seenBy: map[string]string{
+		"TestOperatorScripts": `^a store and a URL .*: relay (restore copy\.db|backup new\.db|config (show|check))$`,
 	}},
+	{what: "a variable does not replace the store that a flag names", phrase: "that a flag names"},
 	{what: "relay restore of a stopped relay asks on a terminal", phrase: "relay restore"},
 }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 )
 
 func TestStoredReplacements(t *testing.T) {
@@ -44,6 +45,8 @@ func TestStoredOutage(t *testing.T) {
 	for _, table := range []string{"items", "dedup"} {
 		d.edit("relay/relay.db", fmt.Sprintf("DELETE FROM %s WHERE item_id = '%s'", table, textAt(d.expected, "new")))
 	}
+	// The stored deadline, after which the host gives the message up, is two months after it was sent.
+	d.edit("laptop/host.db", fmt.Sprint("UPDATE relay_sent SET deadline = deadline + ", time.Since(writtenAt[fixture0120]).Milliseconds()))
 	d.start()
 	eventually(t, func() error {
 		syncHosts(laptop, studio)
