@@ -35,7 +35,8 @@ var intendedBreaks = []intendedBreak{
 	{what: "a bare m is refused in an age that decides what is deleted", phrase: "3mo"},
 	{what: "relay import always starts a new epoch", phrase: "relay import"},
 	{what: "commands do not fall back from MBX_ADMIN_URL to a local store", phrase: "MBX_ADMIN_URL", seenBy: map[string]string{
-		"TestOperatorScripts": `^a store and a URL without a token: |^a store and a URL with a read-only token: relay (backup|backups prune|drill|rotate-epoch)$`,
+		"TestOperatorScripts": `^a store and a URL (without a token: .*|with a full token: relay verify copy\.db|` +
+			`with a read-only token: relay (backup|backups prune|drill|rotate-epoch|(drill|verify) copy\.db))$`,
 	}},
 	{what: "the commands that always used the store exit with 2 if both a URL and a store are set", phrase: "config show", seenBy: map[string]string{
 		"TestOperatorScripts": `^a store and a URL .*: relay (restore copy\.db|backup new\.db|config (show|check))$`,

@@ -80,6 +80,7 @@ func TestSecondUpgradeSavesAFreshCopy(t *testing.T) {
 	first := f.upgradeCopy("relay/rollback/*.age", "relay log")
 	check(t, tool(f.dir, "sh", "-c", "rm relay/relay.db*"))
 	check(t, os.WriteFile(filepath.Join(f.dir, "relay/relay.db"), f.decrypt([]byte(readFile(t, first))), 0o600))
+	f.edit("relay/relay.db", "UPDATE meta SET v = '5d2b7c1e-0000-4000-8000-000000000001' WHERE k = 'epoch'") // as the old release's restore does
 	f.rollBack(f.upgradeCopy("relay/rollback/*.age", "relay log"))
 }
 

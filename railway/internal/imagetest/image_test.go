@@ -7,6 +7,7 @@ package imagetest
 import (
 	"maps"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/testkit"
