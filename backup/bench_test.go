@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -146,6 +147,33 @@ func BenchmarkBackupOnline(b *testing.B) {
 	b.ReportMetric(float64(with.Microseconds())/1000, "p99-during-ms")
 	b.ReportMetric(float64(with)/float64(without), "p99-ratio")
 	b.ReportMetric(float64(len(during))/backups.Seconds(), "writes/s")
+}
+
+// BenchmarkBackupCPU measures the CPU time of a backup of a store that has delivered most of its
+// mail. Many of its pages have unused bytes to clear.
+func BenchmarkBackupCPU(b *testing.B) {
+	s, _ := bigStore(b, b.TempDir(), backuptest.BenchMiB())
+	testkit.NoError(b, s.Update(b.Context(), func(tx store.Tx) (err error) {
+		for queue := range benchQueues {
+			target := benchMail(queue, 0).Target
+			head, headErr := tx.Head(target)
+			_, ackErr := tx.AckThrough(target, head*int64(5+queue%5)/10)
+			err = errors.Join(err, headErr, ackErr)
+		}
+		return err
+	}), s.Maintain(b.Context()))
+	f := &Folder{Dir: b.TempDir(), StoreDir: s.Dir(), Key: relayKey, Keep: 1, Log: slog.New(slog.DiscardHandler), Now: time.Now}
+	cpuTime := func() time.Duration {
+		var usage syscall.Rusage
+		testkit.NoError(b, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
+		return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+	}
+	began := cpuTime()
+	for b.Loop() {
+		b.SetBytes(testkit.Must(f.Create(b.Context(), s, "", nil)).Bytes)
+		testkit.Must(f.Prune(b.Context()))
+	}
+	b.ReportMetric((cpuTime()-began).Seconds()/float64(b.N), "cpu-s/backup")
 }
 
 // BenchmarkBackupVerify measures the time and peak memory of verifying a large backup.

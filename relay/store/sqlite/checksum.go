@@ -1,11 +1,8 @@
 package sqlite
 
 import (
-	"context"
 	"encoding/binary"
 	"hash/crc32"
-	"io"
-	"os"
 )
 
 // checksumOffset is the position of a copy's checksum: the four header bytes of SQLite's
@@ -49,27 +46,5 @@ func (c *Checksum) Verify() (present, matches bool) {
 // expectedSum never returns 0, because 0 marks a file without a checksum.
 func (c *Checksum) expectedSum() uint32 { return max(c.sum, 1) }
 
-// writeChecksum stores the checksum in a finished copy.
-func writeChecksum(ctx context.Context, f *os.File) error {
-	if _, err := f.WriteAt(make([]byte, 4), checksumOffset); err != nil {
-		return err
-	}
-	var c Checksum
-	buf := make([]byte, 1<<20)
-	for at := int64(0); ; {
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		n, err := f.ReadAt(buf, at)
-		_, _ = c.Write(buf[:n])
-		at += int64(n)
-		if err == io.EOF {
-			break
-		}
-		if err != nil {
-			return err
-		}
-	}
-	_, err := f.WriteAt(binary.BigEndian.AppendUint32(nil, c.expectedSum()), checksumOffset)
-	return err
-}
+// encode returns the bytes to store at checksumOffset.
+func (c *Checksum) encode() []byte { return binary.BigEndian.AppendUint32(nil, c.expectedSum()) }

@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/internal/sqliteos"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/pagefile"
 )
 
 // A copy proceeds in steps of copyStepPages pages (2 MiB). After each step it syncs the
@@ -39,12 +40,13 @@ type CopyOptions struct {
 // file, and a crash leaves a partial file that OpenFile rejects.
 //
 // The copy omits unrouted alerts and pending or delivered alert deliveries, because a
-// restore would send them twice. No trace of them remains in the file.
+// restore would send them twice. Its unused bytes are zero, so it has no trace of those rows,
+// nor of mail or anything else that was deleted from the store.
 //
 // The copy has no free pages. A store with many is vacuumed first, so that they take no
 // space while the copy is written either.
 func (s *Store) Copy(ctx context.Context, path string, o CopyOptions) error {
-	if o.Redact { // build a new file, because copied pages can hold fragments of deleted mail
+	if o.Redact { // build a new file, so that the omitted mail is never written
 		return s.readAll(ctx, func(c *conn) error {
 			return buildCopy(ctx, path, tableSource(c).WithProgress(0, o.Progress), len(dbfile.Migrations), o)
 		})
@@ -59,8 +61,8 @@ func (s *Store) Copy(ctx context.Context, path string, o CopyOptions) error {
 	})
 }
 
-// writeWithChecksum creates the file at path and has write fill it. It then marks the file as a
-// store, adds the checksum and syncs it. After an error it removes the file.
+// writeWithChecksum creates the file at path and has write fill it. It then finishes and syncs
+// the file. After an error it removes the file.
 func writeWithChecksum(ctx context.Context, path string, write func(*os.File) error) (err error) {
 	f, err := owner.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
@@ -77,14 +79,46 @@ func writeWithChecksum(ctx context.Context, path string, write func(*os.File) er
 	if err := write(f); err != nil {
 		return err
 	}
-	if _, err := f.WriteAt(binary.BigEndian.AppendUint32(nil, dbfile.ApplicationID), applicationIDOffset); err != nil {
-		return err
-	}
-	if err := writeChecksum(ctx, f); err != nil {
+	if err := finishCopy(ctx, f); err != nil {
 		return err
 	}
 	err = errors.Join(f.Sync(), f.Close())
 	f = nil
+	return err
+}
+
+// finishCopy clears the unused bytes of a copy, and then adds its checksum and marks it as a store.
+func finishCopy(ctx context.Context, f *os.File) error {
+	cleared, err := pagefile.ClearUnused(ctx, f)
+	if err != nil {
+		return err
+	}
+	id := binary.BigEndian.AppendUint32(nil, dbfile.ApplicationID)
+	var checksum Checksum
+	written := 0
+	if err := cleared.EachPage(func(page []byte, offset int64, changed bool) error {
+		if changed {
+			if _, err := f.WriteAt(page, offset); err != nil {
+				return err
+			}
+			written++
+		}
+		if offset == 0 {
+			copy(page[applicationIDOffset:], id)
+		}
+		_, _ = checksum.Write(page)
+		if written < copyStepPages {
+			return nil
+		}
+		written = 0
+		return f.Sync()
+	}); err != nil {
+		return err
+	}
+	if _, err := f.WriteAt(checksum.encode(), checksumOffset); err != nil {
+		return err
+	}
+	_, err = f.WriteAt(id, applicationIDOffset)
 	return err
 }
 

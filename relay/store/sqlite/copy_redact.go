@@ -40,12 +40,11 @@ func forgetRedacted(ctx context.Context, c *conn, src dump.Source) error {
 }
 
 // redactCopy removes the alerts, alert deliveries and evidence that the copy at path must
-// not contain. It empties whole tables, which overwrites all their pages. Deleting single
-// rows would leave fragments of rows that SQLite had moved between pages. It then reinserts
-// the rows to keep from the source store. Unclaimed evidence is in a separate table, which
-// is left unchanged.
+// not contain. It empties whole tables, which is quicker than deleting most of their rows,
+// and reinserts the rows to keep from the source store. Unclaimed evidence is in a separate
+// table, which is left unchanged.
 func redactCopy(from *conn, path string, o CopyOptions) (err error) {
-	c, err := dbfile.Open(path, "rw", []string{"journal_mode(off)", "synchronous(off)", "trusted_schema(off)", "secure_delete(on)"})
+	c, err := dbfile.Open(path, "rw", []string{"journal_mode(off)", "synchronous(off)", "trusted_schema(off)"})
 	if err != nil {
 		return err
 	}

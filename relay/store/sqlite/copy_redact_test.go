@@ -296,8 +296,8 @@ func TestRolledBackAlertsAreErased(t *testing.T) {
 				t.Errorf("%s: caller %d: got %v; want %v", c.name, i, err, c.want[i])
 			}
 		}
-		if got := countRemnants(t, mustCopy(t, s, CopyOptions{})); got[wordUndo] != 0 {
-			t.Errorf("%s: got %d words of it in a copy; want none", c.name, got[wordUndo])
+		if got := countRemnants(t, mustCopyPages(t, s)); got[wordUndo] != 0 {
+			t.Errorf("%s: got %d words of it in the store; want none", c.name, got[wordUndo])
 		}
 	}
 	if got := queued(t, s, "a"); strings.Join(got, " ") != "2 3 4" {

@@ -97,8 +97,9 @@
 //
 // # Copy, restore and import
 //
-// [Store.Copy] makes an online copy inside one read transaction. [OpenFile] opens
-// such a finished file as immutable, without a lock or a WAL.
+// [Store.Copy] makes an online copy inside one read transaction, and then clears its
+// unused bytes in place. [OpenFile] opens such a finished file as immutable, without a
+// lock or a WAL.
 //
 // [PrepareRestore] turns a copy into the next store. It merges revocations, rotations,
 // denials and policies as [revocation.Record] values, so the same rules apply to the

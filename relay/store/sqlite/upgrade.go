@@ -5,13 +5,13 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
 	"io/fs"
 	"log/slog"
+	"math"
 	"os"
 	"path/filepath"
 
@@ -22,6 +22,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/pagefile"
 )
 
 // UpgradeCopyPrefix begins the path, within a store's folder, of each copy that [Open]
@@ -146,7 +147,7 @@ func (s *Store) saveCopy(ctx context.Context, base, identityPath string, identit
 			return "", err
 		}
 	}
-	if err := copyWithChecksum(s.path, partial, o.Recipients); err != nil {
+	if err := copyWithChecksum(ctx, s.path, partial, o.Recipients); err != nil {
 		return "", err
 	}
 	if err := os.Rename(partial, path); err != nil {
@@ -199,42 +200,63 @@ func checkFile(ctx context.Context, path string) error {
 	return errors.Join(f.Check(ctx), f.Close())
 }
 
-// copyWithChecksum copies a file at rest with its checksum added, syncs the copy and reads it
-// back. With recipients, it writes nothing unencrypted.
-func copyWithChecksum(from, to string, recipients []age.Recipient) (err error) {
+// copyWithChecksum copies a file at rest with its unused bytes cleared and its checksum added,
+// syncs the copy and reads it back. With recipients, it writes nothing unencrypted.
+func copyWithChecksum(ctx context.Context, from, to string, recipients []age.Recipient) (err error) {
 	in, err := os.Open(from)
 	if err != nil {
 		return err
 	}
 	defer in.Close()
-	var checksum Checksum
-	size, err := io.Copy(&checksum, in)
-	if err != nil {
-		return err
-	}
-	contents := io.MultiReader(io.NewSectionReader(in, 0, checksumOffset), bytes.NewReader(binary.BigEndian.AppendUint32(nil, checksum.expectedSum())), io.NewSectionReader(in, checksumOffset+4, size))
-	if len(recipients) > 0 {
-		if contents, err = age.EncryptReader(contents, recipients...); err != nil {
-			return err
-		}
-	}
 	out, err := owner.OpenFile(to, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, out.Close()) }()
 	written, read := sha256.New(), sha256.New()
-	n, err := io.Copy(io.MultiWriter(out, written), contents)
-	if err := errors.Join(err, out.Sync()); err != nil {
+	if err := writeAtRestCopy(ctx, io.MultiWriter(out, written), in, recipients); err != nil {
 		return err
 	}
-	if _, err := io.Copy(read, io.NewSectionReader(out, 0, n)); err != nil {
+	if err := out.Sync(); err != nil {
+		return err
+	}
+	if _, err := io.Copy(read, io.NewSectionReader(out, 0, math.MaxInt64)); err != nil {
 		return err
 	}
 	if !bytes.Equal(read.Sum(nil), written.Sum(nil)) {
 		return fmt.Errorf("%s was not written correctly: check the disk", to)
 	}
 	return nil
+}
+
+// writeAtRestCopy writes the contents of copyWithChecksum's copy to w.
+func writeAtRestCopy(ctx context.Context, w io.Writer, in *os.File, recipients []age.Recipient) error {
+	cleared, err := pagefile.ClearUnused(ctx, in)
+	if err != nil {
+		return err
+	}
+	var checksum Checksum
+	if err := cleared.EachPage(func(page []byte, _ int64, _ bool) error { _, err := checksum.Write(page); return err }); err != nil {
+		return err
+	}
+	finish := func() error { return nil }
+	if len(recipients) > 0 {
+		encrypter, err := age.Encrypt(w, recipients...)
+		if err != nil {
+			return err
+		}
+		w, finish = encrypter, encrypter.Close
+	}
+	if err := cleared.EachPage(func(page []byte, offset int64, _ bool) error {
+		if offset == 0 {
+			copy(page[checksumOffset:], checksum.encode())
+		}
+		_, err := w.Write(page)
+		return err
+	}); err != nil {
+		return err
+	}
+	return finish()
 }
 
 // NewestSchema returns the schema to which this version migrates a store.

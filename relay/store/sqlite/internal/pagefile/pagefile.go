@@ -1,6 +1,7 @@
 // Package pagefile reads rows from a database file without SQLite, which stops at the first
 // damaged page of a table and opens nothing if the header or the schema is damaged.
-// It never writes. The format is described at https://www.sqlite.org/fileformat2.html.
+// It also finds a file's unused bytes, which SQLite has no function for. It never writes.
+// The format is described at https://www.sqlite.org/fileformat2.html.
 package pagefile
 
 import (
@@ -21,6 +22,7 @@ import (
 type File struct {
 	db, wal   *os.File
 	pageSize  int64 // in bytes
+	reserved  int64 // bytes at the end of each page that hold no data
 	pageCount int64
 	inWAL     map[int64]int64 // offsets of the pages that the WAL has replaced
 	ctx       context.Context // ends every read
@@ -46,21 +48,15 @@ const (
 // Read calls fn with the database at path and the commits in its WAL. Nothing
 // else in this process may have the database open: closing the file drops its locks.
 func Read(ctx context.Context, path string, fn func(*File) error) (err error) {
-	p := &File{pageSize: dbfile.PageSize, inWAL: map[int64]int64{}, ctx: ctx}
-	if p.db, err = os.Open(path); err != nil {
-		return err
-	}
-	defer p.db.Close()
-	st, err := p.db.Stat()
+	db, err := os.Open(path)
 	if err != nil {
 		return err
 	}
-	if h := p.readAt(p.db, 0, 18); h != nil && string(h[:16]) == "SQLite format 3\x00" {
-		if size := int64(binary.BigEndian.Uint16(h[16:])); size >= 512 && size&(size-1) == 0 {
-			p.pageSize = size
-		}
+	defer db.Close()
+	p, err := newFile(ctx, db)
+	if err != nil {
+		return err
 	}
-	p.pageCount = st.Size() / p.pageSize
 	if p.wal, err = os.Open(path + "-wal"); err == nil {
 		defer p.wal.Close()
 		p.indexWAL()
@@ -71,15 +67,36 @@ func Read(ctx context.Context, path string, fn func(*File) error) (err error) {
 	return cmp.Or(p.firstErr, err)
 }
 
+// newFile returns db without its WAL. It assumes the usual page size if the header is damaged.
+func newFile(ctx context.Context, db *os.File) (*File, error) {
+	st, err := db.Stat()
+	if err != nil {
+		return nil, err
+	}
+	p := &File{db: db, pageSize: dbfile.PageSize, inWAL: map[int64]int64{}, ctx: ctx}
+	if h := p.readAt(db, 0, 18); h != nil && string(h[:16]) == "SQLite format 3\x00" {
+		size := int64(h[16])<<8 | int64(h[17])<<16 // 65536 is stored as 1
+		if size >= 512 && size <= 1<<16 && size&(size-1) == 0 {
+			p.pageSize = size
+		}
+	}
+	p.pageCount = st.Size() / p.pageSize
+	return p, nil
+}
+
 // readAt returns nil beyond the end of the file, and after an error.
 func (p *File) readAt(f *os.File, offset, n int64) []byte {
+	return p.readInto(make([]byte, n), f, offset)
+}
+
+// readInto is like readAt, but fills and returns b.
+func (p *File) readInto(b []byte, f *os.File, offset int64) []byte {
 	if p.firstErr == nil {
 		p.firstErr = p.ctx.Err()
 	}
 	if p.firstErr != nil {
 		return nil
 	}
-	b := make([]byte, n)
 	if _, err := f.ReadAt(b, offset); err != nil {
 		if err != io.EOF {
 			p.firstErr = err
@@ -206,19 +223,12 @@ func (p *File) readCells(n int64, each func(Row)) (children []int64, ok bool) {
 // readPayload returns the size bytes of a record that starts in cell and may continue
 // on overflow pages, or nil.
 func (p *File) readPayload(cell []byte, size int64, keyed bool) []byte {
-	maxLocal, minLocal := p.pageSize-35, (p.pageSize-12)*32/255-23
-	if keyed {
-		maxLocal = (p.pageSize-12)*64/255 - 23
-	}
-	if size <= maxLocal {
+	local := p.localSize(size, keyed)
+	if local == size {
 		if size < 0 || size > int64(len(cell)) {
 			return nil
 		}
 		return cell[:size]
-	}
-	local := minLocal + (size-minLocal)%(p.pageSize-4)
-	if local > maxLocal {
-		local = minLocal
 	}
 	if local+4 > int64(len(cell)) || size > p.pageCount*p.pageSize {
 		return nil
@@ -229,9 +239,29 @@ func (p *File) readPayload(cell []byte, size int64, keyed bool) []byte {
 		if page == nil {
 			return nil
 		}
-		record, next = append(record, page[4:min(p.pageSize, 4+size-int64(len(record)))]...), pageNumber(page)
+		record, next = append(record, page[4:min(p.usableSize(), 4+size-int64(len(record)))]...), pageNumber(page)
 	}
 	return record
+}
+
+// usableSize returns how many bytes of a page can hold data.
+func (p *File) usableSize() int64 { return p.pageSize - p.reserved }
+
+// localSize returns how many of a record's size bytes are stored in its cell.
+func (p *File) localSize(size int64, keyed bool) int64 {
+	usable := p.usableSize()
+	maxLocal := usable - 35
+	if keyed {
+		maxLocal = (usable-12)*64/255 - 23
+	}
+	if size <= maxLocal {
+		return size
+	}
+	minLocal := (usable-12)*32/255 - 23
+	if local := minLocal + (size-minLocal)%(usable-4); local <= maxLocal {
+		return local
+	}
+	return minLocal
 }
 
 // decodeRecord returns nil unless the values fill the record exactly.
