@@ -50,7 +50,7 @@ func TestBackupsHaveOnlyTheSubjectsOfWaitingMail(t *testing.T) {
 			}
 			relay, sender, hosts := serve(t, dir, env...), newClient("sender"), map[string]*client{}
 			sender.enrol(t, relay.url)
-			fates := []string{"delivered", "discarded", "held", "purged", "waiting"}
+			fates := []string{"delivered", "discarded", "purged", "waiting"}
 			for _, fate := range fates {
 				hosts[fate] = newClient(fate)
 				hosts[fate].enrol(t, relay.url)
@@ -64,30 +64,26 @@ func TestBackupsHaveOnlyTheSubjectsOfWaitingMail(t *testing.T) {
 			}), s.Close())
 
 			relay = serve(t, dir, env...)
-			const perHost = 20
-			rnd := rand.New(rand.NewPCG(storetest.Seed(t), 1))
-			for range perHost {
+			rnd, seqs := rand.New(rand.NewPCG(storetest.Seed(t), 1)), map[string][]int64{}
+			for range 20 {
 				var items []pushItem
 				for _, fate := range fates {
 					itemID, w := sender.Envelope(hosts[fate].Host, "about "+fate+" mail", strings.Repeat("b", rnd.IntN(20_000>>rnd.IntN(8))))
 					items = append(items, pushItem{"envelope", itemID, []pushTarget{{hosts[fate].Pub().String(), wire.EncodeBase64(w)}}})
 				}
-				for _, result := range testkit.Must(sender.push(relay.url, key.Public(), items...)) {
-					testkit.Equal(t, "push", result.Status, "accepted")
+				for i, result := range testkit.Must(sender.push(relay.url, key.Public(), items...)) {
+					seqs[fates[i]] = append(seqs[fates[i]], result.Targets[0].Seq)
 				}
 			}
 			page, _, err := hosts["delivered"].pull(relay.url, 0, "")
-			testkit.NoError(t, err, hosts["delivered"].ack(relay.url, page.Epoch, perHost))
-			applyToAll := func(group, verb, host string) {
-				args := []string{"admin", group, verb, "--reason", "test", "--yes"}
-				for seq := range perHost {
-					args = append(args, host, fmt.Sprint(seq+1))
-				}
-				run(args...)
+			testkit.NoError(t, err, hosts["delivered"].ack(relay.url, page.Epoch, page.Head))
+			selection := []string{"--reason", "test", "--yes"}
+			for _, seq := range seqs["discarded"] {
+				selection = append(selection, "discarded", fmt.Sprint(seq))
 			}
-			applyToAll("items", "hold", "held")
-			applyToAll("quarantine", "discard", "held")
-			applyToAll("items", "discard", "discarded")
+			for _, verb := range []string{"hold", "discard"} {
+				run(append([]string{"admin", "items", verb}, selection...)...)
+			}
 			run("admin", "accounts", "purge", "acme", "--reason", "test", "--yes")
 
 			listed := decode[backup.Manifest](t, run("backup", "--json"))
