@@ -70,13 +70,30 @@ func (s Settings) StoreName() string {
 	return s.StoreDir
 }
 
-// DatabaseWarning returns a warning if the variable is set but empty, or else "". That is
-// what Railway and shells make of a mistyped reference.
+// hasEmptyDatabaseURL reports whether the variable is set but empty. That is what Railway and
+// shells make of a mistyped reference.
+func (s Settings) hasEmptyDatabaseURL() bool {
+	_, set := os.LookupEnv(EnvDatabaseURL)
+	return set && s.DatabaseURL == ""
+}
+
+const emptyDatabaseURLStep = "check the variable that it refers to, or unset it"
+
+// DatabaseWarning returns a warning if the variable is set but empty, or else "".
 func (s Settings) DatabaseWarning() string {
-	if _, set := os.LookupEnv(EnvDatabaseURL); set && s.DatabaseURL == "" {
-		return EnvDatabaseURL + " is empty, so the relay uses SQLite: check the variable that it refers to, or unset it"
+	if s.hasEmptyDatabaseURL() {
+		return EnvDatabaseURL + " is empty, so the relay uses SQLite: " + emptyDatabaseURLStep
 	}
 	return ""
+}
+
+// CheckSQLiteIntended refuses to create or restore an SQLite store for what may be a replica
+// that has lost its database's URL. It would serve beside the others without their revocations.
+func (s Settings) CheckSQLiteIntended() error {
+	if !s.hasEmptyDatabaseURL() || s.Platform.Init {
+		return nil
+	}
+	return errkind.Refused(fmt.Errorf("%s is empty, and there is no SQLite store in %s: %s", EnvDatabaseURL, s.StoreDir, emptyDatabaseURLStep))
 }
 
 // replicaDefaults gives a replica without a volume a folder that both it and the commands
