@@ -156,9 +156,13 @@ func BenchmarkBackupCPU(b *testing.B) {
 	testkit.NoError(b, s.Update(b.Context(), func(tx store.Tx) (err error) {
 		for queue := range benchQueues {
 			target := benchMail(queue, 0).Target
-			head, headErr := tx.Head(target)
-			_, ackErr := tx.AckThrough(target, head*int64(5+queue%5)/10)
-			err = errors.Join(err, headErr, ackErr)
+			var seqs []int64
+			pageErr := tx.Page(target, 0, 1<<30, func(it store.Item) bool { seqs = append(seqs, it.Seq); return true })
+			if acked := len(seqs) * (5 + queue%5) / 10; acked > 0 {
+				_, ackErr := tx.AckThrough(target, seqs[acked-1])
+				err = errors.Join(err, ackErr)
+			}
+			err = errors.Join(err, pageErr)
 		}
 		return err
 	}), s.Maintain(b.Context()))
