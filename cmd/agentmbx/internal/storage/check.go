@@ -45,6 +45,9 @@ func (l folderLocation) checkStore(ctx context.Context) error {
 	if errors.Is(keyErr, relay.ErrKeyLost) && !exists && l.s.RestoreFrom == "" {
 		keyErr = nil // the start generates a key
 	}
+	if err := l.s.CheckSQLiteIntended(); err != nil && !exists {
+		return errors.Join(keyErr, err)
+	}
 	switch migrated := checkMigrated(l.s.StoreDir); {
 	case exists:
 		var bound string

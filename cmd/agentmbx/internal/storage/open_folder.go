@@ -113,6 +113,9 @@ func (l folderLocation) prepare(ctx context.Context, o OpenOptions, lock *sqlite
 		if err := checkMigrated(l.s.StoreDir); err != nil {
 			return false, withNewFolderStep(l.s, err)
 		}
+		if err := l.s.CheckSQLiteIntended(); err != nil {
+			return false, err
+		}
 	}
 	oldKey, err := l.keyToRestore(ctx, key.Public(), exists)
 	if err != nil {
