@@ -71,6 +71,14 @@ func (job *restoreJob) inspectCurrent(ctx context.Context) error {
 	if !os.SameFile(st, job.current.checkedOpen) {
 		job.current.checkedOpen = nil
 	}
+	// Refuse before the checkpoint if possible, because that changes the store's files.
+	in, err := sqlite.Inspect(job.StoreDir, wire.PublicKey{})
+	if err == nil {
+		err = job.checkCurrentKey(ctx, in.RelayKey)
+	}
+	if isOverridden := job.Force && sqlite.Damaged(err); err != nil && !isOverridden {
+		return job.handleCurrentError(ctx, err, job.dbPath)
+	}
 	path, err := job.checkpointCurrent(ctx)
 	if err == nil {
 		err = job.checkCurrent(ctx, path)

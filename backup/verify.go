@@ -178,6 +178,9 @@ func (v *verification) checkFile() error {
 			continue
 		}
 		if suffix == "-shm" || sidecar.Size() > 0 {
+			if err := sqlite.CheckNotTypeScript(v.path); err != nil {
+				return v.reportOpenError(err, v.path)
+			}
 			return v.failInconclusive(CheckFile, "it is a store that is in use or was not closed cleanly: %s exists; take a backup with agentmbx relay backup", v.path+suffix)
 		}
 	}
@@ -315,7 +318,7 @@ func (v *verification) reportOpenError(err error, plain string) error {
 	switch {
 	case sqlite.Damaged(err):
 		return v.failCheck(CheckStore, "%s", text)
-	case errors.Is(err, sqlite.ErrNewerSchema), errors.Is(err, sqlite.ErrNotAtRest):
+	case errors.Is(err, sqlite.ErrNewerSchema), errors.Is(err, sqlite.ErrNotAtRest), errors.Is(err, sqlite.ErrNeedsImport):
 		return v.failInconclusive(CheckStore, "%s", text)
 	}
 	return err

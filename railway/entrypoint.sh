@@ -30,6 +30,13 @@ case $mount in
 /*) volume=$(cd "$mount" 2>/dev/null && pwd -P) || volume= ;;
 esac
 if [ -n "$volume" ] && [ "$volume" != / ]; then
+	# Another user's database without our mark (MBXR) may be a TypeScript relay's. Let the
+	# check refuse it while that relay can still open its files.
+	store=${MBX_RELAY_DIR:-$volume}/relay.db
+	if [ "$*" = "agentmbx relay serve" ] && [ -s "$store" ] && [ -n "$(find "$store" ! -user 10001)" ] &&
+		[ "$(dd if="$store" bs=1 skip=68 count=4 2>/dev/null | tr -d '\0')" != MBXR ]; then
+		agentmbx relay config check >&2
+	fi
 	# Skip files that already have the right owner, other file systems and lost+found.
 	# Change symbolic links, not their targets.
 	find "$volume" -xdev -path "$volume/lost+found" -prune -o ! -user 10001 -exec chown -h 10001:10001 {} + || true

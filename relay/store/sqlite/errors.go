@@ -7,17 +7,19 @@ import (
 
 // Errors from opening a store. Test for them with errors.Is.
 var (
-	ErrOtherKey    = dbfile.ErrOtherKey
-	ErrNewerSchema = dbfile.ErrNewerSchema
-	ErrNotAStore   = dbfile.ErrNotAStore
-	ErrNoStore     = dbfile.ErrNoStore
-	ErrNotAtRest   = dbfile.ErrNotAtRest
-	ErrDamaged     = tables.ErrDamaged
-	ErrBusy        = dbfile.ErrBusy
+	ErrOtherKey     = dbfile.ErrOtherKey
+	ErrNewerSchema  = dbfile.ErrNewerSchema
+	ErrNotAStore    = dbfile.ErrNotAStore
+	ErrOtherProgram = dbfile.ErrOtherProgram
+	ErrNeedsImport  = dbfile.ErrNeedsImport
+	ErrNoStore      = dbfile.ErrNoStore
+	ErrNotAtRest    = dbfile.ErrNotAtRest
+	ErrDamaged      = tables.ErrDamaged
+	ErrBusy         = dbfile.ErrBusy
 )
 
 // Damaged reports whether err shows that a file is damaged or is not a store. It returns
-// false for errors of the disk, of permissions and of free space.
+// false for ErrNeedsImport, and for errors of the disk, of permissions and of free space.
 func Damaged(err error) bool { return dbfile.Damaged(err) }
 
 // Unwritable reports whether err comes from a failing or full disk or from a file's

@@ -60,8 +60,8 @@ type ImportOptions struct {
 type Imported = tsimport.Result
 
 // Import creates a store in o.Dir from a TypeScript relay's store. It preserves the relay
-// key, the epoch, the sequence numbers and every queued item byte for byte, so hosts notice
-// no change. The import is atomic, because one rename puts the complete store in place. The
+// key, the sequence numbers and every queued item byte for byte. The source may be an old copy,
+// so the store gets a new epoch, in which hosts resend unconfirmed mail. The import is atomic, because one rename puts the complete store in place. The
 // source is not modified.
 //
 // Import leaves nothing behind when it refuses with ErrStoreExists, ErrInUse (a relay has

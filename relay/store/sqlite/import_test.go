@@ -105,7 +105,7 @@ func TestImportOfTheFixture(t *testing.T) {
 		t.Fatal(err)
 	}
 	counts := Imported{V: 1, Type: "relay-import", At: fixtureNow, Actor: "test", Source: filepath.Join(fixtureDir, "relay.db"), Schema: 2,
-		RelayKey: fixtureKey(t).String(), Fingerprint: "2241-28fe-77cd-67ad", Epoch: want.Epoch, LastSign: time.UnixMilli(1795161660000).UTC(),
+		RelayKey: fixtureKey(t).String(), Fingerprint: "2241-28fe-77cd-67ad", Epoch: result.Epoch, SourceEpoch: want.Epoch, LastSign: time.UnixMilli(1795161660000).UTC(),
 		Enrolments: 3, Revoked: 1, SenderLists: 1, EncAds: 1, EncAdRecords: 1, Items: 6, ItemBytes: 5*809 + 247, Dedup: 7, Queues: 2, Acked: 1,
 		LogLines: 1, RestoredPaths: 1, Warnings: result.Warnings}
 	if got, want := fmt.Sprintf("%+v", result), fmt.Sprintf("%+v", counts); got != want {
@@ -124,7 +124,7 @@ func TestImportOfTheFixture(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		if in.Epoch != want.Epoch || !in.Heartbeat.Equal(fixtureNow) || in.ExpiryFrom.Format(time.RFC3339Nano) != "2026-11-20T08:00:02.5Z" ||
+		if in.Epoch == want.Epoch || in.Epoch != result.Epoch || !in.Heartbeat.Equal(fixtureNow) || in.ExpiryFrom.Format(time.RFC3339Nano) != "2026-11-20T08:00:02.5Z" ||
 			in.CreatedAt.Format(time.RFC3339) != "2026-11-20T08:00:00Z" {
 			t.Errorf("meta: got %+v", in)
 		}
@@ -282,7 +282,7 @@ func TestImportOddities(t *testing.T) {
 		t.Error(err)
 	}
 	warned := strings.Join(result.Warnings, "\n")
-	for _, want := range []string{"last heartbeat is 59m0s old", `table "plugins"`, `column "colour" of table seqs`, `key "motd" of table meta`} {
+	for _, want := range []string{`table "plugins"`, `column "colour" of table seqs`, `key "motd" of table meta`} {
 		if !strings.Contains(warned, want) {
 			t.Errorf("warnings: got %s; want %q in them", warned, want)
 		}

@@ -91,6 +91,7 @@ type Lock struct {
 	path        string
 	file        *flock.Flock
 	createdFile bool         // there was no lock file before
+	restoreFile func() error // puts back what writeHolder replaced; may be nil
 	claim       *claim.Claim // keeps other machines out of a network share, which the lock may not
 }
 
@@ -98,7 +99,13 @@ type Lock struct {
 // If the lock is held, it waits up to wait, and calls notify (if set) once with the holder,
 // which is zero if unknown. It returns a *LockedError on timeout, or ctx's cause if ctx
 // ends first. On a network share, each attempt may take some seconds longer.
+//
+// It returns ErrNeedsImport for the folder of a TypeScript relay, whose lock file has the same
+// name but excludes no process of ours.
 func AcquireLock(ctx context.Context, dir string, wait time.Duration, notify func(Holder)) (*Lock, error) {
+	if err := CheckNotTypeScript(filepath.Join(dir, FileName)); err != nil {
+		return nil, err
+	}
 	path := filepath.Join(dir, lockName)
 	tick := time.NewTicker(lockPoll)
 	defer tick.Stop()
@@ -140,18 +147,21 @@ func AcquireLock(ctx context.Context, dir string, wait time.Duration, notify fun
 // has never opened a store in the folder.
 func (l *Lock) CreatedFile() bool { return l.createdFile }
 
-// Undo releases the lock, and removes the lock file if taking the lock created it. A
-// waiting process detects the removal and creates a new file.
+// Undo releases the lock, and leaves the lock file as it was before. If that removes the
+// file, a waiting process detects the removal and creates a new one.
 func (l *Lock) Undo() error {
 	var err error
 	if l.createdFile {
 		err = errors.Join(l.claim.Undo(), os.Remove(l.path))
+	} else if l.restoreFile != nil {
+		_ = l.restoreFile() // as in writeHolder
 	}
 	return errors.Join(err, l.Release())
 }
 
 // Release releases the lock.
 func (l *Lock) Release() error {
+	l.restoreFile = nil // the file may soon name another holder
 	if err := errors.Join(l.claim.Release(), l.file.Close()); err != nil {
 		return fmt.Errorf("release %s: %w", l.path, err)
 	}
@@ -237,7 +247,8 @@ func checkLockFile(path string) error {
 
 // writeHolder writes h into the lock file, in place. It ignores errors, because the disk
 // may be full and the lock works without a recorded holder. Opening the file a second time
-// is harmless, because a flock belongs to the open file that took it.
+// is harmless, because a flock belongs to the open file that took it. A file that is too
+// large for a holder belongs to another program, and is left alone.
 func (l *Lock) writeHolder(h Holder) {
 	if h.Since.IsZero() {
 		h.Since = time.Now().UTC()
@@ -246,24 +257,42 @@ func (l *Lock) writeHolder(h Holder) {
 	if err != nil {
 		return
 	}
-	f, err := owner.OpenFile(l.path, os.O_WRONLY|os.O_TRUNC|unix.O_NOFOLLOW, 0)
+	before, err := l.file.Stat()
+	if err != nil || before.Size() >= maxHolderBytes {
+		return
+	}
+	previous, err := readLockFile(l.path)
 	if err != nil {
 		return
 	}
+	l.restoreFile = func() error {
+		return errors.Join(writeLockFile(l.path, previous, before.Mode()), os.Chtimes(l.path, time.Time{}, before.ModTime()))
+	}
+	_ = writeLockFile(l.path, append(b, '\n'), 0o600)
+}
+
+func writeLockFile(path string, content []byte, mode fs.FileMode) error {
+	f, err := owner.OpenFile(path, os.O_WRONLY|os.O_TRUNC|unix.O_NOFOLLOW, 0)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(content)
+	return errors.Join(err, f.Chmod(mode), f.Close())
+}
+
+func readLockFile(path string) ([]byte, error) {
+	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
 	defer f.Close()
-	_ = f.Chmod(0o600)
-	_, _ = f.Write(append(b, '\n'))
+	return io.ReadAll(io.LimitReader(f, maxHolderBytes))
 }
 
 // readHolder returns the holder in the lock file, or a zero Holder if the contents are
 // invalid or unprintable.
 func readHolder(path string) Holder {
-	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
-	if err != nil {
-		return Holder{}
-	}
-	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, maxHolderBytes))
+	b, err := readLockFile(path)
 	if err != nil {
 		return Holder{}
 	}

@@ -1,6 +1,7 @@
 package sqlite
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Checkpoint applies the WAL or recovers the journal of the database at path, leaving a
@@ -81,10 +83,33 @@ func SupportedInfoAtRest(dir string) (store.Info, error) {
 	return in, dbfile.TranslateError(dbfile.CheckSchema(in.Schema), filepath.Join(dir, FileName))
 }
 
+// Inspect reports whether Open would refuse the store in dir with ErrNotAStore, ErrNewerSchema or
+// ErrOtherKey. The zero key accepts any. Inspect requires no lock, and creates and changes no file.
+// The Info is zero if there is no store, or if only Open can find out more.
+func Inspect(dir string, key wire.PublicKey) (store.Info, error) {
+	if exists, _ := Exists(dir); !exists { // Open reports the error
+		return store.Info{}, nil
+	}
+	return dbfile.Inspect(filepath.Join(dir, FileName), key)
+}
+
+// CheckFolder is like [Inspect] for a store with any key.
+func CheckFolder(dir string) error {
+	_, err := Inspect(dir, wire.PublicKey{})
+	return err
+}
+
+// CheckNotTypeScript returns ErrNeedsImport if the file at path is the store or a backup of a
+// TypeScript relay, and otherwise nil. It creates and changes no file.
+func CheckNotTypeScript(path string) error { return dbfile.CheckNotTypeScript(path) }
+
 // readOffline reads a closed store, including the commits in its WAL.
 func readOffline(dir string, fn func(reader) error) (err error) {
 	path := filepath.Join(dir, FileName)
-	if err := dbfile.CheckHeader(path); err != nil {
+	read := func(c *conn) error { return fn(reader{Conn: c}) }
+	if err := CheckFolder(dir); errors.Is(err, ErrNewerSchema) {
+		return dbfile.ReadRefused(path, read)
+	} else if err := cmp.Or(err, dbfile.CheckHeader(path)); err != nil {
 		return err
 	}
 	guard, err := walvfs.Watch(path)
@@ -93,7 +118,7 @@ func readOffline(dir string, fn func(reader) error) (err error) {
 	}
 	defer func() { err = errors.Join(err, guard.Release()) }() // closing checkpoints the WAL
 	// SQLite reads a WAL only if it can write the WAL's index.
-	return dbfile.With(path, []string{"query_only(on)", "busy_timeout(5000)", "trusted_schema(off)"}, func(c *conn) error { return fn(reader{Conn: c}) })
+	return dbfile.With(path, []string{"query_only(on)", "busy_timeout(5000)", "trusted_schema(off)"}, read)
 }
 
 // MakeFolder creates a store's folder and its missing parents, and makes them durable. A

@@ -107,6 +107,7 @@ var (
 const readerConns = 4
 
 // Open opens the store in o.Dir, creating it if necessary. It holds the store's lock until Close.
+// If it refuses the store for a reason that [Inspect] finds, it leaves the folder as it was.
 func Open(ctx context.Context, o Options) (_ *Store, err error) {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
@@ -133,6 +134,14 @@ func Open(ctx context.Context, o Options) (_ *Store, err error) {
 		if l, err = AcquireLock(ctx, o.Dir, o.LockWait, o.Waiting); err != nil {
 			return nil, err
 		}
+	}
+	if _, err := Inspect(o.Dir, o.Key); err != nil {
+		refused := l
+		l = nil
+		return nil, errors.Join(err, refused.Undo())
+	}
+	if err := restrictDir(o.Dir); err != nil {
+		return nil, err
 	}
 	s := &Store{
 		dir: o.Dir, path: filepath.Join(o.Dir, FileName), lock: l, log: o.Log,
@@ -285,8 +294,7 @@ func isForeignEntry(e os.DirEntry) bool {
 	return !slices.Contains([]string{"relay.key", "relay.lock", "relay.starts", claim.FolderName(FileName), "agentmbx.yaml", "lost+found"}, e.Name())
 }
 
-// prepareDir creates the store folder. It restricts an existing folder to mode 0700 only if
-// it holds a store or has no unrelated files.
+// prepareDir creates the store folder.
 func prepareDir(dir string, create bool) error {
 	hasStore, err := Exists(dir)
 	if err == nil && !hasStore && !create {
@@ -302,10 +310,20 @@ func prepareDir(dir string, create bool) error {
 	if !st.IsDir() {
 		return fmt.Errorf("%s is not a folder", dir)
 	}
+	return nil
+}
+
+// restrictDir gives the store folder mode 0700, but only if it holds a store or has no unrelated files.
+func restrictDir(dir string) error {
+	st, err := os.Stat(dir)
+	if err != nil {
+		return err
+	}
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return err
 	}
+	hasStore, _ := Exists(dir) // createFile reports the error
 	isStoreFolder := hasStore || !slices.ContainsFunc(entries, isForeignEntry)
 	if isStoreFolder && st.Mode().Perm()&0o077 != 0 {
 		_ = os.Chmod(dir, 0o700) // fails on another user's folder; the files are still 0600

@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
 const (
@@ -38,13 +39,23 @@ func newAlertFile(s config.Settings, name string) alertFile {
 	if abs, err := filepath.Abs(dir); err == nil {
 		dir = abs
 	}
-	paths := alertFile{filepath.Join(dir, "relay."+name)}
+	var paths alertFile
+	if storage.Locate(s).Shared() || isOwnFolder(dir) {
+		paths = append(paths, filepath.Join(dir, "relay."+name))
+	}
 	for _, other := range []string{runtimeDir(), os.TempDir()} {
 		if other != "" {
 			paths = append(paths, filepath.Join(other, fmt.Sprintf("agentmbx-%.8x.%s", sha256.Sum256([]byte(dir)), name)))
 		}
 	}
 	return paths
+}
+
+// isOwnFolder reports whether the store in dir, if any, is one that this version serves or repairs.
+// Any other folder must stay as it is.
+func isOwnFolder(dir string) bool {
+	err := sqlite.CheckFolder(dir)
+	return err == nil || (sqlite.Damaged(err) && !errors.Is(err, sqlite.ErrOtherProgram))
 }
 
 func runtimeDir() string {

@@ -80,8 +80,8 @@ type tsExpected struct {
 	}
 }
 
-// Hosts must not notice the import of a TypeScript relay. They pull the items of
-// expected.json in the same epoch, the revoked key stays revoked, and retries of queued or
+// After the import of a TypeScript relay, hosts pull the items of
+// expected.json in a new epoch, the revoked key stays revoked, and retries of queued or
 // acked items are duplicates.
 func TestImportServed(t *testing.T) {
 	t.Parallel()
@@ -100,19 +100,19 @@ func TestImportServed(t *testing.T) {
 		t.Errorf("--dry-run: got %v; want no folder made", err)
 	}
 	did := runProgram(t, nil, args...)
-	did.want(t, 0, "epoch      "+want.Epoch+", unchanged\nhosts      3, 1 of them revoked\nqueued     6 items, 4.2 KiB\n")
-	did.want(t, 0, "start it within 10 minutes to keep the epoch")
+	did.want(t, 0, ", which replaces "+want.Epoch+": hosts resend unconfirmed mail\nhosts      3, 1 of them revoked\nqueued     6 items, 4.2 KiB\n")
 	runProgram(t, nil, args...).want(t, 3, "an import never overwrites one")
 
 	p := serve(t, dir)
 	key := relayKey(t, p.url)
-	if p.epoch != want.Epoch || key.Fingerprint() != "2241-28fe-77cd-67ad" {
-		t.Errorf("got epoch %s and key %s; want those of before", p.epoch, key.Fingerprint())
+	did.want(t, 0, "epoch      "+p.epoch)
+	if p.epoch == want.Epoch || key.Fingerprint() != "2241-28fe-77cd-67ad" {
+		t.Errorf("got epoch %s and key %s; want a new epoch and the key of before", p.epoch, key.Fingerprint())
 	}
 	home, work := tsClient(t, "home", "home"), tsClient(t, "work", "work")
 	wires := map[string]string{}
 	for _, c := range []*client{home, work} {
-		pg, code, err := c.pull(p.url, 0, "&epoch="+want.Epoch)
+		pg, code, err := c.pull(p.url, 0, "&epoch="+p.epoch)
 		if err != nil || code != 200 {
 			t.Fatalf("pull: status %d, %v", code, err)
 		}
@@ -148,7 +148,7 @@ func TestImportServed(t *testing.T) {
 		if err != nil || results[0].Status != "duplicate" || results[0].Targets[0].Seq != want.Items[1].Seq {
 			t.Errorf("a retry while %s: got %+v, %v; want a duplicate of seq %d", when, results, err, want.Items[1].Seq)
 		}
-		if err := home.ack(p.url, want.Epoch, want.Items[1].Seq); err != nil {
+		if err := home.ack(p.url, p.epoch, want.Items[1].Seq); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -23,7 +23,8 @@ type KeyAccess int
 const (
 	// KeyReadOnly changes no file.
 	KeyReadOnly KeyAccess = iota
-	// KeyExisting makes relay.key private, and removes the partial key files of a crash.
+	// KeyExisting makes relay.key private, and removes the partial key files of a crash. In the
+	// folder of another program or of a newer version, it is like KeyReadOnly.
 	KeyExisting
 	// keyOrNew is like KeyExisting, but generates relay.key if the relay has no key.
 	keyOrNew
@@ -33,6 +34,9 @@ const (
 // found. The error matches relay.ErrKeyLost if there is none, and relay.ErrKeyFile if it is
 // malformed.
 func ReadKey(s config.Settings, access KeyAccess) (key wire.PrivateKey, source string, err error) {
+	if s.Key == "" && access == KeyExisting && sqlite.CheckFolder(s.StoreDir) != nil {
+		access = KeyReadOnly
+	}
 	if s.Key != "" || access != KeyReadOnly {
 		return relay.LoadKey(s.StoreDir, s.Key, access != keyOrNew)
 	}
@@ -150,7 +154,7 @@ func (l folderLocation) RecordKeyMismatch(ctx context.Context, given wire.Public
 	}
 	in, err := sqlite.InfoAtRest(l.s.StoreDir)
 	if err != nil || in.Schema != newest || in.RelayKey == given {
-		return errors.Join(err, lock.Release())
+		return errors.Join(err, lock.Undo())
 	}
 	st, err := sqlite.Open(ctx, sqlite.Options{Dir: l.s.StoreDir, Lock: lock})
 	if err != nil {

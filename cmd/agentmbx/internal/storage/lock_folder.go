@@ -58,14 +58,20 @@ func (f lockedFolder) backupFits(gained int64) bool {
 
 // lockStore locks the store in o.Dir and cleans up after a crashed restore. If an
 // interrupted import or restore left no store, it fails, because a new empty store would
-// replace the one that hosts know. With willRestore, it tolerates an interrupted
-// restore, because the caller is about to repeat it.
+// replace the one that hosts know. It also fails, and changes nothing, for a file that
+// this version cannot serve. With willRestore, it tolerates a damaged file and an interrupted
+// restore, because the caller is about to replace them.
 func lockStore(ctx context.Context, o sqlite.Options, willRestore bool) (_ *sqlite.Lock, err error) {
 	lock, err := sqlite.AcquireLock(ctx, o.Dir, o.LockWait, o.Waiting)
 	if err != nil {
 		return nil, err
 	}
-	err = sqlite.CheckInterruptedImport(o.Dir)
+	if err = sqlite.CheckFolder(o.Dir); willRestore && sqlite.Damaged(err) {
+		err = nil
+	}
+	if err == nil {
+		err = sqlite.CheckInterruptedImport(o.Dir)
+	}
 	if err == nil {
 		// Without a store, keep the interrupted restore's files until a restore succeeds.
 		if err = backup.CheckInterruptedRestore(o.Dir); err == nil {
@@ -75,7 +81,7 @@ func lockStore(ctx context.Context, o sqlite.Options, willRestore bool) (_ *sqli
 		}
 	}
 	if err != nil {
-		return nil, errors.Join(err, lock.Release())
+		return nil, errors.Join(err, lock.Undo())
 	}
 	return lock, nil
 }
@@ -90,7 +96,7 @@ func lockStoppedStore(ctx context.Context, dir string) (*sqlite.Lock, error) {
 		return nil, errors.New("interrupted; the store was not changed")
 	}
 	if err != nil {
-		return nil, err
+		return nil, errkind.FromStore(err)
 	}
 	if IsListening(ctx, dir) {
 		return nil, errors.Join(errkind.Refused(fmt.Errorf("RELAY_RUNNING: a relay is listening on the admin socket in %s: %s", dir,
@@ -99,8 +105,8 @@ func lockStoppedStore(ctx context.Context, dir string) (*sqlite.Lock, error) {
 	return lock, nil
 }
 
-// releaseLock releases lock after a failed restore or a dry run, and removes a lock file
-// that it created. If err shows that the store was replaced anyway, the file stays, because
+// releaseLock releases lock after a failed restore or a dry run, and leaves the lock file
+// as it was. If err shows that the store was replaced anyway, the file stays, because
 // the undo command that err suggests needs it.
 func releaseLock(lock *sqlite.Lock, err error) error {
 	if errors.Is(err, backup.ErrRestored) || errors.Is(err, ErrConfigRestored) {

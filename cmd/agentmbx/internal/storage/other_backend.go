@@ -95,6 +95,9 @@ func checkNoStoreFile(s config.Settings) error {
 	if exists, err := sqlite.Exists(s.StoreDir); err != nil {
 		return err
 	} else if exists {
+		if err := sqlite.CheckNotTypeScript(filepath.Join(s.StoreDir, sqlite.FileName)); err != nil {
+			return errkind.Refused(err)
+		}
 		return errkind.Refused(fmt.Errorf("the PostgreSQL database has no store, but %s has one: move it with agentmbx relay migrate --to postgres, or unset %s", s.StoreDir, config.EnvDatabaseURL))
 	}
 	return checkInterrupted(s.StoreDir, "")

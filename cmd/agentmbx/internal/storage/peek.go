@@ -87,7 +87,7 @@ func (l folderLocation) peekFingerprint(ctx context.Context) (fingerprint string
 	}
 	err = l.peek(ctx, fromRelay, fromFile)
 	if errors.Is(err, sqlite.ErrNotAtRest) {
-		return "", nil
+		return "", sqlite.CheckFolder(l.s.StoreDir)
 	}
 	return fingerprint, err
 }

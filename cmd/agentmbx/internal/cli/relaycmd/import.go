@@ -18,11 +18,12 @@ func NewImport(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "import FILE",
 		Short: "Import the store of a TypeScript AgentMBX relay",
-		Long: `Create a store from the relay.db of a TypeScript AgentMBX relay (schema 1 or 2).
-Stop that relay first. The import preserves the relay key, epoch, sequence numbers,
+		Long: `Create a store from the relay.db or a backup of a TypeScript AgentMBX relay (schema 1
+or 2). Stop that relay first. The import preserves the relay key, sequence numbers,
 queued items (byte for byte), enrolments, revocations, sender lists, encryption keys,
-dedup records and log, so hosts need no change. FILE is never modified. If a killed
-relay left FILE-wal beside it, both are read from a private copy.
+dedup records and log, so hosts need no change. It starts a new epoch, so they resend
+unconfirmed mail. FILE is never modified. If a killed relay left FILE-wal beside it,
+both are read from a private copy.
 
 The relay key comes from the first of --key, MBX_RELAY_KEY, relay.key in the store's
 folder, and relay.key beside FILE. It must be the key of the imported store. A key
@@ -49,13 +50,13 @@ the error names its table and row, and nothing is left behind.`,
 
 func printImport(e cmdutil.Streams, r storage.ImportResult) error {
 	w := cmdutil.NewTable(e.Out)
-	verb := "imported"
+	verb, epoch := "imported", r.Epoch
 	if r.DryRun {
-		verb = "would import"
+		verb, epoch = "would import", "a new one"
 	}
 	fmt.Fprintf(w, "%s\t%s (schema %d) into %s\n", verb, r.Source, r.Schema, r.Dir)
 	fmt.Fprintf(w, "relay key\t%s (from %s)\n", r.Fingerprint, r.KeySource)
-	fmt.Fprintf(w, "epoch\t%s, unchanged\n", r.Epoch)
+	fmt.Fprintf(w, "epoch\t%s, which replaces %s: hosts resend unconfirmed mail\n", epoch, r.SourceEpoch)
 	fmt.Fprintf(w, "hosts\t%d, %d of them revoked\n", r.Enrolments, r.Revoked)
 	fmt.Fprintf(w, "queued\t%s, %s\n", display.Plural(r.Items, "item"), display.Size(r.ItemBytes))
 	fmt.Fprintf(w, "dedup\t%s, %d added\n", display.Plural(r.Dedup, "row"), r.DedupAdded)
@@ -70,8 +71,5 @@ func printImport(e cmdutil.Streams, r storage.ImportResult) error {
 		next = "run the command without --dry-run"
 	}
 	fmt.Fprintf(w, "next\t%s\n", next)
-	if !r.DryRun {
-		fmt.Fprintf(w, "\tstart it within 10 minutes to keep the epoch; otherwise hosts resend unconfirmed mail, which is harmless\n")
-	}
 	return w.Flush()
 }

@@ -25,6 +25,11 @@ var (
 	ErrNoStore     = errors.New("there is no store")
 	ErrNotAtRest   = errors.New("not a self-contained database file")
 	ErrBusy        = errors.New("another program has locked it for writing")
+
+	// ErrOtherProgram is an ErrNotAStore for a valid database. A damaged header may also cause it.
+	ErrOtherProgram = fmt.Errorf("%w: it is another program's database", ErrNotAStore)
+	// ErrNeedsImport is an ErrNotAStore for the store of a TypeScript relay, or its backup.
+	ErrNeedsImport = fmt.Errorf("%w: it belongs to a TypeScript AgentMBX relay", ErrNotAStore)
 )
 
 // IsFull reports whether a write failed because the disk is full.
@@ -63,8 +68,11 @@ func TranslateError(err error, path string) error {
 // ErrNotCheckpointed means that the WAL could not be copied into the database and removed.
 var ErrNotCheckpointed = errors.New("cannot checkpoint the write-ahead log")
 
-// Damaged reports whether err shows that a file is damaged or is not a store.
+// Damaged reports whether err shows that a file is damaged or is not a store of any relay.
 func Damaged(err error) bool {
+	if errors.Is(err, ErrNeedsImport) {
+		return false
+	}
 	switch sqlitefile.Code(err) {
 	case sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB:
 		return true

@@ -1,6 +1,7 @@
 package dbfile
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -98,8 +99,8 @@ func OpenFile(path, scratch string) (_ *File, err error) {
 // ApplicationID, "MBXR", identifies a store in its SQLite header.
 const ApplicationID = 0x4d425852
 
-// CheckHeader rejects a file that is not a database or belongs to another program. It reads
-// only the header, because opening the file for writing would switch it to WAL mode. It
+// CheckHeader rejects a file that is not a database or belongs to another program. It does
+// not open the file for writing, which would switch it to WAL mode. It
 // accepts a blank header without ApplicationID, because a new store's first commit may be
 // only in the WAL. Migrate repeats the check through SQLite.
 func CheckHeader(path string) error {
@@ -109,6 +110,15 @@ func CheckHeader(path string) error {
 
 // readHeader returns the header of a file that passes CheckHeader. It is zero for an empty file.
 func readHeader(path string) (h [100]byte, err error) {
+	h, err = readSQLiteHeader(path)
+	if err != nil || applicationID(h) == ApplicationID || isBlank(h) {
+		return h, err
+	}
+	return h, cmp.Or(CheckNotTypeScript(path), fmt.Errorf("%s: %w", path, ErrOtherProgram))
+}
+
+// readSQLiteHeader is like readHeader, but accepts the database of any program.
+func readSQLiteHeader(path string) (h [100]byte, err error) {
 	f, err := safefile.Open(path)
 	if err != nil {
 		return h, owner.Explain(err)
@@ -122,11 +132,6 @@ func readHeader(path string) (h [100]byte, err error) {
 		return h, err
 	case n < len(h) || string(h[:16]) != "SQLite format 3\x00":
 		return h, fmt.Errorf("%s: %w: not an SQLite database", path, ErrNotAStore)
-	}
-	cookie, id := binary.BigEndian.Uint32(h[40:]), binary.BigEndian.Uint32(h[68:])
-	isBlank := id == 0 && cookie == 0
-	if id != ApplicationID && !isBlank {
-		return h, fmt.Errorf("%s: %w: it is another program's database", path, ErrNotAStore)
 	}
 	return h, nil
 }

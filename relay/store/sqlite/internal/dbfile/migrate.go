@@ -40,7 +40,7 @@ func CheckStore(c *tables.Conn, key wire.PublicKey) (in store.Info, err error) {
 	case cookie == 0 && key.IsZero():
 		return in, ErrNoStore
 	case cookie != 0 && id != ApplicationID:
-		return in, fmt.Errorf("%w: it is another program's database", ErrNotAStore)
+		return in, ErrOtherProgram
 	case cookie != 0:
 		if in, err = r.Info(); err != nil {
 			return in, err

@@ -107,7 +107,7 @@ func copySource(file, dir string, logs []string) (path string, err error) {
 	}
 	path = filepath.Join(dir, "relay.db")
 	for _, suffix := range append([]string{""}, logs...) {
-		if err := copyFile(file+suffix, path+suffix); err != nil {
+		if err := dbfile.CopyFile(file+suffix, path+suffix); err != nil {
 			return "", err
 		}
 	}
@@ -117,20 +117,6 @@ func copySource(file, dir string, logs []string) (path string, err error) {
 	}
 	err = c.Drain("PRAGMA journal_mode = delete")
 	return path, errors.Join(translateSourceError(file, err), c.Close())
-}
-
-func copyFile(from, to string) (err error) {
-	r, err := os.Open(from)
-	if err != nil {
-		return err
-	}
-	defer r.Close()
-	w, err := owner.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(w, r)
-	return errors.Join(err, w.Close())
 }
 
 // checkNotInUse rejects a source that another process has open. In WAL mode SQLite holds a

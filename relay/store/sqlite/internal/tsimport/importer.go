@@ -48,7 +48,7 @@ func (i *importer) copyAll(m tsMeta) error {
 	if m.expiryFrom.IsZero() { // matches the TypeScript relay's migration to schema 2
 		m.expiryFrom = i.now
 	}
-	for k, v := range map[string]any{"epoch": m.epoch, "heartbeat": cmp.Or(m.heartbeat, i.now), "expiry_from": m.expiryFrom, "created_at": oldest} {
+	for k, v := range map[string]any{"heartbeat": cmp.Or(m.heartbeat, i.now), "expiry_from": m.expiryFrom, "created_at": oldest} {
 		if err := i.tx.SetMeta(k, v); err != nil {
 			return err
 		}

@@ -86,11 +86,7 @@ func (r *tsRow) pathsColumn(column string) map[string]time.Time {
 }
 
 // listWarnings returns the problems that do not stop the import.
-func (m tsMeta) listWarnings(f *tsStore, now time.Time) (list []string) {
-	if age := now.Sub(m.heartbeat); !m.heartbeat.IsZero() && age > 10*time.Minute {
-		list = append(list, fmt.Sprintf("the source's last heartbeat is %s old: if a relay has served a newer copy of this store, "+
-			"run agentmbx relay rotate-epoch before you serve this one", age.Round(time.Minute)))
-	}
+func (m tsMeta) listWarnings(f *tsStore) (list []string) {
 	skipped := append(f.unknownObjects(), m.unknown...)
 	slices.Sort(skipped)
 	for _, what := range skipped[:min(len(skipped), 20)] {

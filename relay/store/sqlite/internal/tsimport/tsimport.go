@@ -53,7 +53,8 @@ type Result struct {
 	Schema      int       `json:"source_schema"`
 	RelayKey    string    `json:"relay_pubkey"`
 	Fingerprint string    `json:"relay_fingerprint"`
-	Epoch       string    `json:"epoch"`
+	Epoch       string    `json:"epoch"` // always new
+	SourceEpoch string    `json:"from_epoch"`
 	// LastSign is the source's last heartbeat, or zero if it had none.
 	LastSign      time.Time `json:"last_sign,omitzero"`
 	Enrolments    int64     `json:"enrolments"`
@@ -105,7 +106,7 @@ func (o *Job) Build(ctx context.Context, path string) (result Result, err error)
 				return fmt.Errorf("the imported store failed its integrity check: %w", err)
 			}
 			// Do this last, so that a relay started soon afterwards sees a fresh heartbeat and
-			// keeps the epoch.
+			// does not rotate the epoch again.
 			return store.AdvanceHeartbeat(tables.NewTx(c, nil, nil), o.Now().UTC().Truncate(time.Millisecond))
 		})
 	})
@@ -149,12 +150,17 @@ func (o *Job) fillStore(ctx context.Context, f *tsStore, c *tables.Conn) (result
 	if err := dbfile.Migrate(c, dbfile.MigrateOptions{Key: o.Key, Now: func() time.Time { return now }}); err != nil {
 		return result, err
 	}
+	created, err := tables.Reader{Conn: c}.Info()
+	if err != nil {
+		return result, err
+	}
 	total, err := f.countRows()
 	if err != nil {
 		return result, err
 	}
 	result = Result{V: 1, Type: "relay-import", At: now, Actor: o.Actor, Source: f.path, Schema: f.schema, RelayKey: m.key.String(),
-		Fingerprint: m.key.Fingerprint(), Epoch: m.epoch, LastSign: m.heartbeat, RestoredPaths: int64(len(m.paths)), Warnings: m.listWarnings(f, now)}
+		Fingerprint: m.key.Fingerprint(), Epoch: created.Epoch, SourceEpoch: m.epoch, LastSign: m.heartbeat,
+		RestoredPaths: int64(len(m.paths)), Warnings: m.listWarnings(f)}
 	if err := c.Run("BEGIN IMMEDIATE"); err != nil {
 		return result, err
 	}
