@@ -19,6 +19,10 @@ const region = "us-west2";
 const bucketName = "backups";
 const bucketRegion = "sjc"; // cannot be changed later
 
+// AN APPLY DELETES A DETACHED VOLUME THAT THIS FILE NO LONGER NAMES. Before you change
+// volumeName, add its old value here. An apply creates any volume that is missing.
+const keptVolumes: string[] = ["relay-volume"];
+
 // To store mail in PostgreSQL, set this to true and set MBX_RELAY_DATABASE_URL on the
 // service. The URL is not in this file, because Railway changes it when the database is
 // converted to high availability.
@@ -64,13 +68,17 @@ const preserved = [
   "MBX_RELAY_LIMIT_RATE_KEYS", "MBX_RELAY_LIMIT_RETENTION_DAYS", "MBX_RELAY_LIMIT_ROTATIONS_PER_DAY",
   "MBX_RELAY_MEMORY", "MBX_RELAY_PORT", "MBX_RELAY_PUBLIC_URL", "MBX_RELAY_REKEY_FROM",
   "MBX_RELAY_RESTORE_FORCE", "MBX_RELAY_RESTORE_FROM", "MBX_RELAY_RETENTION_DAYS",
-  "MBX_RELAY_TLS_CERT", "MBX_RELAY_TLS_KEY", "MBX_RELAY_TRUST_PROXY",
+  "MBX_RELAY_TLS_CERT", "MBX_RELAY_TLS_KEY", "MBX_RELAY_TRUST_PROXY", "MBX_REQUIRE_STORE",
   "HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "all_proxy", "no_proxy",
   "PORT", "RAILWAY_RUN_UID", "SSL_CERT_DIR", "SSL_CERT_FILE", "TZ",
 ];
 
 export default defineRailway(() => {
-  const data = useDatabase || databaseName ? undefined : volume(volumeName, { region, sizeMB: volumeSizeMB });
+  const volumeNames = new Set([volumeName, ...keptVolumes].filter((name) => name !== ""));
+  const volumes = [...volumeNames].map((name) => volume(name, { region, sizeMB: volumeSizeMB }));
+  const onDatabase = useDatabase || databaseName !== "";
+  if (!onDatabase && volumeName === "") throw new Error("set volumeName or useDatabase");
+  const data = onDatabase ? undefined : volumes[0];
   const backups = bucket(bucketName, { region: bucketRegion });
 
   // Do not add a start command. It would replace the image's entrypoint, which makes
@@ -107,5 +115,5 @@ export default defineRailway(() => {
     },
   });
 
-  return project("agentmbx", { resources: data ? [relay, data, backups] : [relay, backups] });
+  return project("agentmbx", { resources: [relay, ...volumes, backups] });
 });

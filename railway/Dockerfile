@@ -15,7 +15,7 @@ RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags="-s -w" -o /out/ag
 
 # Alpine provides a shell for railway ssh. su-exec drops root privileges, and the
 # CA certificates are for outgoing TLS, such as to an account issuer or a bucket.
-FROM alpine:3.22
+FROM alpine:3.25
 RUN apk add --no-cache ca-certificates su-exec \
  && addgroup -g 10001 agentmbx \
  && adduser -D -H -u 10001 -G agentmbx -h /nonexistent -s /sbin/nologin agentmbx

@@ -36,6 +36,7 @@ type platform struct {
 	dockerfile  string
 	variables   map[string]string
 	volume      string // a folder that is outside every container
+	volumes     volumeSet
 	image       *image
 	deployments []*deployment
 	commands    []string // every command line that the CLI has received
@@ -65,24 +66,36 @@ func (p *platform) loseVolume(t *testing.T) {
 	p.attachNewVolume(t)
 }
 
-// applyConfig evaluates a clone's railway.ts with Railway's npm package.
-func (p *platform) applyConfig(clone string) error {
+// A resource is a service, volume or bucket of railway.ts. The service comes first.
+type resource struct {
+	Type, Name        string
+	Build             struct{ DockerfilePath string }
+	Deploy            deploySettings
+	Variables         map[string]struct{ Type, Value, Resource, Output string }
+	VolumeAttachments map[string]struct{}
+}
+
+// evaluateConfig evaluates a clone's railway.ts with Railway's npm package.
+func evaluateConfig(clone string) ([]resource, error) {
 	evaluate := filepath.Join(os.Getenv("MBX_TEST_SERVICE_DIR"), "evaluate.mjs")
 	out, err := output(exec.Command("node", evaluate, filepath.Join(clone, ".railway/railway.ts")))
 	if err != nil {
+		return nil, err
+	}
+	var project struct{ Resources []resource }
+	err = json.Unmarshal([]byte(out), &project)
+	return project.Resources, err
+}
+
+func (p *platform) applyConfig(clone string) error {
+	resources, err := evaluateConfig(clone)
+	if err != nil {
 		return err
 	}
-	var project struct {
-		Resources []struct {
-			Build     struct{ DockerfilePath string }
-			Deploy    deploySettings
-			Variables map[string]struct{ Type, Value, Resource, Output string }
-		}
+	for _, name := range p.volumes.apply(resources) {
+		p.t.Errorf("the apply has deleted the volume %s", name)
 	}
-	if err := json.Unmarshal([]byte(out), &project); err != nil {
-		return err
-	}
-	service := project.Resources[0]
+	service := resources[0]
 	p.settings, p.dockerfile = service.Deploy, service.Build.DockerfilePath
 	maps.DeleteFunc(p.variables, func(name, _ string) bool { return service.Variables[name].Type != "preserve" })
 	for name, v := range service.Variables {

@@ -123,7 +123,7 @@ func TestRailwayConfig(t *testing.T) {
 	service := serviceOnVolume(t)
 
 	t.Run("with a database", func(t *testing.T) {
-		resources := evaluateRailwayTS(t, "useDatabase = false", "useDatabase = true")
+		resources := evaluateRailwayTS(t, "useDatabase = false", "useDatabase = true", `["relay-volume"]`, "[]", `"relay-volume"`, `""`)
 		got := resources[0]
 		if len(resources) != 2 || len(got.VolumeAttachments) != 0 || got.Deploy["requiredMountPath"] != nil ||
 			!strings.Contains(string(got.Deploy["multiRegionConfig"]), `"numReplicas":2`) {
