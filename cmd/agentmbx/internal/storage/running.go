@@ -93,6 +93,9 @@ func (l folderLocation) ExplainStopped(context.Context, bool) error {
 	if h, held, err := sqlite.ReadHolder(dir); err == nil && held {
 		return fmt.Errorf("the store is locked by a process that does not respond on the admin socket: %s; wait if it is starting, or restart it if admin.sock was removed", h)
 	}
+	if err := sqlite.CheckFolder(dir); err != nil {
+		return fmt.Errorf("%w: %w", api.ErrNotRunning, err)
+	}
 	if exists, err := sqlite.Exists(dir); err == nil && !exists {
 		return fmt.Errorf("%w: %s: %w; %sif it was lost, see agentmbx relay restore -h; for a new relay, run: %s", api.ErrNotRunning, dir, sqlite.ErrNoStore, config.ServiceHint(), l.s.CreateCommand())
 	}

@@ -92,6 +92,9 @@ and asks first on a terminal. See docs/deploy/railway.md.`,
 
 // refuseExisting refuses to set up a relay that has a store, in its folder or in its database.
 func refuseExisting(ctx context.Context, s config.Settings, location storage.Location) error {
+	if err := sqlite.CheckFolder(s.StoreDir); err != nil {
+		return errkind.Refused(err)
+	}
 	exists, err := sqlite.Exists(s.StoreDir)
 	if err == nil && !exists && location.Shared() {
 		if _, err = storage.InfoOf(ctx, location); errors.Is(err, sqlite.ErrNoStore) {
