@@ -42,6 +42,8 @@ var intendedBreaks = []intendedBreak{
 		"TestOperatorScripts": `^a store and a URL .*: relay (restore copy\.db|backup new\.db|config (show|check))$`,
 	}},
 	{what: "a variable does not replace the store that a flag names", phrase: "that a flag names"},
+	{what: "a staging copy forgets its open alerts once", phrase: "staging copy"},
+	{what: "the Railway file declares its volume also on PostgreSQL", phrase: "keptVolumes"},
 	{what: "relay restore of a stopped relay asks on a terminal", phrase: "relay restore"},
 }
 

@@ -26,7 +26,7 @@ func AllowFirstStart(dir string) error {
 	}
 	tmp, err := owner.CreateTemp(dir, ".init-*.partial")
 	if err == nil {
-		const text = "agentmbx relay init wrote this file. The relay's first start creates the store, and removes it.\n"
+		const text = "This file lets one start of the relay create its store. That start removes it.\n"
 		err = safefile.WriteVia(tmp, filepath.Join(dir, firstStartFile), []byte(text), true)
 	}
 	if err != nil {
