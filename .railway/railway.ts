@@ -77,7 +77,7 @@ export default defineRailway(() => {
   const volumeNames = new Set([volumeName, ...keptVolumes].filter((name) => name !== ""));
   const volumes = [...volumeNames].map((name) => volume(name, { region, sizeMB: volumeSizeMB }));
   const onDatabase = useDatabase || databaseName !== "";
-  if (!onDatabase && volumeName === "") throw new Error("set volumeName or useDatabase");
+  if (!onDatabase && !volumeName) throw new Error("set volumeName or useDatabase");
   const data = onDatabase ? undefined : volumes[0];
   const backups = bucket(bucketName, { region: bucketRegion });
 

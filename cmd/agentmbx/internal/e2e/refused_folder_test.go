@@ -4,6 +4,7 @@ import (
 	"database/sql"
 	"fmt"
 	"io/fs"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -131,6 +132,9 @@ func TestRefusedFolderStaysUnchanged(t *testing.T) {
 	}
 	backup := filepath.Join(t.TempDir(), "backup.db")
 	runOnFolder(t, importedRelay(t), nil, "backup "+backup).want(t, 0, "")
+	taken := testkit.Must(net.Listen("tcp", "127.0.0.1:0")) // ends a start that has accepted the folder
+	t.Cleanup(func() { taken.Close() })
+	port := fmt.Sprint("MBX_RELAY_PORT=", taken.Addr().(*net.TCPAddr).Port)
 	alerts := `MBX_ALERTS={"channels":{"ops":{"type":"webhook","url":"http://127.0.0.1:` + quietPort(t) + `/hook"}}}`
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -142,7 +146,7 @@ func TestRefusedFolderStaysUnchanged(t *testing.T) {
 			before := describeFolder(t, dir)
 			check := func(says, line string, env ...string) {
 				t.Helper()
-				got := runOnFolder(t, dir, env, line)
+				got := runOnFolder(t, dir, append(env, port), line)
 				if got.code == 0 || !strings.Contains(got.out+got.errw, says) {
 					t.Errorf("%s %s: got %+v; want a refusal with %q", env, line, got, says)
 				}
