@@ -33,7 +33,10 @@ var intendedBreaks = []intendedBreak{
 	{what: "an empty MBX_RELAY_DATABASE_URL creates no SQLite store", phrase: "empty `MBX_RELAY_DATABASE_URL`"},
 	{what: "YAML tags and anchors in text, and invalid bytes in agentmbx.env, are read as typed or refused", phrase: "read as typed"},
 	{what: "a bare m is refused in an age that decides what is deleted", phrase: "3mo"},
-	{what: "relay import always starts a new epoch", phrase: "relay import"},
+	{what: "relay import always starts a new epoch", phrase: "relay import", seenBy: map[string]string{
+		"TestJSONFields": `/tsimport/importer\.go:.* epoch$`, // a map of the rows that the import copies
+	}},
+	{what: "a forced restore does not replace a TypeScript relay's store", phrase: "restore --force"},
 	{what: "commands do not fall back from MBX_ADMIN_URL to a local store", phrase: "MBX_ADMIN_URL", seenBy: map[string]string{
 		"TestOperatorScripts": `^a store and a URL (without a token: .*|with a full token: relay verify copy\.db|` +
 			`with a read-only token: relay (backup|backups prune|drill|rotate-epoch|(drill|verify) copy\.db))$`,
