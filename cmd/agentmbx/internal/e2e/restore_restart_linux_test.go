@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"cmp"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -59,6 +60,18 @@ func TestRestoreOfALostStoreAsks(t *testing.T) {
 	writeFile(t, filepath.Join(dir, "relay.db"), strings.Repeat("damaged ", 1024))
 	testkit.Equal(t, "the exit code for a damaged store", restoreOnTerminal(t, "y", file, "--force", "--store-dir", dir), 0)
 	serve(t, dir)
+}
+
+// A password manager passes the identity through a pipe, which the plan and the restore must share.
+func TestRestoreAsksWithAPipedIdentity(t *testing.T) {
+	t.Parallel()
+	dir, identity := t.TempDir(), newIdentity(t)
+	file, pipe := filepath.Join(t.TempDir(), "copy.db.age"), filepath.Join(t.TempDir(), "identity")
+	serve(t, dir).Stop()
+	runProgram(t, []string{"MBX_BACKUP_AGE_IDENTITY=" + identity.String()}, "relay", "backup", file, "--store-dir", dir).want(t, 0, "")
+	testkit.NoError(t, syscall.Mkfifo(pipe, 0o600))
+	launch(t, exec.Command("sh", "-c", `echo "$1" >"$2"`, "sh", identity.String(), pipe))
+	testkit.Equal(t, "the exit code", restoreOnTerminal(t, "y", file, "--identity", pipe, "--store-dir", dir), 0)
 }
 
 func TestPostgresRestoreAsks(t *testing.T) {

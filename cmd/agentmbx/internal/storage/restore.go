@@ -9,6 +9,8 @@ import (
 	"os/signal"
 	"syscall"
 
+	"filippo.io/age"
+
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -26,6 +28,9 @@ type RestoreOptions struct {
 	KeyLost       bool   // ignore the configured relay key; a rekey must follow
 	IsLatest      bool   // see MeansLatest
 	Identity      string // file of age identities; "" uses the configured one
+	// Identities are the result of Settings.Identities for Identity. A dry run and its restore share
+	// them, because a pipe can be read only once.
+	Identities []age.Identity
 	// Restorer, if set, lets a restore reuse the checks of its dry run.
 	Restorer *backup.Restorer
 }
@@ -39,10 +44,8 @@ func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source s
 			return err
 		}
 	}
-	r, err := newRestorer(s, key, o.Identity, cmdutil.Actor(), slog.New(slog.DiscardHandler))
-	if err != nil {
-		return err
-	}
+	r := newRestorer(s, key, o.Identities, cmdutil.Actor(), slog.New(slog.DiscardHandler))
+	r.o.MailAlways = r.o.MailAlways || o.Identity != ""
 	r.dryRun, r.o.Force, r.o.KeyLost = o.DryRun, o.Force, o.KeyLost
 	r.o.Reclaimer.DryRun = o.DryRun && !o.IsPlan
 	r.isLatest, r.stages = o.IsLatest, cmp.Or(o.Restorer, r.stages)

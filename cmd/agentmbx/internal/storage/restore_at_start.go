@@ -100,7 +100,8 @@ func (s startup) prepareStore(ctx context.Context, exists bool) (restored bool, 
 func (s startup) runRestore(ctx context.Context, setting string, do func(*restorer, context.Context) (backup.RestoreReceipt, bool, error)) (bool, error) {
 	began := time.Now()
 	s.Progress("a backup is being restored")
-	r, identityErr := newRestorer(s.settings, s.key, "", setting, s.Log)
+	identities, identityErr := s.settings.Identities("")
+	r := newRestorer(s.settings, s.key, identities, setting, s.Log)
 	show, finish := cmdutil.ProgressBar(s.Streams, "restore")
 	r.target, r.ownStore, r.o.Progress = s.target, s.ownStore, show
 	r.recordsTimeout = firstRecordsTimeout(s.settings)

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"filippo.io/age"
+
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
@@ -71,15 +73,13 @@ type chosenBackup struct {
 	warnings     restoreWarnings // from the search for it
 }
 
-// newRestorer uses the identities in identityFile or, if that is "", those of s.
-func newRestorer(s config.Settings, key wire.PrivateKey, identityFile, actor string, log *slog.Logger) (r *restorer, err error) {
-	r = &restorer{s: s, stages: new(backup.Restorer), lastRecords: map[string]bucketRecords{}}
+func newRestorer(s config.Settings, key wire.PrivateKey, identities []age.Identity, actor string, log *slog.Logger) *restorer {
+	r := &restorer{s: s, stages: new(backup.Restorer), lastRecords: map[string]bucketRecords{}}
 	r.o = backup.RestoreOptions{StoreDir: s.StoreDir, Key: key.Public(), PrivateKey: key, Actor: actor,
 		Version: cmdutil.Version, Log: log, Evidence: restoreEvent, EvidenceIfOn: !s.Evidence.On}
 	r.o.Reclaimer = NewReclaimer(s, key.Public(), log)
-	r.o.MailAlways = s.DatabaseURL != "" || identityFile != ""
-	r.o.Identities, err = s.Identities(identityFile)
-	return r, err
+	r.o.MailAlways, r.o.Identities = s.DatabaseURL != "", identities
+	return r
 }
 
 // restoreSource restores source, an absolute path or an s3:// URL.

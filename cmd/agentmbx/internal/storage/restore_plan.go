@@ -53,7 +53,8 @@ func PlanRestore(ctx context.Context, o PlanOptions) (_ *PlannedRestore, err err
 	if o.Identity != "" {
 		s.AgeIdentity, s.AgeIdentityFile = o.Identity, ""
 	}
-	r, identityErr := newRestorer(s, o.Key, "", o.Actor, o.Log)
+	identities, identityErr := s.Identities("")
+	r := newRestorer(s, o.Key, identities, o.Actor, o.Log)
 	p := &PlannedRestore{o: o, restorer: r}
 	// It is named like a drill's, so the start after a crash removes it.
 	if p.folder, err = owner.MkdirTemp(s.StoreDir, backup.DrillPrefix(r.o.Key)+"restore-"); err != nil {

@@ -178,6 +178,9 @@ func (c *restoreCommand) onStore(ctx context.Context, s config.Settings, name st
 		return err
 	}
 	c.IsLatest = storage.MeansLatest(name, file)
+	if c.Identities, err = s.Identities(c.Identity); err != nil {
+		return err
+	}
 	if err := c.confirmStopped(ctx, s, file); err != nil {
 		return errkind.With(errkind.Of(err), err)
 	}
