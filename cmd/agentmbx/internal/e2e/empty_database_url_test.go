@@ -35,4 +35,6 @@ func TestEmptyDatabaseURLCreatesNoStore(t *testing.T) {
 	r.runWith([]string{empty}, "config", "check").want(t, 0, "")
 	r.loseVolume()
 	wantRefusal(r.env...) // nor is the bucket restored
+	r.runWith([]string{empty}, "restore", "latest").want(t, 3, refusal)
+	r.wantNoStore()
 }

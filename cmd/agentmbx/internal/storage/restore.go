@@ -62,6 +62,9 @@ func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source s
 }
 
 func (l folderLocation) restore(ctx context.Context, c *restoreCommand) error {
+	if err := l.s.CheckSQLiteIntended(); err != nil && !l.MayExist() {
+		return errors.Join(err, c.removeFolder())
+	}
 	lock, err := lockStoppedStore(ctx, l.s.StoreDir)
 	if err != nil {
 		return errors.Join(err, c.removeFolder())
