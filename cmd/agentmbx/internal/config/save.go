@@ -100,7 +100,8 @@ func (r *Reader) envFileOf(s Settings) string {
 // WasSaved reports whether s, the result of the last read, may come from an earlier "relay init".
 func (r *Reader) WasSaved(s Settings) bool {
 	_, err := os.Lstat(r.envFileOf(s))
-	return err == nil || r.IsSet(EnvRequireStore)
+	hasSavedVariables := r.IsSet(EnvRequireStore) && s.Key != "" // a supervisor may set only the former
+	return err == nil || hasSavedVariables
 }
 
 // isForOneStart reports whether a setting asks for something that must not be repeated.

@@ -203,6 +203,10 @@ func TestUnitRequiresAStore(t *testing.T) {
 	wantStartRefused(t, dir, slices.Concat(unit, env), 3, "mount its disk")
 	serve(t, dir, env...).Stop()
 	serve(t, dir, slices.Concat(unit, env)...)
+
+	o := newOperator(t) // another supervisor's variables do not stop a first set-up
+	o.run(unit, "init", "--public-url", o.url).want(t, 0, "saved")
+	serve(t, o.dir, unit...)
 }
 
 func TestMissingDiskIsRecoveredOnlyFromABucketThatHasTheRelay(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"path/filepath"
 	"strconv"
 	"strings"
 
@@ -46,8 +47,10 @@ relay listens on the URL's port.
 The keys are saved in agentmbx.env in the store's folder or, for the installed service, in
 /etc/agentmbx/relay.env. No file is replaced, so a failed run can be repeated; it then offers
 your earlier answers. The exit code is 3 if the relay is already set up differently or has a
-store, and 5 if a test fails. The relay's first start creates the store. After that, the relay
-refuses to start without it, as when its disk is missing.
+store, and 5 if a test fails.
+
+The relay's first start creates the store. After that, the service refuses to start without
+it, as when its disk is missing. Give any other supervisor MBX_REQUIRE_STORE=true for that.
 
 With --railway, it asks the same, saves the keys in relay.key and backup.key, and sets
 the linked service's variables with the Railway CLI, without deploying. It uses key files
@@ -292,6 +295,9 @@ func (o initResult) lines(s config.Settings) []string {
 	}
 	lines = append(lines, "", "Copy "+o.Save+" to a safe place on another machine, such as a password manager.",
 		"It holds the keys, and you cannot restore a backup without it.")
+	if filepath.Dir(o.Save) == s.StoreDir && s.DatabaseURL == "" {
+		lines = append(lines, "If the store has its own disk, start the relay with "+config.EnvRequireStore+"=true, so that it never starts empty.")
+	}
 	if s.BackupURL == "" {
 		lines = append(lines, "Backups stay on this machine until you add a bucket: see docs/operate/offsite.md.")
 	}
