@@ -117,7 +117,7 @@ var (
 		Summary: "the relay may have been private before its upgrade, so it restricts who may enrol", Next: "set MBX_RELAY_AUTHORITY to that authority, or to host-key for an open relay, and restart",
 		Docs: "docs/deploy/upgrade.md#confirm-who-may-enrol"})
 	SettingMisspelt = declare(Kind{ID: "setting-misspelt", Severity: Warning, Private: true,
-		Summary: "the variable of the authority, the relay key, an age key or the bucket is misspelt", Next: "rename or unset the variable, and restart the relay",
+		Summary: "the variable of the authority, the relay key, an age key or the bucket is misspelt", Next: "correct the variable, and restart the relay",
 		Docs: "docs/operate/configuration.md#misspelt-variables"})
 	EnrolmentReview = declare(Kind{ID: "enrolment-review", Severity: Notice, Shared: true, Private: true,
 		Summary: "some hosts enrolled without approval", Next: "approve or revoke each in agentmbx relay admin hosts pending --state unreviewed", Docs: "docs/operate/access.md#change-the-authority"})

@@ -104,8 +104,12 @@ func (s Settings) IsAuthorityMisspelt() bool { return s.checkSpellingOf(enrolmen
 func (s Settings) checkSpellingOf(list ...protection) error {
 	var errs []error
 	for _, m := range s.misspelt {
+		step := "Rename it, or unset it"
+		if m.missing == enrolmentAuthority { // a store that has required approval meanwhile stays private
+			step = "Set that instead, to host-key for an open relay"
+		}
 		if slices.Contains(list, m.missing) {
-			errs = append(errs, fmt.Errorf("%s Rename it, or unset it", m))
+			errs = append(errs, fmt.Errorf("%s %s", m, step))
 		}
 	}
 	return errkind.Usage(errors.Join(errs...))
