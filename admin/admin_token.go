@@ -79,6 +79,7 @@ type TokenResult struct {
 	Invites        []relay.Invite     `json:"invites,omitempty"`
 	RevokedInvites []relay.Invite     `json:"revoked_invites,omitempty"`
 	Namesakes      []relay.AdminToken `json:"namesakes,omitempty"`
+	Predecessor    *relay.AdminToken  `json:"predecessor,omitempty"`
 	EndsCaller     bool               `json:"ends_caller,omitempty"`
 	KeepsCaller    bool               `json:"keeps_caller,omitempty"`
 	// Stolen is set if the action was for a stolen token.
@@ -144,7 +145,7 @@ func (l *Local) RevokeToken(ctx context.Context, a RevokeTokenAction) (TokenResu
 		return TokenResult{}, translateError(err)
 	}
 	r := TokenResult{AdminToken: t.AdminToken, Created: t.Created, Changed: t.Changed, DryRun: a.DryRun, Descendants: t.Descendants,
-		Invites: t.OpenInvites, RevokedInvites: t.RevokedInvites, Namesakes: t.Namesakes, EndsCaller: t.EndsCaller, KeepsCaller: t.KeepsCaller}
+		Invites: t.OpenInvites, RevokedInvites: t.RevokedInvites, Namesakes: t.Namesakes, Predecessor: t.Predecessor, EndsCaller: t.EndsCaller, KeepsCaller: t.KeepsCaller}
 	if a.Stolen {
 		r.Invites = t.RevokedInvites
 		if r.Stolen, err = l.describeTheft(ctx, t); err != nil {

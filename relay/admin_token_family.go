@@ -84,6 +84,24 @@ func (h tokenHistory) withAncestors(start []AdminToken) tokenSet {
 	return reachable(start, func(t AdminToken) []AdminToken { return h.usedBy(t.CreatedBy, t.CreatedAt) })
 }
 
+// oldestReplacedBy follows t's renewals back. In a renewal, a token revokes the one that created it.
+func (h tokenHistory) oldestReplacedBy(t AdminToken) (oldest AdminToken, ok bool) {
+	replaced := reachable([]AdminToken{t}, func(next AdminToken) []AdminToken {
+		return selectTokens(h.usedBy(next.CreatedBy, next.CreatedAt), func(creator AdminToken) bool {
+			return strings.HasPrefix(creator.RevokedBy, next.ActorPrefix())
+		})
+	})
+	oldest = t
+	for _, named := range h {
+		for _, earlier := range named {
+			if replaced.has(earlier) && earlier.CreatedAt.Before(oldest.CreatedAt) {
+				oldest, ok = earlier, true
+			}
+		}
+	}
+	return oldest, ok
+}
+
 // meantBy returns those that an operator means among some tokens of one name: the active ones, or else
 // the newest. It adds any of that name from which they descend, because a thief can replace the stolen token.
 func (h tokenHistory) meantBy(named []AdminToken) []AdminToken {

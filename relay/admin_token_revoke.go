@@ -37,6 +37,9 @@ type RevokedToken struct {
 	// For a stolen token, they include its predecessor, whose hosts and changes may remain.
 	// They have their states from before.
 	Namesakes []AdminToken
+	// Predecessor is the oldest token that it has replaced in renewals, if an active token or an open
+	// invite still descends from that one.
+	Predecessor *AdminToken
 	// EndsCaller means that the action's actor has used a token that is now revoked.
 	EndsCaller bool
 	// KeepsCaller means that the actor's token is a descendant for which [WithDescendants] made its exception.
@@ -202,7 +205,7 @@ func (v *tokenRevocation) revokeInvites() (others []Invite, _ error) {
 	return others, nil
 }
 
-// describeRemaining sets Created and Namesakes, from the active tokens and the open invites of others.
+// describeRemaining sets Created, Namesakes and Predecessor, from the active tokens and the open invites of others.
 func (v *tokenRevocation) describeRemaining(active []AdminToken, otherInvites []Invite) {
 	result, family := &v.result, v.result.family
 	var sources []AdminToken // of the access that does not descend from the revoked token
@@ -218,6 +221,9 @@ func (v *tokenRevocation) describeRemaining(active []AdminToken, otherInvites []
 		sources = append(sources, family.history.usedBy(i.Actor, i.CreatedAt)...)
 	}
 	namesakes, matters := family.history[result.Name], family.history.withAncestors(sources)
+	if oldest, ok := family.history.oldestReplacedBy(result.AdminToken); ok && matters.has(oldest) && oldest.Name != result.Name {
+		result.Predecessor = &oldest
+	}
 	if first := slices.IndexFunc(namesakes, family.members.has); v.scope == AsStolen && first > 0 {
 		matters[namesakes[first-1].subject] = true
 	}

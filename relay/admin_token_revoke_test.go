@@ -340,6 +340,28 @@ func TestEndedTokenStillTakesItsDescendantsWithIt(t *testing.T) {
 	}
 }
 
+func TestRevocationNamesTheTokenThatARenewalReplaced(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withApproval)
+	r.grant("owner", "")
+	alice := r.grant("alice", "owner")
+	r.grant("spare", "alice")
+	r.grant("alice2", "alice")
+	r.revokeAccess("alice", relay.KeepDescendants, withToken("alice2"))
+	r.grant("alice3", "alice2")
+	r.revokeAccess("alice2", relay.KeepDescendants, withToken("alice3"))
+	r.revokeAccess("owner", relay.KeepDescendants, operator) // not a renewal by alice
+
+	if got := r.revokeAccess("alice3", relay.WithDescendants, operator).Predecessor; got == nil || got.ID != alice.ID {
+		t.Fatalf("the predecessor: got %+v; want alice", got)
+	}
+	r.revokeAccess(alice.ID, relay.WithDescendants, operator)
+	testkit.Equal(t, "working", r.workingTokens("spare", "alice3"), "")
+	if got := r.revokeAccess("alice3", relay.WithDescendants, operator).Predecessor; got != nil {
+		t.Errorf("once nothing descends from it: got %+v; want no predecessor", got)
+	}
+}
+
 // The caller descends from the name's first token, and has created the one that it revokes.
 func TestCallerKeepsNothingOfATokenThatItRevokes(t *testing.T) {
 	t.Parallel()

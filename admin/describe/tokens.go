@@ -35,8 +35,12 @@ func RevokedToken(r admin.TokenResult, a admin.RevokeTokenAction) []string {
 	return lines
 }
 
-// Namesakes describes the other tokens that the operator may have meant by a revoked token's name.
+// Namesakes describes the other tokens that the operator may also have meant: those of the revoked
+// token's name, and the one that it has replaced.
 func Namesakes(r admin.TokenResult, a admin.RevokeTokenAction) (lines []string) {
+	if t := r.Predecessor; t != nil && !a.KeepDescendants {
+		lines = append(lines, fmt.Sprintf("It has replaced the token %s, from which other tokens or invites descend. To end those too, run: agentmbx relay admin tokens revoke %s", t.Name, t.ID))
+	}
 	for _, t := range r.Namesakes {
 		text := "This does not cover what another token of this name did, which was created at " + display.Time(t.CreatedAt) + ". "
 		if a.Stolen {
