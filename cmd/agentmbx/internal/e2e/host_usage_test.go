@@ -101,7 +101,7 @@ func TestHostUsage(t *testing.T) {
 		{args: "daemon|--json", want: "--json requires --once"},
 
 		{args: "prune", want: `--older-than is required: see agentmbx prune -h`},
-		{args: "prune|--older-than|soon", want: `--older-than is "soon": expected a duration such as 90m, 12h or 14d`},
+		{args: "prune|--older-than|soon", want: `--older-than is "soon": expected a duration such as 90min, 12h or 14d`},
 		{args: "prune|--older-than|-1h", want: "--older-than"},
 
 		{args: "relay|set", want: "missing the relay's URL: run agentmbx relay set URL --home " + home + ", or sign in first with agentmbx login"},
