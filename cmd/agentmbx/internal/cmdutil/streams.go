@@ -70,18 +70,19 @@ func actorName(user string, uid int, sudoUser string) string {
 	return actor + " sudo:" + sudoUser
 }
 
-// Interactive reports whether the input may be a terminal.
+// Interactive reports whether the input is a terminal.
 func Interactive(in io.Reader) bool {
 	f, ok := RawInput(in).(*os.File)
 	if !ok {
 		return false
 	}
-	fi, err := f.Stat()
-	if err != nil || fi.Mode()&os.ModeCharDevice == 0 {
+	conn, err := f.SyscallConn() // unlike Fd, it leaves the file's blocking mode alone
+	if err != nil {
 		return false
 	}
-	null, err := os.Stat(os.DevNull)
-	return err != nil || !os.SameFile(fi, null)
+	isTerminal := false
+	err = conn.Control(func(fd uintptr) { isTerminal = term.IsTerminal(fd) })
+	return err == nil && isTerminal
 }
 
 // Streams holds a command's standard input, output and error.
