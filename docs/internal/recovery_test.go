@@ -22,6 +22,13 @@ relay_key() { agentmbx relay status | awk '/^relay key/ { print $3 }'; }
 newest_name() { agentmbx relay backups | grep -oE '[^ ]*relay-[0-9][^ ]*' | sed -n 1p; }
 check_kind() { for __f; do [[ $__f == *$suffix ]]; done; }
 configure() { :; }
+create_store() { # unless relay init has allowed a first start; as "If the store's disk is missing" says
+	[ ! -s "$env_file" ] || return 0
+	printf '%s\n' MBX_RELAY_AUTHORITY=host-key MBX_RELAY_INIT=true >"$env_file"
+	systemctl start agentmbx-relay
+	systemctl stop agentmbx-relay
+	: >"$env_file"
+}
 lose_store() { systemctl stop agentmbx-relay; rm -r "$store"; }
 lose_key() { sed -i.lost '/MBX_RELAY_KEY=/d' "$env_file"; rm -f "$store/relay.key"; }
 check_rekeyed() { __key=$(relay_key); [[ -n $__key && $__key != "$OLD_FINGERPRINT" ]]; }
@@ -80,6 +87,7 @@ FILE=$COPY`
 	return slices.Concat([]procedure{
 		afterScene(backupsPage, "Take a backup", "the relay is running", recoveryHelpers+k.script+`
 configure
+create_store
 systemctl start agentmbx-relay
 OLD_FINGERPRINT=$(relay_key)`),
 		afterScene(backupsPage, "Verify and drill", "the operator has copied a name from the list", `
@@ -184,6 +192,7 @@ func TestOffsiteCommands(t *testing.T) {
 		"relay init": initRelay + `
 systemctl start agentmbx-relay`,
 		"key file": `
+create_store
 systemctl start agentmbx-relay
 printf '%s\n' "MBX_RELAY_KEY=$(<"$store/relay.key")" "MBX_BACKUP_AGE_IDENTITY=$(<backup.key)" MBX_RELAY_AUTHORITY=approval >"$env_file"`,
 	} {

@@ -147,7 +147,8 @@ func TestExplain(t *testing.T) {
 // leave root-owned files there.
 func TestStoresAreWrittenByOwner(t *testing.T) {
 	makes := regexp.MustCompile(`os\.(Create|CreateTemp|WriteFile|Mkdir|MkdirAll|MkdirTemp)\(|os\.OpenFile\(.*O_CREATE`)
-	allowed := map[string]string{"sqlite/import.go": `os.MkdirTemp("", `} // a preview, which is outside the store's folder
+	// A preview and an inspection, which are outside the store's folder.
+	allowed := map[string]string{"sqlite/import.go": `os.MkdirTemp("", `, "dbfile/inspect.go": `os.MkdirTemp("", `}
 	seen := 0
 	for _, dir := range []string{"../..", "../sqlite", "../sqlite/internal/*", "../../../backup", "../../../backup/drill"} {
 		files, err := filepath.Glob(filepath.Join(dir, "*.go"))
