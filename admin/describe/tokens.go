@@ -55,9 +55,6 @@ func Namesakes(r admin.TokenResult, a admin.RevokeTokenAction) (lines []string) 
 // Survivors describes the access that a token has given out, and that outlasts its revocation.
 func Survivors(r admin.TokenResult, a admin.RevokeTokenAction) []string {
 	active := descendantNames(r, func(t relay.TokenDescendant) bool { return t.State == relay.TokenActive })
-	if len(r.Descendants) == 0 && len(r.Namesakes) == 0 { // a relay before 0.12.0 lists only these
-		active = r.Created
-	}
 	lines := slices.Concat(
 		nameList("These tokens were created with it or its descendants, and still work", active),
 		nameList("These invites were created with it or its descendants, and are still open", inviteIDs(r, store.InviteOpen)))

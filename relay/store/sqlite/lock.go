@@ -101,7 +101,7 @@ type Lock struct {
 // ends first. On a network share, each attempt may take some seconds longer.
 //
 // It returns ErrNeedsImport for the folder of a TypeScript relay, whose lock file has the same
-// name but excludes no process of ours.
+// name but does not lock this program out.
 func AcquireLock(ctx context.Context, dir string, wait time.Duration, notify func(Holder)) (*Lock, error) {
 	if err := CheckNotTypeScript(filepath.Join(dir, FileName)); err != nil {
 		return nil, err

@@ -101,7 +101,7 @@ func (w *watchedRelays) mustRun(t *testing.T, line string) {
 	testkit.Equal(t, "the exit code of "+line, Main(w.expand("relay "+line), nil, io.Discard, io.Discard), 0)
 }
 
-// run returns what a command line did. It sets env anew, because a command unsets secrets.
+// run returns what a command line did. It sets env each time, because a command unsets secrets.
 func (w *watchedRelays) run(t *testing.T, env, line string) (code int, stderr string, used []string) {
 	for _, variable := range w.expand(env) {
 		name, value, _ := strings.Cut(variable, "=")

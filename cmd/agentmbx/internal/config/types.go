@@ -235,7 +235,7 @@ func duration(to *time.Duration, low, high time.Duration) value {
 }
 
 // retention stores "off" as 0. It refuses "0" and "none", which could mean no time or no limit.
-// An ambiguous unit is no error here, so that a relay that has one still starts; see CheckAges.
+// It accepts an ambiguous unit as "off", so that a relay that has one still starts; see CheckAges.
 func retention(to *time.Duration, alsoOff ...string) value {
 	return field[time.Duration]{to, form{expected: "days such as 90d, a duration such as 12h, or off", zero: "off", deletes: true}, func(s string) (time.Duration, error) {
 		if _, err := input.Choice(s, append([]string{"off", "false", "forever"}, alsoOff...)...); err == nil {

@@ -55,7 +55,8 @@ func newAlertFile(s config.Settings, name string) alertFile {
 // Any other folder must stay as it is.
 func isOwnFolder(dir string) bool {
 	err := sqlite.CheckFolder(dir)
-	return err == nil || (sqlite.Damaged(err) && !errors.Is(err, sqlite.ErrOtherProgram))
+	isRepairable := sqlite.Damaged(err) && !errors.Is(err, sqlite.ErrOtherProgram)
+	return err == nil || isRepairable
 }
 
 func runtimeDir() string {

@@ -49,7 +49,7 @@ func (s *starter) readAuthority(ctx context.Context, st store.Store) (*relay.Aut
 }
 
 // requiresApproval reports whether new hosts need an approval or an invite, whatever the store
-// remembers. A relay that would be open only because its authority is misspelt admits no stranger.
+// remembers. A relay that would be open only because its authority is misspelt requires one.
 func requiresApproval(s config.Settings, stored relay.StoredAuthority) bool {
 	wouldBeOpen := !stored.Private() && !s.Accounts.Hosted()
 	if wouldBeOpen && s.IsAuthorityMisspelt() {

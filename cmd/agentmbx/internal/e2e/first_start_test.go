@@ -44,7 +44,7 @@ func wantStartRefused(t *testing.T, dir string, env []string, code int, text str
 	}
 }
 
-// Whatever starts a relay, and whatever its store, a stranger enrols only if the operator has
+// Whatever starts a relay, and whatever its store, an unapproved host enrols only if the operator has
 // chosen that, has started it bare, or had it open before. Enrolled hosts are always served.
 //
 //test:gate

@@ -57,7 +57,7 @@ func CheckNotTypeScript(path string) error {
 }
 
 // isTypeScript recognises every schema of that relay by its main tables. The table totals shows
-// a store of ours that has lost its ApplicationID.
+// this program's store, even if it has lost its ApplicationID.
 func isTypeScript(path string) (found bool) {
 	err := peek(path, func(c *tables.Conn, _ bool) (err error) {
 		found, err = c.Exists(`SELECT 1 WHERE (SELECT count(*) FROM sqlite_schema WHERE type = 'table' AND name IN ('meta', 'enrolments', 'items')) = 3
