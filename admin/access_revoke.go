@@ -49,7 +49,8 @@ func (r StolenResult) Advice() []string {
 	for _, p := range r.Peers {
 		lines = append(lines, fmt.Sprintf("still trusted by %s (%s)", p.Name, p.Fingerprint))
 	}
-	return append(lines, "run agentmbx peers remove NAME on every host that is paired with it, listed here or not",
+	return append(lines, "a peer pauses it at its next sync, if both that peer and the relay run agentmbx 0.13.0 or later",
+		"run agentmbx peers remove NAME on every host that is paired with it, listed here or not",
 		"in a group, running it on the introducer covers the members that did not pair with it directly",
 		"if a new machine has taken over the name, remove it only where the peer still has the old fingerprint")
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -42,6 +43,7 @@ type theftEntry struct {
 
 // RevokeStolen is like [Relay.RevokeHost], even for a host that was already revoked. The same transaction
 // revokes the open invites that admitted any of its keys, and holds every queued item that it has sent.
+// [Relay.LookUpPeers] then reports the theft.
 // If the disk is too full for the mail, or a record of its invites is unreadable, it does the rest, and
 // returns that result with an error that says what is left.
 func (r *Relay) RevokeStolen(ctx context.Context, key wire.PublicKey, act Action) (StolenHost, error) {
@@ -73,15 +75,15 @@ func (r *Relay) revokeStolen(ctx context.Context, key wire.PublicKey, holdMail b
 			}
 			result.Invites, logged.Invites, changed = append(result.Invites, revoked), append(logged.Invites, i.id), true
 		}
-		if !holdMail {
-			return changed, nil
+		marked, err := tx.markStolen(keys)
+		if err != nil || !holdMail {
+			return changed || marked, err
 		}
 		if result.Held, err = tx.holdSentMail(keys, act); err != nil {
 			return false, err
 		}
 		logged.Held = result.Held
-		marked, err := tx.markStolen(keys)
-		return changed || result.Held > 0 || marked, err
+		return changed || result.Held > 0 || marked, nil
 	})
 	if err != nil {
 		return StolenHost{}, err
@@ -115,8 +117,21 @@ func (tx *txn) markStolen(keys []wire.PublicKey) (changed bool, err error) {
 		if err := tx.setPolicy(staterow.PolicyStolen, key.String(), true); err != nil {
 			return false, err
 		}
+		if err := tx.notifyListers(key); err != nil {
+			return false, err
+		}
 	}
 	return len(unmarked) > 0, nil
+}
+
+// hostStolen reports whether the host that has or had key was revoked as stolen, and when it was first revoked.
+func hostStolen(v store.Reader, key wire.PublicKey) (revokedAt time.Time, stolen bool, err error) {
+	if key, err = capability.ReaderOf(v).CurrentKey(key); err != nil {
+		return revokedAt, false, err
+	}
+	e, errEnrolment := v.Enrolment(key)
+	_, marked, errMark := readPolicy[bool](v, staterow.PolicyStolen, key.String())
+	return e.RevokedAt, marked && !e.Live(), errors.Join(ignoreNotFound(errEnrolment), errMark)
 }
 
 // revokeHost resolves key in the transaction, so that no rotation can come in between.

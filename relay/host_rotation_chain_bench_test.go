@@ -46,8 +46,8 @@ func BenchmarkLookUpPeers(b *testing.B) {
 	}
 	for i := 0; b.Loop(); i++ {
 		l := lookups[i%len(lookups)]
-		if records, _, revoked, err := r.Relay.LookUpPeers(b.Context(), l.keys, l.former); err != nil || len(records)+len(revoked) > 0 {
-			b.Fatalf("got %d records, %d revoked keys and %v; want none", len(records), len(revoked), err)
+		if got, err := r.Relay.LookUpPeers(b.Context(), l.keys, l.former); err != nil || len(got.Records)+len(got.Revoked) > 0 {
+			b.Fatalf("got %d records, %d revoked keys and %v; want none", len(got.Records), len(got.Revoked), err)
 		}
 	}
 }

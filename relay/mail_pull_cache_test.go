@@ -112,10 +112,19 @@ func (r *rig) changeAtRandom(random *rand.Rand, hosts []*wiretest.Host) string {
 	ctx, i := r.t.Context(), random.IntN(len(hosts))
 	h, from := hosts[i], hosts[random.IntN(len(hosts))]
 	r.Clock.Advance(time.Second)
-	switch random.IntN(14) {
+	switch random.IntN(16) {
 	case 0:
 		_, _ = r.Relay.RevokeHost(ctx, h.Pub(), operator)
 		return "a revocation"
+	case 14, 15:
+		revoked := slices.IndexFunc(hosts, func(h *wiretest.Host) bool {
+			return len(testkit.Must(r.Relay.LookUpPeers(ctx, []wire.PublicKey{h.Pub()}, nil)).Revoked) > 0
+		})
+		if revoked >= 0 && random.IntN(2) == 0 {
+			h = hosts[revoked]
+		}
+		_, _ = r.Relay.RevokeStolen(ctx, h.Pub(), operator)
+		return "a theft"
 	case 1, 2:
 		next := wiretest.NewHost(h.Name)
 		if _, err := r.rotate(h, next); err == nil {
@@ -160,12 +169,11 @@ func (r *rig) checkWatcher(when string, w *watcher, random *rand.Rand) {
 		return
 	}
 	lookup := testkit.Must(r.Relay.WatchPeers(t.Context(), w.caller, w.keys, w.former))
-	records, _, revoked, err := uncached.LookUpPeers(t.Context(), w.keys, w.former)
-	testkit.NoError(t, err)
-	result := fmt.Sprint(records, revoked)
-	testkit.Equal(t, when+": lookup", fmt.Sprint(lookup.Records, lookup.Revoked), result)
+	describe := func(l relay.PeerLookup) string { return fmt.Sprint(l.Records, l.Revoked, string(l.Stolen)) }
+	result := describe(testkit.Must(uncached.LookUpPeers(t.Context(), w.keys, w.former)))
+	testkit.Equal(t, when+": lookup", describe(lookup), result)
 	if w.lookup.PeersTag == got.PeersTag {
-		testkit.Equal(t, when+": lookup while its tag is unchanged", result, fmt.Sprint(w.lookup.Records, w.lookup.Revoked))
+		testkit.Equal(t, when+": lookup while its tag is unchanged", result, describe(w.lookup))
 	}
 	w.lookup = lookup
 }
@@ -174,7 +182,10 @@ func TestChangeOfAPeerEndsOnlyThePollsOfItsListers(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(r *rig, peer *wiretest.Host){
 		"revocation": func(r *rig, peer *wiretest.Host) { r.revoke(peer) },
-		"rotation":   func(r *rig, peer *wiretest.Host) { r.rotated(peer) },
+		"theft": func(r *rig, peer *wiretest.Host) {
+			testkit.Must(r.Relay.RevokeStolen(r.t.Context(), peer.Pub(), operator))
+		},
+		"rotation": func(r *rig, peer *wiretest.Host) { r.rotated(peer) },
 		"published rotation": func(r *rig, peer *wiretest.Host) {
 			testkit.Equal(r.t, "problem", r.forget(peer), "")
 			r.publishChain(peer, r.Enrol(peer.Name))

@@ -48,7 +48,7 @@ type InboxQuery struct {
 	All   bool   // include acked and withheld messages
 	Limit int
 
-	// Withheld selects only the open messages of removed hosts. Like All, it has no effect with Lease.
+	// Withheld selects only the open messages of removed and paused hosts. Like All, it has no effect with Lease.
 	Withheld bool
 
 	// Lease, if not zero, selects only open messages that no worker has, and leases them for this long.

@@ -68,6 +68,11 @@
 // both have the same one. changeGroups is the only place where a list changes the peers, or the
 // peers change a list. TestSimulationOfGroups checks both against random faults.
 //
+// # Stolen peers
+//
+// A relay's signed report of a theft pauses that host: see peers_pause.go. TestSimulationOfThefts
+// checks true reports, and TestSimulation false ones.
+//
 // # Key rotation
 //
 // keys.json holds the current keys, the former encryption keys and the signed

@@ -16,7 +16,7 @@ import (
 // maxLookUps limits the requests for one group of peers in one pass.
 const maxLookUps = 20
 
-// lookUpRotations asks the relay whether any peer has rotated its key or was revoked, if that is due
+// lookUpRotations asks the relay whether any peer has rotated its key, or was revoked or stolen, if that is due
 // or force is set. The relay is not trusted: rotatePeer verifies each record against the pinned key.
 func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 	schedule := &s.transport.peers
@@ -37,12 +37,13 @@ func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 	for page, tries := 0, 0; ; {
 		var keys, former []wire.PublicKey
 		err := s.db.Read(ctx, func(t *tx) (err error) {
-			keys, former, err = hostdb.LookupKeys(t, page, relayclient.MaxRotationKeys, maxFormer)
+			keys, former, err = hostdb.LookupKeys(t)
 			return err
 		})
 		if err != nil {
 			return err
 		}
+		keys, former = hostdb.PageOf(keys, page, relayclient.MaxRotationKeys), hostdb.PageOf(former, page, maxFormer)
 		if len(keys)+len(former) == 0 {
 			if tags = slices.Compact(tags); len(tags) == 1 {
 				watched.tag = tags[0]
@@ -67,6 +68,11 @@ func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 		tags = append(tags, got.PeersTag)
 		if len(got.Records) > 0 {
 			if _, err := applyAll(ctx, s.db, got.Records, s.transport.host.rotatePeer); err != nil {
+				return err
+			}
+		}
+		if got.Stolen != nil {
+			if err := s.pauseStolen(ctx, got.Stolen); err != nil {
 				return err
 			}
 		}

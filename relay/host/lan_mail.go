@@ -63,7 +63,7 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 	var p *hostdb.Peer
 	var messages []outboxRow
 	err = lt.db.Read(ctx, func(t *tx) (err error) {
-		if p, err = hostdb.FindPeer(t, hostID); err != nil || p == nil {
+		if p, err = hostdb.FindPeer(t, hostID); err != nil || p == nil || p.Paused {
 			return err
 		}
 		for _, r := range rows {

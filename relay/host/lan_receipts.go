@@ -59,7 +59,7 @@ func (lt *lanTransport) sendReceiptsTo(ctx context.Context, hostID string, due [
 		}
 		return hostdb.FindPeer(t, hostID)
 	})
-	if err != nil || p == nil || len(all) == 0 {
+	if err != nil || p == nil || p.Paused || len(all) == 0 {
 		return report, err
 	}
 	wires := make([][]byte, len(all))

@@ -39,7 +39,7 @@ type Mailbox struct {
 	Roles []string `json:"roles"`
 	Open  int64    `json:"open"` // messages that are neither acked nor withheld
 
-	Withheld int64 `json:"withheld,omitempty"` // messages from removed hosts that are not acked
+	Withheld int64 `json:"withheld,omitempty"` // messages from removed or paused hosts that are not acked
 }
 
 // AddMailbox creates a mailbox. If the mailbox exists and roles is not empty, it replaces
@@ -71,7 +71,7 @@ func (h *Host) Mailboxes(ctx context.Context) (boxes []Mailbox, err error) {
 
 // Inbox returns a page of a mailbox's messages in order of arrival, without bodies. The
 // page starts after the message whose ID is after, or at the beginning if after is empty.
-// Acked messages and those of removed hosts are included only if all is set. It returns
+// Acked messages and withheld ones are included only if all is set. It returns
 // ErrNoMessage if after is an unknown ID.
 func (h *Host) Inbox(ctx context.Context, mailbox, after string, all bool, limit int) (msgs []Message, err error) {
 	return h.listMail(ctx, mailbox, after, InboxQuery{All: all}.filter(), limit)

@@ -98,6 +98,10 @@ func (ps *pusher) sealControl(ctx context.Context, m *controlMail) (it outgoingI
 		m.setRelayError(hostdb.FaultTarget, "the host is no longer paired")
 		return it, nil
 	}
+	if kind := m.envelope.Meta.Control; it.peer.Paused && (kind == controlList || kind == controlReport) {
+		m.setRelayError(hostdb.FaultTarget, reasonPaused)
+		return it, nil
+	}
 	it.item = relayclient.Item{Kind: wire.KindEnvelope, ID: m.envelope.ID, Target: it.peer.Key}
 	if m.envelope.Meta.Control == controlProbe { // it has no content, so an expired key will do
 		it.item.Redeliver, it.peer.EncKey = true, cmp.Or(it.peer.EncKey, it.peer.AdKey)
@@ -147,6 +151,9 @@ func (h *Host) applyControl(t *tx, from *hostdb.Peer, kind string, body []byte) 
 }
 
 func (h *Host) receiveGroupMail(t *tx, from *hostdb.Peer, kind string, body []byte) error {
+	if from.Paused { // Resume asks for the lists again
+		return nil
+	}
 	var msg group.Message
 	if wire.Decode(body, &msg) != nil {
 		return hostdb.Audit(t, "group.list_refused", from.Name+": the message is malformed")

@@ -39,8 +39,9 @@ type Message struct {
 	Claims      int       `json:"claims,omitempty"`      // how often workers have taken it, until it is acked
 	Failures    int       `json:"failures,omitempty"`    // how often a worker has failed and postponed it, until it is acked
 
-	// SenderRemoved means that its host was removed while it was open, so it is withheld from workers.
+	// SenderRemoved means that its host was removed while it was open, or is paused, so it is withheld from workers.
 	SenderRemoved bool `json:"sender_removed,omitempty"`
+	SenderPaused  bool `json:"sender_paused,omitempty"` // [Host.Resume] would end that
 }
 
 // IsTask reports whether a worker replies to m. Replies and notices get no reply unless they ask for one,
@@ -156,7 +157,7 @@ func wireID(id string) string {
 // messageIn returns the fields of a Message that do not come from its envelope.
 func messageIn(t *tx, d hostdb.Delivery) (m Message, err error) {
 	m = Message{ID: d.Msg, Mailbox: d.Mailbox, StoredAt: d.StoredAt, State: d.State, Note: d.Note, Did: d.Did}
-	if m.SenderRemoved, err = hostdb.IsWithheld(t, d.Msg); err != nil {
+	if m.SenderRemoved, m.SenderPaused, err = hostdb.IsWithheld(t, d.Msg); err != nil {
 		return m, err
 	}
 	if d.State == StateAcked { // an older program does not delete the lease

@@ -167,6 +167,11 @@ func (h *Host) storeEnvelope(t *tx, e wire.Envelope, raw, body []byte, p *hostdb
 	if err := h.storeMessage(t, id, e, opened, p.HostID, boxes, overRelay); err != nil {
 		return "", err
 	}
+	if p.Paused {
+		if err := hostdb.WithholdArrival(t, id, p); err != nil {
+			return "", err
+		}
+	}
 	return resultAccepted, h.ackIfRepeated(t, id, e, p.HostID, boxes, overRelay)
 }
 

@@ -117,7 +117,7 @@ func (h *Host) loadProgress(t *tx, m *SentMessage) error {
 	m.Routes = make([]Route, len(routes))
 	for i, r := range routes {
 		m.Routes[i] = Route(r)
-		if r.State != "queued" || r.Error == "" {
+		if r.State != "queued" {
 			continue
 		}
 		if m.Routes[i].Error, err = explainQueued(t, m.Routes[i]); err != nil {
@@ -145,7 +145,12 @@ func explainQueued(t *tx, r Route) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if p.Revoked {
+	switch {
+	case p.Paused:
+		return reasonPaused, nil
+	case r.Error == "":
+		return "", nil
+	case p.Revoked:
 		return "the relay has revoked the host; " + r.Error, nil
 	}
 	pairings, err := hostdb.LoadPairings(t)

@@ -20,9 +20,14 @@ func (h *Host) withholdMail(t *tx, from hostdb.RemovedHost) (int64, error) {
 		return 0, err
 	}
 	count := display.Plural(n, "open message")
+	body := fmt.Sprintf("%s was removed, and this host has %s from it. %s", from.HostID, count, describeWithheld(mailboxes))
+	return n, h.storeAlert(t, "owner", "Withheld: "+count+" from the removed host "+from.HostID, body)
+}
+
+// describeWithheld returns the part of an alert that says how to review withheld mail.
+func describeWithheld(mailboxes []string) string {
 	var body strings.Builder
-	fmt.Fprintf(&body, "%s was removed, and this host has %s from it. Workers are no longer offered that mail,\n", from.HostID, count)
-	body.WriteString("but may have begun work on it. To list it, run:\n\n")
+	body.WriteString("Workers are no longer offered that mail,\nbut may have begun work on it. To list it, run:\n\n")
 	for _, box := range mailboxes[:min(len(mailboxes), maxNamedMailboxes)] {
 		fmt.Fprintf(&body, "  agentmbx inbox %s --withheld\n", box)
 	}
@@ -30,7 +35,7 @@ func (h *Host) withholdMail(t *tx, from hostdb.RemovedHost) (int64, error) {
 		body.WriteString("\nFor the other mailboxes, see agentmbx status.\n")
 	}
 	body.WriteString("\nRead a message with agentmbx read ID, and close it with agentmbx ack ID.\n")
-	return n, h.storeAlert(t, "owner", "Withheld: "+count+" from the removed host "+from.HostID, body.String())
+	return body.String()
 }
 
 // catchUpOnRemovals withholds the mail of hosts that an older version has removed. Call it before

@@ -26,6 +26,7 @@ type Peer struct {
 	EncKey      bool           `json:"enc_key"` // whether its encryption key is pinned
 	AdRefused   string         `json:"enc_ad_refused,omitempty"`
 	Revoked     bool           `json:"revoked,omitempty"` // a relay has reported its revocation; it is still paired
+	Paused      bool           `json:"paused,omitempty"`  // a relay has reported its theft; see [Host.Resume]
 	Pending     bool           `json:"pending,omitempty"` // this host has used its link, and it has not confirmed the pairing yet
 	EncAd       bool           `json:"enc_ad,omitempty"`  // the relay has supplied a valid encryption key for it, which is not pinned
 
@@ -99,7 +100,7 @@ func listPeers(t *tx) ([]Peer, error) {
 			Name: p.Name, Key: p.Key, Fingerprint: p.Key.Fingerprint(), Addr: p.Addr,
 			PairedAt: time.UnixMilli(p.PairedAt).UTC(), Reachable: !p.LANDown(), EncKey: !p.EncKey.IsZero(), AdRefused: p.AdRefused, Revoked: p.Revoked,
 			EncAd:   !p.AdKey.IsZero() && p.AdRefused == "",
-			Pending: pairings.IsPending(p),
+			Pending: pairings.IsPending(p), Paused: p.Paused,
 		}
 		out.IntroducedBy, out.Introducer = origin.Introducer, groups.JoinedVia(p.Name) != nil
 		_, out.Member = groups.Own.Named(p.HostID)
@@ -117,6 +118,11 @@ func (h *Host) pairedPeer(ctx context.Context, name string) (*hostdb.Peer, error
 		err = fmt.Errorf("%s: %w", name, ErrNoPeer)
 	}
 	return p, err
+}
+
+func describeRevoked(name string) string {
+	problem, fix := doctor.DescribeRevoked(name)
+	return problem + "; " + fix
 }
 
 // recordRevocation marks the peer that has or had key, and leaves the alert to reportRevocations.

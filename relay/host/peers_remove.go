@@ -184,6 +184,9 @@ func (h *Host) expelPeer(t *tx, p *hostdb.Peer, event string) (sent Abandoned, w
 
 // forgetPeer removes a peer at its own request. Its open mail stays available.
 func (h *Host) forgetPeer(t *tx, p *hostdb.Peer, event string) error {
+	if p.Paused {
+		return deferLeave(t, p, event)
+	}
 	return h.changeGroups(t, func(g *group.State) error {
 		origin, err := hostdb.OriginOf(t, p)
 		if err != nil {
@@ -257,6 +260,9 @@ func (h *Host) dropPeer(t *tx, p *hostdb.Peer, event string) (mail Abandoned, er
 	}
 	notAcked, err := countByMailbox(findNotAcked(t, p.HostID))
 	if err != nil {
+		return mail, err
+	}
+	if err := hostdb.RecordDeparture(t, p); err != nil {
 		return mail, err
 	}
 	err = hostdb.DeletePeer(t, p.HostID)

@@ -200,13 +200,13 @@ func (rt *relayTransport) selectItems(ctx context.Context, rows []outboxRow, rec
 	}
 	for i := range rows {
 		r := &rows[i]
-		if p := peers[r.hostID]; p != nil && !r.behind {
+		if p := peers[r.hostID]; p != nil && !p.Paused && !r.behind {
 			items = append(items, outgoingItem{attempt: &r.attempt, mail: r, peer: p})
 		}
 	}
 	for i := range receipts {
 		r := &receipts[i]
-		if p := peers[r.hostID]; p != nil {
+		if p := peers[r.hostID]; p != nil && !p.Paused {
 			id := fmt.Sprintf("receipt:%s:%s:%d", r.Msg, r.Recipient, r.Seq)
 			items = append(items, outgoingItem{attempt: &r.attempt, receipt: r, peer: p, hash: wire.HashHex(r.wire),
 				item: relayclient.Item{Kind: wire.KindReceipt, ID: id, Target: p.Key, Wire: r.wire}})

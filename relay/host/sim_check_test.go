@@ -27,6 +27,7 @@ type simMail struct {
 	forgotten      bool // the sender was restored from before it was sent
 	erased         bool // the receiver was restored from before it arrived
 	mayBeLate      bool // a restore may have lost it, or it was too large for the link
+	paused         bool // one of its hosts had paused the other before it was confirmed
 
 	discarded   bool  // by the relay's operator
 	receiptLost bool  // its receipt was discarded, or could not leave for 72 hours
@@ -46,7 +47,7 @@ func (m *simMail) String() string {
 func (s *sim) checkArrivals() {
 	for _, h := range s.hosts {
 		testkit.NoError(s.t, h.db.Read(s.t.Context(), func(t *tx) error {
-			return t.Each("SELECT msg, n, state FROM deliveries WHERE mailbox = 'reviewer' ORDER BY n", nil, func(scan func(...any) error) error {
+			return t.Each("SELECT msg, m.n, state FROM deliveries JOIN messages m ON id = msg WHERE mailbox = 'reviewer' ORDER BY m.n", nil, func(scan func(...any) error) error {
 				var id, state string
 				var n int64
 				err := scan(&id, &n, &state)
@@ -173,7 +174,7 @@ func (s *sim) mayFail(m *simMail, state string) bool {
 	age := s.clock.Now().Sub(m.at)
 	if age >= time.Duration(s.relay.Limits.RetentionDays)*simDay {
 		// A sleeping sender learns of an expiry when it wakes.
-		return m.discarded || m.receiptLost || s.steps <= max(faultEnds, m.from.asleep)+1 || m.senderRestored.Sub(m.at) > 13*simDay
+		return m.discarded || m.receiptLost || m.paused || s.steps <= max(faultEnds, m.from.asleep)+1 || m.senderRestored.Sub(m.at) > 13*simDay
 	}
 	key := m.from.Key()
 	if m.extensions == hostdb.MaxExtensions && queryValue[bool](m.to.testHost, "SELECT count(*) = 0 FROM peers WHERE key = ?", key[:]) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
@@ -24,8 +25,8 @@ import (
 )
 
 // TestSimulation runs a real relay and three real hosts through random weeks of
-// faults, then heals the network. Every message must have arrived exactly once,
-// in order, and be confirmed, apart from the exceptions in sim_check_test.go.
+// faults and false reports of thefts, then heals the network. Every message must have
+// arrived exactly once, in order, and be confirmed, apart from the exceptions in sim_check_test.go.
 //
 //test:slow gate
 func TestSimulation(t *testing.T) { forEachSeed(t, mailSimulation(t, simSteps)) }
@@ -33,10 +34,10 @@ func TestSimulation(t *testing.T) { forEachSeed(t, mailSimulation(t, simSteps)) 
 // mailSimulation returns the function that runs one seed. When t ends, it checks the seeds' totals.
 func mailSimulation(t *testing.T, steps int) func(*sim) {
 	var mu sync.Mutex
-	sent, replacements, ordered, outcomes := 0, 0, 0, map[string]int{}
+	sent, replacements, ordered, pauses, outcomes := 0, 0, 0, 0, map[string]int{}
 	t.Cleanup(func() {
-		t.Logf("%d messages, %d of them replacements, %d checked for their order: %v", sent, replacements, ordered, outcomes)
-		if tooFew := outcomes["confirmed"] < sent*2/3 || ordered < sent/2; sent > 500 && tooFew {
+		t.Logf("%d messages, %d of them replacements, %d checked for their order, %d checks of pauses: %v", sent, replacements, ordered, pauses, outcomes)
+		if tooFew := outcomes["confirmed"] < sent*2/3 || ordered < sent/2 || pauses == 0; sent > 500 && tooFew {
 			t.Error("too many messages fall under an exception for the simulation to show anything")
 		}
 	})
@@ -51,6 +52,7 @@ func mailSimulation(t *testing.T, steps int) func(*sim) {
 		mu.Lock()
 		defer mu.Unlock()
 		ordered += s.ordered
+		pauses += s.pauses
 		for _, m := range s.mail {
 			sent++
 			outcomes[s.outcome(m)]++
@@ -106,6 +108,10 @@ type sim struct {
 	events []string
 	steps  int
 
+	liar   *rand.Rand // decides on the relay's false reports of thefts
+	lies   []*simLie
+	pauses int // how often a check has found a peer paused
+
 	network *simNetwork // nil unless the hosts run daemons
 
 	streams       int // the streamed polls that have reached the relay
@@ -156,7 +162,7 @@ type simCopy struct {
 func newSim(t *testing.T, seed uint64) *sim { return newSimIn(newWorld(t), seed) }
 
 func newSimIn(w *world, seed uint64) *sim {
-	s := &sim{world: w, seed: seed, rand: rand.New(rand.NewPCG(seed, 0)), url: simURLs[0]}
+	s := &sim{world: w, seed: seed, rand: rand.New(rand.NewPCG(seed, 0)), liar: rand.New(rand.NewPCG(seed, 99)), url: simURLs[0]}
 	s.relay.Stop()
 	s.relay.Limits.RetentionDays = pick(s, int64(14), 60)
 	s.lanWeight = pick(s, 1, 8)
@@ -231,6 +237,7 @@ func (h *simHost) callRelay(in *http.Request, travel func()) (*http.Response, er
 	default:
 		s.relay.handler.ServeHTTP(out, s.proxyRequest(in.URL.Host, asServed(in)))
 		travel()
+		h.addLies(in, out)
 		responseLost := isCut() || lost() || over(out.Body.Len())
 		s.recordResults(pushed, out, responseLost)
 		h.checkRotation(in, out, responseLost)
@@ -252,6 +259,7 @@ func asServed(in *http.Request) *http.Request {
 func (s *sim) step() {
 	s.steps++
 	s.raiseQuota()
+	s.lieAboutThefts()
 	for range 4 {
 		s.event(pick(s, s.hosts...))
 		s.tick(pick(s, s.hosts...))
@@ -328,6 +336,7 @@ func (s *sim) checkAfterWork(h *simHost) {
 	s.checkNotHeldUp(h)
 	s.checkNoClone(h)
 	s.checkNoLongPause(h)
+	s.checkPauses(h)
 }
 
 func (s *sim) event(h *simHost) {
@@ -480,6 +489,7 @@ func (s *sim) heal() {
 	for _, d := range []time.Duration{0, time.Minute, time.Hour, simDay, simDay, simDay, time.Hour} {
 		s.skip(d)
 		s.round()
+		s.resumeFalselyPaused(math.MaxInt)
 		s.round()
 		s.steps++
 	}

@@ -90,7 +90,9 @@ func (d *simDaemon) checkOneJobPerRow(in *http.Request) (requestEnded func()) {
 
 // checkLANRequest fails if mail that the relay accepted is sent over the LAN.
 func (s *sim) checkLANRequest(in *http.Request) {
-	for _, m := range s.mailIn(in, "/v2/envelopes") {
+	mail := s.mailIn(in, "/v2/envelopes")
+	s.checkNotToPaused(mail)
+	for _, m := range mail {
 		if m.relayed {
 			s.t.Errorf("step %d: %s was sent over the LAN after the relay accepted it", s.steps, m)
 		}
@@ -101,6 +103,7 @@ func (s *sim) checkLANRequest(in *http.Request) {
 // checkPush returns the messages in a push, and fails if the backoff of one has not ended.
 func (s *sim) checkPush(in *http.Request) []*simMail {
 	pushed := s.mailIn(in, itemsPath)
+	s.checkNotToPaused(pushed)
 	for _, m := range pushed {
 		if left := queryValue[int64](m.from.testHost, "SELECT next_at - ? FROM outbox WHERE msg = ?", s.clock.Now().UnixMilli(), m.id); left > 0 {
 			s.t.Errorf("step %d: %s was pushed %d ms before the end of its backoff", s.steps, m, left)

@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -51,12 +52,11 @@ func (v View) Status(ctx context.Context) (Status, error) {
 	if s.Peers, err = h.Peers(ctx); err != nil {
 		return Status{}, err
 	}
-	for _, p := range s.Peers {
-		if p.Revoked {
-			problem, fix := doctor.DescribeRevoked(p.Name)
-			s.Warnings = append(s.Warnings, problem+"; "+fix)
-		}
+	distrusted, err := hostdb.ReadValue(ctx, h.db, listDistrusted)
+	if err != nil {
+		return Status{}, err
 	}
+	s.Warnings = append(s.Warnings, distrusted...)
 	if s.Mailboxes, err = h.Mailboxes(ctx); err != nil {
 		return Status{}, err
 	}
@@ -81,6 +81,21 @@ func (v View) Status(ctx context.Context) (Status, error) {
 		return err
 	})
 	return s, err
+}
+
+// listDistrusted returns a warning for each host that is paused, and for each other peer that the relay has revoked.
+func listDistrusted(t *tx) (warnings []string, err error) {
+	paused, errPaused := hostdb.PausedHosts(t)
+	peers, errPeers := hostdb.AllPeers(t)
+	for _, k := range paused {
+		warnings = append(warnings, describePaused(k.Name))
+	}
+	for _, p := range peers {
+		if p.Revoked && !p.Paused {
+			warnings = append(warnings, describeRevoked(p.Name))
+		}
+	}
+	return warnings, errors.Join(errPaused, errPeers)
 }
 
 func listRetries(t *tx, boxes []Mailbox) (list []RetryStatus, err error) {

@@ -32,7 +32,7 @@ func (c *call) handleLookUpRotations() error {
 	if string(q.Watch) == "true" {
 		l, err = c.relay.WatchPeers(c.ctx, c.caller, keys, former)
 	} else {
-		l.Records, l.More, l.Revoked, err = c.relay.LookUpPeers(c.ctx, keys, former)
+		l, err = c.relay.LookUpPeers(c.ctx, keys, former)
 	}
 	if err != nil {
 		return err
@@ -45,6 +45,9 @@ func (c *call) handleLookUpRotations() error {
 			return err
 		}
 		b = append(append(b, `,"revoked":`...), list...)
+	}
+	if l.Stolen != nil {
+		b = append(append(b, `,"stolen":`...), l.Stolen...)
 	}
 	if l.PeersTag != "" {
 		b = wire.AppendString(append(b, `,"peers_tag":`...), l.PeersTag)

@@ -37,10 +37,6 @@ func (m Move) Sign(relay PrivateKey) []byte {
 // proof must have, or "" for an announcement. It does not validate the URL. An error matches
 // ErrMalformed or ErrBadSignature.
 func ParseMove(raw []byte, relay PublicKey, nonce string) (Move, error) {
-	var doc struct {
-		Record jsontext.Value `json:"record"`
-		Sig    string         `json:"sig"`
-	}
 	var r struct {
 		V     int    `json:"v"`
 		Type  string `json:"type"`
@@ -48,10 +44,7 @@ func ParseMove(raw []byte, relay PublicKey, nonce string) (Move, error) {
 		At    string `json:"at"`
 		Nonce string `json:"nonce"`
 	}
-	if _, err := readRecord(raw, &doc); err != nil {
-		return Move{}, err
-	}
-	canonical, err := readRecord(doc.Record, &r)
+	canonical, sig, err := readSigned(raw, &r)
 	if err != nil {
 		return Move{}, err
 	}
@@ -59,8 +52,21 @@ func ParseMove(raw []byte, relay PublicKey, nonce string) (Move, error) {
 	switch {
 	case err != nil || r.V != 1 || r.Type != moveType(nonce) || r.Nonce != nonce:
 		return Move{}, malformed("wrong type, time or nonce")
-	case !relay.Verify(canonical, doc.Sig):
+	case !relay.Verify(canonical, sig):
 		return Move{}, ErrBadSignature
 	}
 	return Move{r.URL, at, nonce}, nil
+}
+
+// readSigned decodes the record of a {record, sig} object. It returns the bytes that are signed, and the signature.
+func readSigned[R any](raw []byte, record *R) (canonical []byte, sig string, err error) {
+	var doc struct {
+		Record jsontext.Value `json:"record"`
+		Sig    string         `json:"sig"`
+	}
+	if _, err := readRecord(raw, &doc); err != nil {
+		return nil, "", err
+	}
+	canonical, err = readRecord(doc.Record, record)
+	return canonical, doc.Sig, err
 }

@@ -34,6 +34,7 @@ type PeerLookup struct {
 	Records [][]byte
 	More    bool
 	Revoked []wire.PublicKey // keys of revoked hosts, on the relay's word alone
+	Stolen  []byte           // if not nil, the unverified report of thefts: see wire.ParseThefts
 
 	// PeersTag, if not "", promises that the result stays the same for as long as Page.PeersTag
 	// has this value. Only [Client.WatchPeers] asks for it.
@@ -75,6 +76,7 @@ func parseLookup(body []byte) (l PeerLookup, err error) {
 		Rotations *recordList      `json:"rotations"`
 		More      *bool            `json:"more"`
 		Revoked   []wire.PublicKey `json:"revoked"`
+		Stolen    jsontext.Value   `json:"stolen"`
 		PeersTag  jsontext.Value   `json:"peers_tag"`
 	}
 	if err := decode(body, &a); err != nil {
@@ -86,7 +88,7 @@ func parseLookup(body []byte) (l PeerLookup, err error) {
 	if *a.More && len(*a.Rotations) == 0 {
 		return l, badResponse("more is set on an empty page")
 	}
-	return PeerLookup{*a.Rotations, *a.More, a.Revoked, jsonTag(a.PeersTag)}, nil
+	return PeerLookup{*a.Rotations, *a.More, a.Revoked, a.Stolen, jsonTag(a.PeersTag)}, nil
 }
 
 // recordList is an array of at most maxChain unverified records.

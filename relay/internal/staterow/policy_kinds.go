@@ -48,8 +48,8 @@ const (
 	PolicyDisplaced = "displaced"
 	// PolicyWithheldSender is true. A merge sets it if the store has lost a withheld item of the host.
 	PolicyWithheldSender = "withheld-sender"
-	// PolicyStolen is true. It marks a host that was revoked as stolen, so that its mail is also held if
-	// the store lacked it then, and merges it from the bucket later.
+	// PolicyStolen is true. It marks a host that was revoked as stolen, so that its peers pause it.
+	// Its mail is also held if the store lacked it then, and merges it from the bucket later.
 	PolicyStolen = "stolen"
 	// PolicyLeft is a relay.departedHost. Its key also has a PolicyForgotten.
 	PolicyLeft = "left"

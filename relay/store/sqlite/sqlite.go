@@ -444,7 +444,7 @@ func (s *Store) VersionOfQueue(key wire.PublicKey) (version uint64, stable bool)
 	return version, stable && !s.closed.Load()
 }
 
-// PeersDigest returns a value that changes when a key in a host's sender list is rotated or revoked.
+// PeersDigest returns a value that changes when a key in a host's sender list is rotated, revoked or marked as stolen.
 func (s *Store) PeersDigest(ctx context.Context, host wire.PublicKey) (digest string, err error) {
 	err = s.View(ctx, func(r store.Reader) (err error) {
 		digest, err = r.(reader).PeersDigest(host)

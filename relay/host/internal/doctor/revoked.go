@@ -20,8 +20,22 @@ func DescribeRevoked(name string) (problem, fix string) {
 		"to stop trusting it, run: agentmbx peers remove " + name
 }
 
-// checkRevoked fails for each peer that the relay has revoked.
+// DescribePaused is DescribeRevoked for a host that is paused.
+func DescribePaused(name string) (problem, fix string) {
+	return "the relay reports that " + name + " was stolen, so it is paused: its mail is withheld from workers, and mail for it stays queued",
+		"to stop trusting it, run agentmbx peers remove " + name + "; only if you know that it was not stolen, run agentmbx peers resume " + name
+}
+
+// checkRevoked fails for each host that is paused, and for each other peer that the relay has revoked.
 func (c *checker) checkRevoked(ctx context.Context, t *hostdb.Tx) error {
+	paused, err := hostdb.PausedHosts(t)
+	if err != nil {
+		return err
+	}
+	for _, k := range paused {
+		problem, fix := DescribePaused(k.Name)
+		c.fail("revoked", problem, fix)
+	}
 	peers, err := hostdb.AllPeers(t)
 	if err != nil || len(peers) == 0 {
 		return err
@@ -38,7 +52,9 @@ func (c *checker) checkRevoked(ctx context.Context, t *hostdb.Tx) error {
 	}
 	c.revoked = nil
 	for _, p := range peers {
-		if p.Revoked || reported[p.HostID] {
+		if p.Paused {
+			c.revoked = append(c.revoked, p.HostID)
+		} else if p.Revoked || reported[p.HostID] {
 			c.revoked = append(c.revoked, p.HostID)
 			problem, fix := DescribeRevoked(p.Name)
 			c.fail("revoked", problem, fix)
@@ -74,10 +90,14 @@ func (c *checker) withRelay(ctx context.Context, r *hostdb.Relay, fn func(contex
 }
 
 func (c *checker) lookUpRevoked(ctx context.Context, t *hostdb.Tx, client *relayclient.Client, reported map[string]bool) error {
+	allKeys, allFormer, err := hostdb.LookupKeys(t)
+	if err != nil {
+		return err
+	}
 	for page := 0; ; page++ {
-		keys, former, err := hostdb.LookupKeys(t, page, relayclient.MaxRotationKeys, relayclient.MaxRotationKeys)
-		if err != nil || len(keys)+len(former) == 0 {
-			return err
+		keys, former := hostdb.PageOf(allKeys, page, relayclient.MaxRotationKeys), hostdb.PageOf(allFormer, page, relayclient.MaxRotationKeys)
+		if len(keys)+len(former) == 0 {
+			return nil
 		}
 		got, err := client.LookUpPeers(ctx, relayclient.Caller{Host: c.config.Host, Key: c.keys.Key}, keys, former)
 		if err != nil {

@@ -19,14 +19,14 @@ const (
 // occasionally still gives up eventually.
 const MaxExtensions = 5
 
-// SQL conditions on a queued row. ?1 is the current time.
+// SQL conditions on a queued row. ?1 is the current time. No deadline applies while its host is paused.
 var (
 	// overdue matches rows near or past expiry that fell due while the host was not running.
-	overdue = fmt.Sprintf("queued_at < ?1 - %d AND next_at < ?1 - %d AND extensions < %d",
-		LastHourAge.Milliseconds(), MaxBackoff.Milliseconds(), MaxExtensions)
+	overdue = fmt.Sprintf("queued_at < ?1 - %d AND next_at < ?1 - %d AND extensions < %d AND %s",
+		LastHourAge.Milliseconds(), MaxBackoff.Milliseconds(), MaxExtensions, notPaused)
 
 	// exhausted matches rows older than OutboxLife that have no attempt due.
-	exhausted = fmt.Sprintf("queued_at < ?1 - %d AND next_at > ?1", OutboxLife.Milliseconds())
+	exhausted = fmt.Sprintf("queued_at < ?1 - %d AND next_at > ?1 AND %s", OutboxLife.Milliseconds(), notPaused)
 )
 
 // ExtendOverdue gives another hour of quick retries to rows that aged while the host was
@@ -80,7 +80,7 @@ func AnyDeadlinePassed(t *Tx, fetchedUntil int64) (bool, error) {
 		from string
 		at   int64
 	}{
-		{"relay_sent WHERE state IN ('relay-accepted', 'repush') AND deadline < ?", fetchedUntil},
+		{"relay_sent WHERE state IN ('relay-accepted', 'repush') AND deadline < ? AND " + notPaused, fetchedUntil},
 		{"relay_sent WHERE state = 'relay-accepted' AND state_at + resend_after <= ?", fetchedUntil},
 		{"routes WHERE " + handoverDue + "?", fetchedUntil},
 		{"name_checks WHERE next_at <= ?", fetchedUntil},

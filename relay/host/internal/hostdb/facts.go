@@ -16,6 +16,9 @@ var factKinds = []factKind{
 	{excludedFact + "*", "0.9.0", notPurged, restricts},
 	{formerPeerFact + "*", "0.9.0", notPurged, restricts},
 	{revokedFact + "*", "0.8.0", withPeer, restricts},
+	{pausedFact + "*", "0.13.0", notPurged, restricts},
+	{resumedFact + "*", "0.13.0", notPurged, unchecked},
+	{departedFact + "*", "0.13.0", notPurged, unchecked},
 	{appliedRemovalsFact, "0.10.0", notPurged, restricts},
 	{usedLinkFact + "*", "0.9.0", notPurged, restricts},
 	{pairingsFact, "0.8.0", notPurged, isDamage},
@@ -73,6 +76,15 @@ const (
 	// revokedFact is followed by a host ID, and is the time of the pairing that a relay has revoked. A
 	// malformed one applies to any pairing. After a restore, the next lookup sets it again.
 	revokedFact = "revoked "
+	// pausedFact is followed by a host ID and the time of its pairing, and is a Pause. With any value, the
+	// host is paused. After a restore, the next lookup sets it again. RecordDeparture deletes it.
+	pausedFact = "paused "
+	// resumedFact is followed by a host ID and the revocation time in a report of its theft, and is empty.
+	// After a restore, the owner must resume the host again.
+	resumedFact = "resumed "
+	// departedFact is followed by a host ID and the time of its former pairing, and is a KnownHost.
+	// RecordDeparture deletes it once the host has no open mail. A malformed one is ignored.
+	departedFact = "departed "
 	// appliedRemovalsFact is the ID of the last audit entry whose removal needs no more work. If it is
 	// malformed, all removals are applied again.
 	appliedRemovalsFact = "removals applied"
@@ -89,7 +101,8 @@ const (
 // Facts about a message. Their names are mailPrefix, the message's ID and one of the other constants.
 const (
 	mailPrefix = "mail "
-	// withheldFact is empty. With any value, workers are not offered the message.
+	// withheldFact is empty after a removal. Since 0.13.0, a pause sets it to the suffix of its pausedFact.
+	// With any value, workers are not offered the message.
 	withheldFact = " withheld"
 	// leaseFact is followed by a mailbox, and is its Lease on the message. 0.11.0 added "failures" and "is_delay".
 	leaseFact = " lease "

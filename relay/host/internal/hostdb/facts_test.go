@@ -81,7 +81,13 @@ func TestMalformedFactsAreReadAsDeclared(t *testing.T) {
 				"listing off":       func() bool { return testkit.Must(IsListingOff(tx)) },
 				"query x request x": func() bool { return testkit.Must(Query{ID: "x", HostID: "x"}.Reload(tx)) == nil },
 				"used link x":       func() bool { return testkit.Must(WasLinkUsed(tx, "x")) },
-				"mail x withheld":   func() bool { return testkit.Must(IsWithheld(tx, "x")) },
+				"mail x withheld": func() bool {
+					withheld, _, err := IsWithheld(tx, "x")
+					return withheld && err == nil
+				},
+				fmt.Sprint("paused x ", tx.Now): func() bool {
+					return peer().Paused && len(testkit.Must(PausedHosts(tx))) == 1
+				},
 			},
 		}
 		for _, k := range factKinds {

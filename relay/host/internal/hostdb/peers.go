@@ -23,6 +23,7 @@ type Peer struct {
 	AdRefused    string
 	Confirms     bool
 	Revoked      bool // a relay has reported its revocation
+	Paused       bool // a relay has reported its theft; see Pause
 }
 
 // LANDown reports whether the peer has no LAN address, or was unreachable at it.
@@ -43,11 +44,11 @@ func MarkSeen(t *Tx, p *Peer, signed time.Time) error {
 	return t.Exec("UPDATE peers SET seen_at = ? WHERE fold = ?", at, p.HostID)
 }
 
-const peerColumns = "fold, name, key, addr, paired_at, seen_at, lan_failures, lan_bad, seen_addr, enc_key, ad_key, ad_iat, ad_refused, confirms, " + isRevoked
+const peerColumns = "fold, name, key, addr, paired_at, seen_at, lan_failures, lan_bad, seen_addr, enc_key, ad_key, ad_iat, ad_refused, confirms, " + isRevoked + ", " + isPaused
 
 func (p *Peer) columns() []any {
 	return []any{&p.HostID, &p.Name, KeyColumn(p.Key[:]), &p.Addr, &p.PairedAt, &p.SeenAt, &p.LANFailures, &p.LANFailed, &p.SeenAddr,
-		KeyColumn(p.EncKey[:]), KeyColumn(p.AdKey[:]), &p.AdIAT, &p.AdRefused, &p.Confirms, &p.Revoked}
+		KeyColumn(p.EncKey[:]), KeyColumn(p.AdKey[:]), &p.AdIAT, &p.AdRefused, &p.Confirms, &p.Revoked, &p.Paused}
 }
 
 // FindPeer returns the peer with this ID, or nil if it is not paired.

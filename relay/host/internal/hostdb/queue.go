@@ -54,7 +54,11 @@ func newQueue(table, columns, expiring string) Queue {
 var errEnough = errors.New("no more rows are needed")
 
 // EachDueFor calls take for a host's first MaxDue due rows, for as long as more returns true.
+// A paused host has none.
 func (q Queue) EachDueFor(t *Tx, hostID string, more func() bool, take func(scan func(...any) error) error) error {
+	if paused, err := IsPaused(t, hostID); err != nil || paused {
+		return err
+	}
 	for _, rows := range q.rows {
 		if err := eachWhile(t, rows, []any{hostID, t.Now, MaxDue}, more, take); err != nil {
 			return err
@@ -76,8 +80,8 @@ func eachWhile(t *Tx, query string, args []any, more func() bool, take func(scan
 	return err
 }
 
-// DueHosts returns the IDs of the hosts that have due rows. It skips from host to host in
-// the index, so its cost depends on the number of hosts and not of rows.
+// DueHosts returns the IDs of the hosts that have due rows and are not paused. It skips from host
+// to host in the index, so its cost depends on the number of hosts and not of rows.
 func (q Queue) DueHosts(t *Tx) (hostIDs []string, err error) {
 	for last := ""; ; {
 		var next *string
@@ -89,13 +93,18 @@ func (q Queue) DueHosts(t *Tx) (hostIDs []string, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if found {
+		if !found {
+			continue
+		}
+		if paused, err := IsPaused(t, last); err != nil {
+			return nil, err
+		} else if !paused {
 			hostIDs = append(hostIDs, last)
 		}
 	}
 }
 
-// AnyQueued reports whether either queue has a row, due or not.
+// AnyQueued reports whether either queue has a row for a host that is not paused, due or not.
 func AnyQueued(t *Tx) (bool, error) {
-	return t.Exists("SELECT 1 FROM outbox UNION ALL SELECT 1 FROM receipts_out")
+	return t.Exists("SELECT 1 FROM outbox WHERE " + notPaused + " UNION ALL SELECT 1 FROM receipts_out WHERE " + notPaused)
 }

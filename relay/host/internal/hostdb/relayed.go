@@ -14,11 +14,11 @@ type LateMail struct {
 }
 
 // PastDeadline returns up to MaxDue messages whose deadline is before fetchedUntil. It leaves out
-// those that were just requeued, unless they were sealed more than maxWireLife ago.
+// those that were just requeued, unless they were sealed more than maxWireLife ago, and those for paused hosts.
 func PastDeadline(t *Tx, fetchedUntil int64, maxWireLife time.Duration) ([]LateMail, error) {
 	return Collect(t, func(l *LateMail) []any { return []any{&l.Msg, &l.HostID, &l.Recipients} },
 		`SELECT s.msg, s.fold, r.recipients FROM relay_sent s JOIN routes r ON r.msg = s.msg AND r.fold = s.fold
-		WHERE s.state IN ('relay-accepted', 'repush') AND s.deadline < ? AND NOT EXISTS (
+		WHERE s.state IN ('relay-accepted', 'repush') AND s.deadline < ? AND s.`+notPaused+` AND NOT EXISTS (
 			SELECT 1 FROM outbox o JOIN wires w USING (msg, fold) WHERE o.msg = s.msg AND o.fold = s.fold AND o.attempts = 0 AND w.sealed_at > ?)
 		ORDER BY s.deadline LIMIT ?`, fetchedUntil, t.Now-maxWireLife.Milliseconds(), MaxDue)
 }

@@ -21,9 +21,9 @@ const fromNewlyRevoked = " FROM facts WHERE name GLOB '" + newlyRevokedFact + "*
 // AnyNewlyRevoked reports whether MarkRevoked was called since TakeNewlyRevoked.
 func AnyNewlyRevoked(t *Tx) (bool, error) { return t.Exists("SELECT 1" + fromNewlyRevoked) }
 
-// TakeNewlyRevoked returns the peers that were marked since its last call, and are still paired.
+// TakeNewlyRevoked returns the peers that were marked since its last call, are still paired, and are not paused.
 func TakeNewlyRevoked(t *Tx) ([]Peer, error) {
-	peers, err := Collect(t, (*Peer).columns, "SELECT "+peerColumns+" FROM peers WHERE "+isRevoked+" AND fold IN (SELECT value"+fromNewlyRevoked+")")
+	peers, err := Collect(t, (*Peer).columns, "SELECT "+peerColumns+" FROM peers WHERE "+isRevoked+" AND NOT "+isPaused+" AND fold IN (SELECT value"+fromNewlyRevoked+")")
 	if err != nil {
 		return nil, err
 	}
@@ -33,16 +33,23 @@ func TakeNewlyRevoked(t *Tx) ([]Peer, error) {
 // maxFormerKeys limits the retired keys of one peer that a host asks a relay about.
 const maxFormerKeys = 16
 
-// LookupKeys returns a page of the peers' current keys, and one of their retired keys. A
-// thief who rotates only over the LAN leaves the revoked key among the retired ones. A peer's
-// oldest are returned, because further rotations cannot displace those.
-func LookupKeys(t *Tx, page, maxKeys, maxFormer int) (keys, former []wire.PublicKey, err error) {
-	if keys, err = keyList(t, "SELECT key FROM peers ORDER BY fold LIMIT ? OFFSET ?", maxKeys, page*maxKeys); err != nil {
-		return nil, nil, err
+// LookupKeys returns the peers' current keys, and the former keys to ask a relay about: those of
+// DepartedHosts, and the peers' retired ones. A thief who rotates only over the LAN leaves the revoked
+// key among the retired ones. A peer's oldest are returned, because further rotations cannot displace those.
+func LookupKeys(t *Tx) (keys, former []wire.PublicKey, err error) {
+	keys, errKeys := keyList(t, "SELECT key FROM peers ORDER BY fold")
+	former, errFormer := keyList(t, `SELECT key FROM (SELECT key, fold, row_number() OVER (PARTITION BY fold ORDER BY retired_at, key) n FROM retired_keys)
+		WHERE n <= ? ORDER BY fold, n`, maxFormerKeys)
+	departed, errDeparted := DepartedHosts(t)
+	for _, k := range departed {
+		former = append(former, k.Keys...)
 	}
-	former, err = keyList(t, `SELECT key FROM (SELECT key, fold, row_number() OVER (PARTITION BY fold ORDER BY retired_at, key) n FROM retired_keys)
-		WHERE n <= ? ORDER BY fold, n LIMIT ? OFFSET ?`, maxFormerKeys, maxFormer, page*maxFormer)
-	return keys, former, err
+	return keys, former, errors.Join(errKeys, errFormer, errDeparted)
+}
+
+// PageOf returns the keys on one page of a lookup.
+func PageOf(keys []wire.PublicKey, page, size int) []wire.PublicKey {
+	return keys[min(page*size, len(keys)):min((page+1)*size, len(keys))]
 }
 
 // PeerWithKey returns the peer that has or had key, or nil. See also AddFormerKeys.

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// A message is withheld from workers if it was open when its host was removed. The mark is on the
-// message, so it does not depend on who has the host's name or keys later.
+// A message is withheld from workers if it was open when its host was removed, or while its host is
+// paused. The mark is on the message, so it does not depend on who has the host's name or keys later.
 
 // withheldName is the name of the mark for a row of deliveries d.
 const withheldName = "'" + mailPrefix + "' || d.msg || '" + withheldFact + "'"
@@ -20,9 +20,10 @@ const (
 	openButWithheld = "d.state <> 'acked' AND " + isWithheld
 )
 
-// IsWithheld reports whether a message has the mark.
-func IsWithheld(t *Tx, msg string) (bool, error) {
-	return hasFact(t, mailPrefix+msg+withheldFact)
+// IsWithheld reports whether a message has the mark, and whether that ends with a pause.
+func IsWithheld(t *Tx, msg string) (withheld, forPause bool, err error) {
+	mark, withheld, err := findFact(t, mailPrefix+msg+withheldFact)
+	return withheld, mark != "", err
 }
 
 // RemovedHost selects the mail that was stored from a host up to a time.
@@ -34,17 +35,53 @@ type RemovedHost struct {
 // AnyTime is the Until of a host whose name has not been paired again.
 const AnyTime int64 = math.MaxInt64
 
-const fromOpenMail = " FROM deliveries d INDEXED BY deliveries_open CROSS JOIN messages m ON m.id = d.msg WHERE " + openForWorkers
+const (
+	fromDeliveries = " FROM deliveries d INDEXED BY deliveries_open CROSS JOIN messages m ON m.id = d.msg WHERE "
+	fromOpenMail   = fromDeliveries + openForWorkers
+)
 
-// Withhold marks a host's open messages. It returns how many were not marked yet, and their mailboxes.
+// Withhold marks a host's open messages for good. It returns how many were not so marked yet, and their mailboxes.
 func Withhold(t *Tx, r RemovedHost) (messages int64, mailboxes []string, err error) {
-	const from = fromOpenMail + " AND m.origin = ? AND m.at <= ?"
+	const from = fromDeliveries + "d.state <> 'acked' AND NOT EXISTS (SELECT 1 FROM facts WHERE name = " + withheldName + " AND value = '')"
+	return markWithheld(t, from, r, "")
+}
+
+// WithholdForPause is like Withhold, but lasts only until the host's pause ends.
+func WithholdForPause(t *Tx, k KnownHost) (messages int64, mailboxes []string, err error) {
+	return markWithheld(t, fromOpenMail, RemovedHost{k.HostID(), k.Until}, k.pairingID())
+}
+
+func markWithheld(t *Tx, from string, r RemovedHost, mark string) (messages int64, mailboxes []string, err error) {
+	from += " AND m.origin = ? AND m.at <= ?"
 	mailboxes, err = Column[string](t, "SELECT DISTINCT d.mailbox"+from+" ORDER BY d.mailbox", r.HostID, r.Until)
 	if err != nil {
 		return 0, nil, err
 	}
-	messages, err = t.ExecCount("INSERT INTO facts (name, value) SELECT DISTINCT "+withheldName+", ''"+from, r.HostID, r.Until)
+	messages, err = t.ExecCount("INSERT OR REPLACE INTO facts (name, value) SELECT DISTINCT "+withheldName+", ?"+from, mark, r.HostID, r.Until)
 	return messages, mailboxes, err
+}
+
+// WithholdArrival marks a message that has just arrived from a paused peer.
+func WithholdArrival(t *Tx, msg string, from *Peer) error {
+	return SetFact(t, mailPrefix+msg+withheldFact, from.Known().pairingID())
+}
+
+// releasePaused removes the marks of a host's pause, and returns the number of open messages that had one.
+// These move to the ends of their mailboxes, because the readers' cursors have passed over them.
+func releasePaused(t *Tx, k KnownHost) (messages int64, err error) {
+	const marked = fromDeliveries + "d.state <> 'acked' AND (SELECT value FROM facts WHERE name = " + withheldName + ") = ?1"
+	if messages, err = Value[int64](t, "SELECT count(DISTINCT d.msg)"+marked, k.pairingID()); err != nil {
+		return 0, err
+	}
+	t.Delivered = true
+	err = t.ExecAll([]string{
+		`UPDATE deliveries SET n = moved.position + (SELECT seq FROM sqlite_sequence WHERE name = 'messages')
+			FROM (SELECT d.msg, d.mailbox, dense_rank() OVER (ORDER BY m.n) AS position` + marked + `) AS moved
+			WHERE deliveries.msg = moved.msg AND deliveries.mailbox = moved.mailbox`,
+		"UPDATE sqlite_sequence SET seq = seq + ?2 WHERE name = 'messages'",
+		"DELETE FROM facts WHERE name GLOB '" + mailPrefix + "*" + withheldFact + "' AND value = ?1",
+	}, k.pairingID(), messages)
+	return messages, err
 }
 
 // Versions before 0.10.0 mark nothing, and one may still be running as the daemon. Their removals

@@ -2,9 +2,12 @@ package tables
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"strings"
 
+	"github.com/agentmbx/agentmbx/relay/internal/staterow"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -58,8 +61,8 @@ func (r Reader) MaybeRevoked(keys []wire.PublicKey) (revoked []wire.PublicKey, e
 	return revoked, err
 }
 
-// PeersDigest returns a digest of a host's sender list, and of the revocations and published rotations
-// of the keys in it. A recorded rotation changes the list, and revokes the old key.
+// PeersDigest returns a digest of a host's sender list, and of the revocations, thefts and published
+// rotations of the keys in it. A recorded rotation changes the list, and revokes the old key.
 func (r Reader) PeersDigest(host wire.PublicKey) (string, error) {
 	packed, err := r.listedSenders(host)
 	if err != nil {
@@ -67,10 +70,24 @@ func (r Reader) PeersDigest(host wire.PublicKey) (string, error) {
 	}
 	sum := sha256.New()
 	sum.Write(packed)
+	var revoked []wire.PublicKey
 	err = r.Conn.queryKeySet(func(row Row) error {
+		if row.Int(1) != 0 {
+			revoked = append(revoked, row.Key(0))
+		}
 		_, err := fmt.Fprintln(sum, row.Int(1), row.Bytes(2))
 		return err
 	}, `SELECT k, (SELECT revoked_at FROM enrolments WHERE host_pubkey = k),
 		(SELECT new_pubkey FROM published_rotations WHERE old_pubkey = k) FROM asked ORDER BY k`, UnpackKeys(packed))
-	return fmt.Sprintf("%.8x", sum.Sum(nil)), err
+	if err != nil {
+		return "", err
+	}
+	for _, key := range revoked {
+		if _, err := r.Policy(staterow.PolicyStolen, key.String()); err == nil {
+			sum.Write(key[:])
+		} else if !errors.Is(err, store.ErrNotFound) {
+			return "", err
+		}
+	}
+	return fmt.Sprintf("%.8x", sum.Sum(nil)), nil
 }

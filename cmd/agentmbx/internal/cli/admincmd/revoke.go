@@ -30,7 +30,7 @@ To confirm, type the host's name or pass --yes.` + bulkHostsHelp,
 		Args: hostsArg,
 	}
 	r := revocation{e: e, flags: cmdutil.BindAction(cmd, true)}
-	cmd.Flags().BoolVar(&r.stolen, "stolen", false, "also hold the mail that the host has sent, revoke the open invites that it used and list its peers, even if it is already revoked")
+	cmd.Flags().BoolVar(&r.stolen, "stolen", false, "also make its peers pause it, hold the mail that it has sent, revoke the open invites that it used and list its peers, even if it is already revoked")
 	piped := bindPipedHosts(e, cmd)
 	return onRelay(e, cmd).Action(r.flags, awaitingBucket(e, r.flags, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		if piped.hosts != nil {

@@ -26,8 +26,8 @@ func NewInbox(e cmdutil.Streams) *cobra.Command {
 		Short: "List a mailbox's messages that are not acked yet",
 		Long: `List the messages in a mailbox that are not acked yet, oldest first, without bodies.
 --notify marks them as notified, which their senders can see. --claim leases them, as
-"agentmbx next" does, and skips those that another worker has. Mail from a removed host is
-withheld from workers: only --withheld and --all list it.
+"agentmbx next" does, and skips those that another worker has. Mail from a removed or
+paused host is withheld from workers: only --withheld and --all list it.
 
 With --wait, if there is nothing to list, the command waits until a message arrives. To
 wait for the next one, ack the earlier ones or pass the last ID to --after. The mailbox
@@ -47,7 +47,7 @@ agent. With --json, each line is a JSON object.`,
 	cmdutil.Takes(cmd, cmdutil.Mailbox)
 	f := cmd.Flags()
 	f.BoolVar(&all, "all", false, "include acked and withheld messages")
-	f.BoolVar(&withheld, "withheld", false, "list only the open messages of removed hosts")
+	f.BoolVar(&withheld, "withheld", false, "list only the open messages of removed and paused hosts")
 	mailbox := bindMailbox(e, cmd, elseOwner)
 	after := bindAfter(cmd)
 	limit := cmdutil.LimitFlag(cmd, 50, "maximum number of messages to list; with --claim, 1 unless given")
@@ -143,7 +143,9 @@ func inboxRow(m host.Message) []string {
 	case !m.LeasedUntil.IsZero():
 		m.State += " (leased)"
 	}
-	if m.SenderRemoved {
+	if m.SenderPaused {
+		m.From += " (paused)"
+	} else if m.SenderRemoved {
 		m.From += " (removed)"
 	}
 	return []string{m.ID, m.State, m.Kind, m.From, m.Subject}

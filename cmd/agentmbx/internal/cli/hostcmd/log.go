@@ -20,7 +20,7 @@ type eventList struct {
 var logEvents = []string{
 	"account.login", "account.logout", "enc_ad.refused", "enc_key.pinned", "enc_key.rejected", "host.clone_cleared",
 	"host.identity_lost", "host.missed_mail", "host.restored",
-	"keys.rotated", "peer.paired", "peer.removed", "peer.revoked", "peer.rotated", "peer.unpaired", "quarantine.discarded",
+	"keys.rotated", "peer.paired", "peer.paused", "peer.removed", "peer.resumed", "peer.revoked", "peer.rotated", "peer.unpaired", "quarantine.discarded",
 	"quarantine.released", "receipt.expired", "receipt.rejected", "relay.bad_accept", "relay.changed",
 	"relay.enc_ad_missing", "relay.enrolled", "relay.enrolment_lost", "relay.epoch_changed", "relay.key_changed",
 	"relay.key_confirmed", "relay.pinned", "relay.push_rejected", "relay.rewind", "relay.rotated",

@@ -66,7 +66,9 @@ func printHeader(out io.Writer, m host.Message) error {
 	}
 	line("id", m.ID)
 	line("from", m.From)
-	if m.SenderRemoved {
+	if m.SenderPaused {
+		line("warning", "the relay reports that its host was stolen")
+	} else if m.SenderRemoved {
 		line("warning", "its host was removed, and may have been stolen")
 	}
 	line("to", m.To...)

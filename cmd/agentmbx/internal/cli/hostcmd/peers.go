@@ -27,7 +27,7 @@ func NewPeers(e cmdutil.Streams) *cobra.Command {
 		Example: `  agentmbx peers
   agentmbx peers mailboxes studio
   agentmbx peers remove studio`,
-	}, newPeersMailboxes(e), newPeersRemove(e))
+	}, newPeersMailboxes(e), newPeersRemove(e), newPeersResume(e))
 	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, _ []string) (*cmdutil.Result, error) {
 		peers, err := h.Peers(ctx)
 		return cmdutil.Render(peerList{peers}, printPeers), err
@@ -66,7 +66,9 @@ func printPeers(e cmdutil.Streams, l peerList) error {
 		if p.Pending {
 			seen += "  pairing not confirmed yet"
 		}
-		if p.Revoked {
+		if p.Paused {
+			seen += e.Suggest("  PAUSED, because the relay reports it as stolen: see agentmbx doctor")
+		} else if p.Revoked {
 			seen += e.Suggest("  REVOKED at the relay: see agentmbx doctor")
 		}
 		row := []string{p.Name, p.Fingerprint, p.Addr, up, seen}
@@ -182,4 +184,34 @@ func describeAbandoned(mail host.Abandoned) string {
 		text += fmt.Sprintf("; mail that had arrived and was not acked: %d", mail.NotAcked)
 	}
 	return text
+}
+
+// resumePeerOutput is what `peers resume --json` prints.
+type resumePeerOutput struct {
+	Resumed string `json:"resumed"`
+	host.Resumption
+}
+
+func newPeersResume(e cmdutil.Streams) *cobra.Command {
+	return onHost(e, &cobra.Command{
+		Use:   "resume NAME",
+		Short: "End the pause of a host that the relay has wrongly reported as stolen",
+		Long: `End the pause of a host that the relay has reported as stolen. Workers are offered its open
+mail again, including the tasks that it sent during the pause, and the mail for it is sent.
+If it has asked to end the pairing meanwhile, it is unpaired now. The same report cannot
+pause it again.
+
+Use this only if you know that nobody else has had the host's keys. Otherwise, run
+agentmbx peers remove. If the relay has revoked the host, it can still use only the LAN.`,
+		Example: `  agentmbx inbox builder --withheld
+  agentmbx peers resume laptop`,
+		Args: cmdutil.NArgs(1, 1, "the name of a host"),
+	}).Report(func(ctx context.Context, h *host.Host, args []string) (*cmdutil.Result, error) {
+		r, err := h.Resume(ctx, args[0])
+		lines := []string{"resumed " + args[0] + "; released " + display.Plural(r.Released, "open message") + " to workers"}
+		if r.Left {
+			lines = append(lines, "it has left, so it is no longer paired")
+		}
+		return cmdutil.Advice(resumePeerOutput{args[0], r}, lines...), err
+	})
 }

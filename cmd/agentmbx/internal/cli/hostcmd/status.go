@@ -152,6 +152,8 @@ func describePeers(peers []host.Peer) string {
 	for _, p := range peers {
 		state := "never seen"
 		switch {
+		case p.Paused:
+			state = "paused as stolen"
 		case p.Revoked:
 			state = "revoked"
 		case p.Pending:
