@@ -1,18 +1,16 @@
 package railway
 
 import (
-	"bufio"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"syscall"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
 	"github.com/agentmbx/agentmbx/relay/safefile"
@@ -93,31 +91,14 @@ func listNames(path string) (list []string, err error) {
 // isMountPoint reports whether a file system is mounted at path. It uses the kernel's mount
 // list if there is one, and otherwise compares the device with the parent's.
 func isMountPoint(path string) bool {
-	if f, err := os.Open("/proc/self/mountinfo"); err == nil {
-		defer f.Close()
-		sc := bufio.NewScanner(f)
-		for sc.Scan() {
-			if fields := strings.Fields(sc.Text()); len(fields) > 4 && unescapeMountPath(fields[4]) == path {
-				return true
-			}
-		}
-		if sc.Err() == nil {
-			return false
-		}
+	if mounts, err := mountinfo.GetMounts(mountinfo.SingleEntryFilter(path)); err == nil {
+		return len(mounts) > 0
 	}
 	var here, above unix.Stat_t
 	if unix.Stat(path, &here) != nil || unix.Stat(filepath.Dir(path), &above) != nil {
 		return false
 	}
 	return here.Dev != above.Dev
-}
-
-// unescapeMountPath decodes the octal escapes in a path from the mount list.
-func unescapeMountPath(s string) string {
-	for _, c := range []string{" ", "\t", "\n", "\\"} {
-		s = strings.ReplaceAll(s, fmt.Sprintf(`\%03o`, c[0]), c)
-	}
-	return s
 }
 
 // Inside reports whether path is in folder after links are resolved. path need not exist.

@@ -56,7 +56,7 @@ func TestStopAfterAnEarlyReply(t *testing.T) {
 	old, studio := newHost(t, release, "old"), newHost(t, current, "studio")
 	pairOnLAN(old, studio)
 	const script = `"$0" reply "$MBX_TASK_ID" --body "On it."; exec /bin/sleep 1000`
-	worker := testkit.Start(t, studio.command("work --mailbox builder -- /bin/sh -c", script, current.binary))
+	worker := testkit.Start(t, studio.worker("--mailbox builder -- /bin/sh -c", script, current.binary))
 	worker.WaitForText("ready", 1)
 	task := textAt(old.json("send builder@studio --subject s --body b --wait-reply --timeout 1m"), "reply_to")
 	if got := old.json("cancel --stop --yes --timeout 1m", task); !matches(got, map[string]any{"tasks.0.outcome": "stopped", "tasks.0.problem": nil}) {

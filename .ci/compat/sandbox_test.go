@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -35,6 +36,18 @@ func (s *sandbox) command(line string, args ...string) *exec.Cmd {
 	check(s.t, buildOnce())
 	cmd := exec.CommandContext(s.t.Context(), s.binary, append(strings.Fields(line), args...)...)
 	cmd.Dir, cmd.Env = s.dir, s.env
+	return cmd
+}
+
+// worker is like command, for work and its arguments. It runs in a folder that does not contain the host's keys.
+func (s *sandbox) worker(line string, args ...string) *exec.Cmd {
+	cmd := s.command("work "+line, args...)
+	cmd.Dir, cmd.Env = s.t.TempDir(), slices.Clone(s.env)
+	for _, variable := range s.env {
+		if home, ok := strings.CutPrefix(variable, "MBX_HOME="); ok && !filepath.IsAbs(home) {
+			cmd.Env = append(cmd.Env, "MBX_HOME="+filepath.Join(s.dir, home))
+		}
+	}
 	return cmd
 }
 

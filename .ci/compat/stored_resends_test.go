@@ -102,7 +102,7 @@ func TestStoredCommandRecord(t *testing.T) {
 
 // takeOverTask runs a worker until it has repeated a dead worker's task, and removed that worker's files.
 func (h host) takeOverTask(id string, locks []string) {
-	worker := h.command("work --mailbox builder -- /bin/sh -c", "echo attempt $MBX_TASK_ATTEMPT")
+	worker := h.worker("--mailbox builder -- /bin/sh -c", "echo attempt $MBX_TASK_ATTEMPT")
 	check(h.t, worker.Start())
 	defer func() { check(h.t, errors.Join(worker.Process.Signal(syscall.SIGTERM), worker.Wait())) }()
 	eventually(h.t, func() error {

@@ -81,7 +81,7 @@ func TestStoredMailboxSettings(t *testing.T) {
 	if got := d.host("carl").json("mailbox listing"); at(got, "listing") != false {
 		t.Errorf("the listing of carl: got %v; want it off", got)
 	}
-	service := d.host("ann").command("work --service --mailbox old -- /bin/cat")
+	service := d.host("ann").worker("--service --mailbox old -- /bin/cat")
 	if out, _ := service.CombinedOutput(); service.ProcessState.ExitCode() != 4 {
 		t.Errorf("the service of a removed mailbox: got %s, %s; want exit code 4", service.ProcessState, out)
 	}

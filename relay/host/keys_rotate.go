@@ -16,6 +16,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
+// KeysFile is the name of the file in a home that has the host's private keys.
+const KeysFile = hostdir.KeysFile
+
 // Rotated is the result of RotateKey.
 type Rotated struct {
 	Fingerprint string `json:"fingerprint"`

@@ -23,7 +23,7 @@ var otherVariables = []variable{
 	{"MBX_TASK_SUBJECT", "set by work", "the task's subject"},
 	{"MBX_TASK_THREAD", "set by work", "ID of the task's thread"},
 	{"MBX_TASK_KIND", "set by work", "the task's kind, such as request"},
-	{"MBX_TASK_ATTEMPT", "set by work", "1, or more if earlier workers died during the task"},
+	{"MBX_TASK_ATTEMPT", "set by work", "1, or more after a retry or the death of a worker"},
 	{"NO_COLOR", "TUI, restore, drill", "any non-empty value turns colour off"},
 }
 

@@ -155,20 +155,6 @@ func TestServiceDoesNotBringBackARemovedMailbox(t *testing.T) {
 	h.startWork("cat", "--service").Stop()
 }
 
-func TestWorkWarnsIfItsFolderContainsTheKeys(t *testing.T) {
-	t.Parallel()
-	h, link := newHome(t, "home"), filepath.Join(t.TempDir(), "link")
-	testkit.NoError(t, os.Symlink(filepath.Dir(h.dir), link))
-	for folder, want := range map[string]bool{h.dir: true, filepath.Dir(h.dir): true, link: true, "/": true, t.TempDir(): false} {
-		cmd := program(t, "work", "--home", h.dir, "--mailbox", "worker", "--", "cat")
-		cmd.Dir = folder
-		worker := testkit.Start(t, cmd)
-		worker.WaitForText("ready", 1)
-		worker.Stop()
-		testkit.Equal(t, "warning in "+folder, strings.Contains(worker.Output.String(), "contains this host's keys"), want)
-	}
-}
-
 func TestWaitSentFailsWhileTheMailIsStillHere(t *testing.T) {
 	t.Parallel()
 	relay := serve(t, t.TempDir())

@@ -40,7 +40,8 @@ func (t *task) runCommand(ctx context.Context, out *output) (failure string, err
 		defer cancel()
 	}
 	cmd := exec.CommandContext(ctx, w.Command[0], w.Command[1:]...)
-	cmd.Env = append(os.Environ(), t.variables()...)
+	cmd.Dir = w.Dir
+	cmd.Env = append(cmd.Environ(), t.variables()...)
 	recorded := make(chan struct{})
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = gatedReader{recorded, strings.NewReader(t.Body)}, out, w.stderr.writer
 	cmd.SysProcAttr, cmd.WaitDelay = processAttributes(), stopDelay
@@ -59,7 +60,7 @@ func (t *task) runCommand(ctx context.Context, out *output) (failure string, err
 	recordEnd := t.recordCommand()
 	close(recorded) // no work may begin that the next worker could not find and stop
 	defer t.publish()()
-	err = cmd.Wait()
+	err = w.reaper.awaitCommand(cmd)
 	recordEnd()
 	stopping.Wait()
 	// At a shutdown, the command may get its signal just before the worker.
@@ -82,10 +83,14 @@ func (t *task) runCommand(ctx context.Context, out *output) (failure string, err
 
 // start starts the command, and records its session in the task's lock file.
 func (t *task) start(cmd *exec.Cmd) error {
-	if err := checkInterpreter(t.worker.Command); err != nil { // an upgrade may have removed it
+	w := t.worker
+	if err := w.CheckFolder(); err != nil { // it may have been replaced or deleted
 		return err
 	}
-	err := cmd.Start()
+	if err := checkInterpreter(w.Dir, w.Command); err != nil { // an upgrade may have removed it
+		return err
+	}
+	err := w.reaper.startCommand(cmd)
 	if errors.Is(err, syscall.ENOEXEC) {
 		return fmt.Errorf("%w: a script needs a first line such as #!/bin/sh, with no byte order mark before it", err)
 	}

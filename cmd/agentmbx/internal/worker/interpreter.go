@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -12,19 +13,19 @@ import (
 	"strings"
 )
 
-// checkInterpreter returns an error if a command is a script whose interpreter cannot be found. It
-// follows env, which would otherwise start and then fail each task. It accepts whatever it cannot judge.
-func checkInterpreter(command []string) error {
+// checkInterpreter returns an error if a command that runs in dir is a script whose interpreter cannot be found.
+// It follows env, which would otherwise start and then fail each task. It accepts whatever it cannot judge.
+func checkInterpreter(dir string, command []string) error {
 	const maxScripts = 5 // an interpreter may be a script too
 	program, args := command[0], command[1:]
 	for range maxScripts {
 		if name := envCommand(program, args); name != "" {
-			if _, err := findProgram(name); err != nil {
+			if _, err := findProgram(dir, name); err != nil {
 				return fmt.Errorf("env finds no program %q in this worker's PATH (%s)%s", name, os.Getenv("PATH"), adviseOn(name))
 			}
 			program = name
 		}
-		script, err := findProgram(program)
+		script, err := findProgram(dir, program)
 		if err != nil {
 			return err
 		}
@@ -36,7 +37,7 @@ func checkInterpreter(command []string) error {
 		if !strings.Contains(program, "/") { // the kernel does not search PATH
 			program = "./" + program
 		}
-		if _, err := findProgram(program); err != nil {
+		if _, err := findProgram(dir, program); err != nil {
 			return fmt.Errorf("the first line of %s names an interpreter that cannot run, %q%s", script, program, adviseOn(program))
 		}
 	}
@@ -53,12 +54,20 @@ func adviseOn(name string) string {
 	return ": install it, or correct PATH or the script's first line"
 }
 
-// findProgram is like exec.LookPath, but accepts a relative folder in PATH, as env does.
-func findProgram(name string) (path string, err error) {
-	if path, err = exec.LookPath(name); errors.Is(err, exec.ErrDot) {
-		return path, nil
+// findProgram is like exec.LookPath in the folder dir, but accepts a relative folder in PATH, as env does.
+func findProgram(dir, name string) (string, error) {
+	if filepath.IsAbs(name) {
+		return exec.LookPath(name)
 	}
-	return path, err
+	if strings.Contains(name, "/") {
+		return exec.LookPath(dir + "/" + name) // filepath.Join would resolve .. without following links
+	}
+	for _, folder := range filepath.SplitList(os.Getenv("PATH")) {
+		if path, err := findProgram(dir, cmp.Or(folder, ".")+"/"+name); err == nil {
+			return path, nil
+		}
+	}
+	return "", &exec.Error{Name: name, Err: exec.ErrNotFound}
 }
 
 // readInterpreterLine returns the text after #! in a script. It returns "" for any other file.

@@ -47,12 +47,12 @@ func TestInterpreterIsChecked(t *testing.T) {
 		"#!/usr/bin/env client\n":                 `no program "absent"`,
 	} {
 		script := writeScript(t, filepath.Join(dir, "script"), text)
-		err, errRun := checkInterpreter([]string{script}), exec.Command(script).Run()
+		err, errRun := checkInterpreter(dir, []string{script}), exec.Command(script).Run()
 		if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) || (errRun == nil) != (err == nil) {
 			t.Errorf("%q: got %v, and %v from running it; want %q", text, err, errRun, want)
 		}
 	}
-	testkit.Contains(t, "env as the command", fmt.Sprint(checkInterpreter([]string{"env", "A=1", "client"})), `no program "absent"`)
+	testkit.Contains(t, "env as the command", fmt.Sprint(checkInterpreter(dir, []string{"env", "A=1", "client"})), `no program "absent"`)
 }
 
 func TestInterpreterThatDisappearsFailsTheWorkerAndNotItsTasks(t *testing.T) {

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"syscall"
@@ -27,6 +28,9 @@ func (s session) processes() (list []process, err error) {
 	}
 	return list, err
 }
+
+// findExitedChild is not needed on macOS, where launchd is always the first process.
+func findExitedChild() (int, error) { return 0, errors.ErrUnsupported }
 
 // isSuspended reports whether a signal such as that of Ctrl-Z has stopped a process.
 func isSuspended(pid int) bool {

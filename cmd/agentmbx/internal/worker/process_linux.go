@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -45,10 +46,25 @@ func (s session) processes() (list []process, err error) {
 }
 
 // isZombie reports whether a process has exited, although its parent has not collected it. In a
-// container without an init process, it stays that way.
+// container whose first process collects no orphans, it stays that way.
 func isZombie(pid int) bool {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	return err == nil && bytes.Contains(status, []byte("\nState:\tZ")) && bytes.Contains(status, []byte("\nThreads:\t1\n"))
+}
+
+// findExitedChild returns the ID of a child that has exited, or 0 if there is none. It does not collect it.
+func findExitedChild() (int, error) {
+	type childInfo struct { // the start of siginfo_t, whose union x/sys does not export
+		_   [3]int32
+		_   [0]uintptr // the union's alignment
+		pid int32
+	}
+	var info unix.Siginfo
+	err := unix.Waitid(unix.P_ALL, 0, &info, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil)
+	if errors.Is(err, unix.ECHILD) {
+		return 0, nil
+	}
+	return int((*childInfo)(unsafe.Pointer(&info)).pid), err
 }
 
 // isSuspended reports whether a signal such as that of Ctrl-Z has stopped a process.

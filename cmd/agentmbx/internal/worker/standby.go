@@ -68,5 +68,8 @@ func (s *standby) stop() error {
 		return errors.Join(err, s.takeOver()) // it then exits by itself
 	}
 	_, err := s.cmd.Process.Wait()
+	if errors.Is(err, syscall.ECHILD) { // it was killed earlier, and the reaper has collected it
+		err = nil
+	}
 	return errors.Join(err, s.lifeline.Close())
 }

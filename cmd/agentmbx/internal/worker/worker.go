@@ -28,7 +28,8 @@ type Worker struct {
 	Open func(ctx context.Context, fn func(host.Agent) error) error
 
 	Command []string      // the program and its arguments
-	Home    string        // the host's folder
+	Dir     string        // the absolute path at which each command runs
+	Home    string        // the absolute path of the host's folder
 	Mailbox string        // the mailbox of Open
 	Jobs    int           // the most commands that run at once
 	Lease   time.Duration // renewed while a command runs
@@ -39,6 +40,9 @@ type Worker struct {
 	Stderr  io.Writer        // receives the commands' standard error; it may fail, but must not block for long
 	Now     func() time.Time // nil means time.Now
 
+	// AllowKeysInFolder lets commands run although Dir contains the host's keys.
+	AllowKeysInFolder bool
+
 	// StderrFile, if not nil, receives the standard error of the processes that outlast the worker, unless it is a pipe or a socket.
 	StderrFile *os.File
 
@@ -46,6 +50,7 @@ type Worker struct {
 	system   string   // from systemID; "" if that failed
 	cursor   host.NextCursor
 	death    deathFile
+	reaper   reaper
 	status   *statusFile
 	stderr   *stderrPipe
 	streak   *failureStreak
@@ -59,10 +64,11 @@ func (w *Worker) now() time.Time {
 	return time.Now().UTC()
 }
 
-// Run works until ctx ends, and then returns nil. It fails if the command cannot be started, or if the
-// mailbox or host is gone. In each case it first stops the running commands and gives their tasks back.
+// Run works until ctx ends, and then returns nil. It fails if the command cannot be started, if CheckFolder
+// fails before a task, or if the mailbox or host is gone. In each case it first stops the running commands
+// and gives their tasks back.
 func (w *Worker) Run(ctx context.Context) (err error) {
-	if err := checkInterpreter(w.Command); err != nil {
+	if err := checkInterpreter(w.Dir, w.Command); err != nil {
 		return fmt.Errorf("cannot start the command: %w", err)
 	}
 	w.status, w.streak = &statusFile{home: w.Home, log: w.Log}, &failureStreak{worker: w}
@@ -77,6 +83,7 @@ func (w *Worker) Run(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, w.stderr.close(), w.status.close()) }()
+	defer w.reaper.start(w.Log)()
 	w.status.update(func(s *Status) {
 		*s = Status{Mailbox: w.Mailbox, PID: os.Getpid(), StartedAt: w.now(), Jobs: w.Jobs, Running: []RunningTask{}}
 	})

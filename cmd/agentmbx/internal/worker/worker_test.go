@@ -49,7 +49,7 @@ func newRigIn(t *testing.T, dir, script string) *rig {
 func newRigOn(t *testing.T, h *host.Host, clock *testkit.Clock, home, script string) *rig {
 	r := &rig{t: t, clock: clock, host: h, lead: h.Agent("lead"), agent: h.Agent("worker")}
 	r.Worker = Worker{
-		Command: []string{"sh", "-c", script}, Home: home, Mailbox: "worker", Jobs: 1, Lease: time.Second,
+		Command: []string{"sh", "-c", script}, Dir: t.TempDir(), Home: home, Mailbox: "worker", Jobs: 1, Lease: time.Second,
 		Now: r.clock.Now, Ready: func() { r.Log.Info("ready") },
 		Log: slog.New(slog.NewTextHandler(&r.log, nil)), Stderr: &r.log,
 		Open: func(_ context.Context, fn func(host.Agent) error) error {

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"path/filepath"
 	"strconv"
 	"syscall"
 	"time"
@@ -41,6 +40,9 @@ The command runs without a shell. It gets the body on standard input, and the va
 MBX_TASK_ID, MBX_TASK_FROM, MBX_TASK_SUBJECT, MBX_TASK_THREAD, MBX_TASK_KIND and
 MBX_TASK_ATTEMPT. Its standard output is the reply, and its standard error goes to the log.
 
+It runs in the working folder. If that contains the host's keys, as your home folder does by
+default, the worker exits with 3, because a task could make the command reveal them.
+
 If the command fails or exceeds --timeout, the reply is marked as failed. So is the reply
 to a task that three workers took and did not finish. Output that is too long or not UTF-8
 is kept in a file in the host's folder, and a failed reply quotes its end and names the file.
@@ -64,7 +66,8 @@ See docs/hosts/workers.md.`,
 	cmd.Flags().DurationVar(&w.Lease, "lease", 45*time.Second, "if this worker dies, its tasks are offered again after at most this `duration`")
 	cmd.Flags().DurationVar(&w.Timeout, "timeout", time.Hour, "stop a task's command after this `duration`; 0 means no limit")
 	cmd.Flags().IntVar(&w.Retries, "retries", 0, "try a task again up to this `number` of times if its command fails")
-	asService := cmd.Flags().Bool("service", false, "exit with 4 only if the mailbox was removed, and do not create it again")
+	cmd.Flags().BoolVar(&w.AllowKeysInFolder, "allow-keys-in-folder", false, "run tasks although the working folder contains the host's keys")
+	asService := cmd.Flags().Bool("service", false, "do not create a removed mailbox again; exit with 4 only for that, and with 3 only for keys in the working folder")
 	cmdutil.Check(cmd, func(command []string) error { return checkWorker(w, command[0]) })
 	cmd.RunE = func(cmd *cobra.Command, command []string) error {
 		format, err := config.LogFormat()
@@ -80,56 +83,56 @@ See docs/hosts/workers.md.`,
 		signal.Notify(brokenPipe, syscall.SIGPIPE) // commands would inherit an ignored signal
 		defer signal.Stop(brokenPipe)
 		err = runWorker(cmd.Context(), w, home, mailbox, *asService)
-		if *asService && errkind.Of(err) == errkind.KindNotFound && !errors.Is(err, host.ErrNoMailbox) {
-			return errkind.With(errkind.KindFailed, err) // the host's folder may be mounted later
+		if *asService {
+			return serviceError(err)
 		}
 		return err
 	}
 	return cmd
 }
 
+// serviceError makes an error that may pass by itself exit with 1, because a service is not restarted
+// after 3 or 4. For example, the host's folder may be mounted later.
+func serviceError(err error) error {
+	if errors.Is(err, host.ErrNoMailbox) || errors.Is(err, worker.ErrKeysInFolder) {
+		return err
+	}
+	if kind := errkind.Of(err); kind == errkind.KindNotFound || kind == errkind.KindRefused {
+		return errkind.With(errkind.KindFailed, err)
+	}
+	return err
+}
+
 func runWorker(ctx context.Context, w *worker.Worker, home *homeFlag, mailbox *mailboxChoice, asService bool) (err error) {
 	if w.Mailbox, err = mailbox.name(); err != nil {
 		return err
 	}
-	if asService {
-		err := home.withHost(ctx, nil, func(h *host.Host, _ string) error { return h.Agent(w.Mailbox).CheckNotRemoved(ctx) })
-		if err != nil {
-			return err
-		}
+	if w.Dir, err = os.Getwd(); err != nil {
+		return fmt.Errorf("find the working folder: %w", err)
 	}
-	w.Open, err = home.serveMailbox(ctx, mailbox, func(address, dir string) error {
-		w.Home, w.Ready = dir, func() { w.Log.Info("ready", "address", address, "jobs", w.Jobs) }
+	err = home.withHost(ctx, nil, func(h *host.Host, dir string) error {
+		w.Home = dir
+		if asService {
+			return h.Agent(w.Mailbox).CheckNotRemoved(ctx)
+		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	switch exposed, err := isInWorkingFolder(w.Home); {
-	case err != nil:
-		w.Log.Warn("cannot check whether the working folder contains this host's keys", "err", err)
-	case exposed:
-		w.Log.Warn("the working folder contains this host's keys, which a task could make the command reveal: start the worker in a folder of its own", "home", w.Home)
+	if err := w.CheckFolder(); err != nil { // before the mailbox is created
+		return err
+	}
+	// A relative home must not be resolved again, because the working folder may be moved or deleted.
+	resolved := &homeFlag{dir: w.Home, cmd: home.cmd, temporary: true}
+	w.Open, err = resolved.serveMailbox(ctx, mailbox, func(address, _ string) error {
+		w.Ready = func() { w.Log.Info("ready", "address", address, "jobs", w.Jobs) }
+		return nil
+	})
+	if err != nil {
+		return err
 	}
 	return w.Run(ctx)
-}
-
-// isInWorkingFolder reports whether dir is the working folder or is below it, with or without following its links.
-func isInWorkingFolder(dir string) (bool, error) {
-	working, errWorking := os.Stat(".")
-	resolved, errDir := filepath.EvalSymlinks(dir)
-	if err := errors.Join(errWorking, errDir); err != nil {
-		return false, err
-	}
-	for _, path := range []string{dir, resolved} {
-		for below := ""; path != below; below, path = path, filepath.Dir(path) {
-			folder, err := os.Stat(path)
-			if err != nil || os.SameFile(folder, working) {
-				return err == nil, err
-			}
-		}
-	}
-	return false, nil
 }
 
 func checkWorker(w *worker.Worker, program string) error {
