@@ -211,7 +211,7 @@ func (s *session) syncPeers(ctx context.Context, lookUp bool) error {
 // pins it on first use. r may be stale, so it serves only to skip the write. The
 // transaction reloads it, in case the operator has set another key meanwhile.
 func (rt *relayTransport) checkRelayKey(ctx context.Context, r *hostdb.Relay, served wire.PublicKey) error {
-	if r.Expected == "" && r.Served == "" && served == r.Key {
+	if r.Expected == "" && r.Served == "" && served == r.Key && !r.PinIsInherited {
 		return nil
 	}
 	fp, mismatch := served.Fingerprint(), ""

@@ -159,7 +159,7 @@ func relayFingerprint(key string) (string, error) {
 // UnsetRelay stops using the relay. Its stored state, including the pinned key, is kept.
 func (h *Host) UnsetRelay() error { return h.saveRelayURL("") }
 
-// ParseRelayURL validates a relay's URL and returns its canonical form. Errors do not quote s.
+// ParseRelayURL validates a relay's URL and returns it without a trailing slash. Errors do not quote s.
 func ParseRelayURL(s string) (string, error) { return relayclient.ParseURL(s) }
 
 // RelayURL returns the URL of the relay in use, or "" if there is none. Options.RelayURL

@@ -1,6 +1,7 @@
 package relayclient
 
 import (
+	"cmp"
 	"errors"
 	"net/netip"
 	"net/url"
@@ -43,6 +44,32 @@ func ParseURL(s string) (string, error) {
 		return "", errURL
 	}
 	return origin + strings.TrimSuffix(u.EscapedPath(), "/"), nil
+}
+
+// SameURL reports whether two relay URLs differ at most in their spelling: the host's letter case
+// or final dot, the form of an IP address, a default or zero-padded port, or escapes in the path.
+func SameURL(a, b string) bool {
+	first, errFirst := parseLocation(a)
+	second, errSecond := parseLocation(b)
+	return errFirst == nil && errSecond == nil && first == second
+}
+
+// location is what all the spellings of a URL have in common.
+type location struct{ scheme, host, port, path string }
+
+var defaultPorts = map[string]string{"http": "80", "https": "443"}
+
+func parseLocation(s string) (location, error) {
+	u, err := url.Parse(s)
+	if err != nil {
+		return location{}, errURL
+	}
+	host := strings.TrimSuffix(strings.ToLower(u.Hostname()), ".")
+	if ip, err := netip.ParseAddr(host); err == nil {
+		host = ip.Unmap().String()
+	}
+	port := cmp.Or(strings.TrimLeft(u.Port(), "0"), defaultPorts[u.Scheme])
+	return location{u.Scheme, host, port, strings.TrimSuffix(u.Path, "/")}, nil
 }
 
 // validPrefix refuses paths that a proxy would normalize to a different one.

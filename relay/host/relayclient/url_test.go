@@ -93,3 +93,26 @@ func TestParseURLAcceptsItsOwnResult(t *testing.T) {
 		}
 	}
 }
+
+func TestSameURL(t *testing.T) {
+	t.Parallel()
+	groups := [][]string{
+		{"http://relay.example", "HTTP://Relay.Example", "http://relay.example:80", "http://relay.example.:080/"},
+		{"https://relay.example", "https://RELAY.example.:443"},
+		{"https://relay.example:80"},
+		{"http://relay.example:8"},
+		{"https://relay.example/mbx", "https://relay.example/%6dbx/", "https://relay.example/%6Dbx"},
+		{"https://relay.example/MBX"},
+		{"http://127.0.0.1:7374", "http://127.0.0.1:07374", "http://[::ffff:127.0.0.1]:7374"},
+		{"http://[2001:db8::a]", "http://[2001:DB8:0:0:0:0:0:000A]:80"},
+	}
+	for i, group := range groups {
+		for j, other := range groups {
+			for _, url := range other {
+				if got := relayclient.SameURL(group[0], url); got != (i == j) {
+					t.Errorf("%s and %s: got %t; want %t", group[0], url, got, i == j)
+				}
+			}
+		}
+	}
+}

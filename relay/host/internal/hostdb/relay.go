@@ -96,6 +96,7 @@ type Relay struct {
 	Key              wire.PublicKey // the pinned key, or zero
 	PinSource        string         // "owner" or "first-use"
 	Expected         string         // the only fingerprint that may be pinned
+	PinIsInherited   bool           // the three fields above are stored only for another spelling of URL
 	Served           string         // fingerprint of an unexpected key that the relay presented
 	Epoch            string
 	Position, Acked  int64
@@ -111,8 +112,17 @@ type Relay struct {
 	HoldUntil, Holds int64
 }
 
-// LoadRelay returns the stored state of a relay. For an unknown relay, only URL is set.
+// LoadRelay returns the stored state of a relay. For an unknown relay, only URL is set, and the
+// pin if another spelling of the URL has one.
 func LoadRelay(t *Tx, url string) (*Relay, error) {
+	r, err := loadRelayRow(t, url)
+	if err != nil || r.hasPin() || url == "" {
+		return r, err
+	}
+	return r, r.inheritPin(t)
+}
+
+func loadRelayRow(t *Tx, url string) (*Relay, error) {
 	r := &Relay{URL: url}
 	var fact string
 	_, err := t.Get(`SELECT key, pin_source, expected, served, epoch, position, acked, v1_cursor, enrolled, ad_at, ad_for,
@@ -141,48 +151,21 @@ func SetRelayCause(t *Tx, url, state string, cause Cause) error {
 	return SetFact(t, causeFact+url, state+" "+string(cause))
 }
 
-// EnsureRelay is like LoadRelay, but first creates the row if it does not exist.
+// EnsureRelay is like LoadRelay, but creates the row if it does not exist, and stores an inherited pin in it.
 func EnsureRelay(t *Tx, url string) (*Relay, error) {
 	if err := t.Exec("INSERT INTO relays (url) VALUES (?) ON CONFLICT DO NOTHING", url); err != nil {
 		return nil, err
 	}
-	return LoadRelay(t, url)
+	r, err := LoadRelay(t, url)
+	if err != nil || !r.PinIsInherited {
+		return r, err
+	}
+	return r, r.saveInheritedPin(t)
 }
 
 // ForgetEnrolment makes the next session enrol and publish its records again.
 func ForgetEnrolment(t *Tx, url string) error {
 	return t.Exec("UPDATE relays SET enrolled = '', ad_for = '', senders_for = '' WHERE url = ?", url)
-}
-
-// PinRelay pins a relay's key. It keeps the stored epoch, because a relay with a new key
-// also has a new epoch, and detecting that change resends any mail that the old relay may
-// have lost.
-func PinRelay(t *Tx, r *Relay, key wire.PublicKey, byOwner bool) (source string, err error) {
-	source = r.PinSource
-	if byOwner {
-		source = "owner"
-	} else if source == "" {
-		source = "first-use"
-	}
-	changed := !r.Key.IsZero() && r.Key != key
-	event := "relay.pinned"
-	switch {
-	case changed:
-		event = "relay.key_confirmed"
-		err = ForgetEnrolment(t, r.URL)
-	case r.Key == key && source == r.PinSource:
-		event = ""
-	}
-	if err == nil {
-		err = t.Exec("UPDATE relays SET key = ?, pin_source = ?, expected = '', served = '', hold_until = 0, holds = 0 WHERE url = ?", key[:], source, r.URL)
-	}
-	if err == nil && changed {
-		err = repinMove(t, r, key)
-	}
-	if err == nil && event != "" {
-		err = Audit(t, event, r.URL+" "+key.Fingerprint())
-	}
-	return source, err
 }
 
 // EndRelayBackoff lets the next pass contact a relay that has refused this host.
@@ -228,11 +211,6 @@ func SetEnrolled(t *Tx, url, enrolment string) error {
 // SetNewlyEnrolled records a new enrolment, after which the host publishes its records again.
 func SetNewlyEnrolled(t *Tx, url, enrolment string) error {
 	return t.Exec("UPDATE relays SET enrolled = ?, ad_for = '', senders_for = '' WHERE url = ?", enrolment, url)
-}
-
-// SetExpectedKey stores the fingerprint of the only key that may be pinned for a relay.
-func SetExpectedKey(t *Tx, url, fingerprint string) error {
-	return t.Exec("UPDATE relays SET expected = ? WHERE url = ?", fingerprint, url)
 }
 
 // SaveState stores the relay's state with its cause, times and backoff.
