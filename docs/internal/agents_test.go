@@ -84,5 +84,47 @@ printf '#!/bin/sh\npwd\n' | install -D /dev/stdin "my tools/runtime"; echo '#!/u
 	testkit.Contains(t, "the task's folder", shell(`"$0" send reviewer --subject s --body b --wait-reply --timeout 5m --raw`), "/agents/reviewer\n")
 	testkit.Equal(t, "warnings", strings.Contains(worker.Output.String(), "WARN"), false)
 	shell(`"$0" mailbox remove reviewer`)
-	testkit.Equal(t, "exit code", fmt.Sprint(worker.Wait()), settings["RestartPreventExitStatus"])
+	testkit.Contains(t, "exit codes without a restart", settings["RestartPreventExitStatus"], fmt.Sprint(worker.Wait()))
+}
+
+// TestGitHandOver runs the guide's script as a worker's command, and gives it a large commit and false references.
+//
+//test:slow
+func TestGitHandOver(t *testing.T) {
+	t.Parallel()
+	requireProgram(t, "bash", "git", "jq", "python3")
+	blocks := slices.DeleteFunc(read(t, "docs/hosts/workers.md").blocks, func(b block) bool { return b.section != "Hand over a large change" })
+	handOver, script := blocks[0].text, blocks[1].text
+	home := t.TempDir()
+	testkit.NoError(t, os.Symlink(testkit.Program(t), filepath.Join(home, "agentmbx")))
+	testkit.NoError(t, os.WriteFile(filepath.Join(home, "review"), []byte(script), 0o700))
+	shell := func(script string, args ...string) *exec.Cmd {
+		cmd := exec.Command("bash", append([]string{"-ec", script}, args...)...)
+		cmd.Dir, cmd.Env = home, []string{"HOME=" + home, "PATH=" + home + ":" + os.Getenv("PATH")}
+		return cmd
+	}
+	run := func(script string, args ...string) string {
+		out, err := shell(script, args...).CombinedOutput()
+		testkit.Succeeds(t, string(out), err)
+		return string(out)
+	}
+	run(`agentmbx init --name studio
+echo 'import sys; lines = sys.stdin.read().splitlines(); print(lines[0], lines[-1])' >agent.py
+git config --global user.name Author; git config --global user.email author@example.org
+git init --bare origin; git clone origin author; git clone origin clone
+cd author; seq 400000 >large; git add large; git commit -m "Add a large file"`)
+	worker := testkit.Start(t, shell("cd clone; exec agentmbx work --mailbox reviewer -- ~/review"))
+	worker.WaitForText("ready", 1)
+	testkit.Contains(t, "the reply", run("cd author\n"+handOver), "Please review. +400000\n")
+
+	commit := strings.TrimSpace(run("git -C author rev-parse HEAD"))
+	const wantFailure = `agentmbx send reviewer --subject s --body b --wait-reply --raw "$@" || echo "exit code $?"`
+	for _, flag := range []string{
+		"--tag=no-reference", "--ref=HEAD", "--ref=--upload-pack=touch ran", "--ref=" + commit[:12],
+		"--ref=" + commit + ":refs/heads/moved", "--ref=" + commit + "\n", "--ref=" + strings.Repeat("0", len(commit)),
+	} {
+		testkit.Contains(t, flag, run(wantFailure, "bash", flag), "exit code 1")
+	}
+	run(`[ ! -e clone/ran ] && [ -z "$(git -C clone branch --list moved)" ]`)
+	worker.Stop()
 }

@@ -175,7 +175,7 @@ func TestHostServiceFiles(t *testing.T) {
 	}
 
 	requireProgram(t, "systemd-analyze")
-	for unit, own := range map[string][]string{"agentmbx.service": {"Type=notify"}, "agentmbx-work@.service": {"KillMode=mixed", "RestartPreventExitStatus=4"}} {
+	for unit, own := range map[string][]string{"agentmbx.service": {"Type=notify"}, "agentmbx-work@.service": {"KillMode=mixed", "RestartPreventExitStatus=3 4", "WorkingDirectory=%h/agents/%i"}} {
 		if b, err = os.ReadFile(filepath.Join(root, "docs/install", unit)); err != nil {
 			t.Fatal(err)
 		}
