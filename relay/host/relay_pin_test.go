@@ -101,3 +101,17 @@ func TestStoredPinsThatDifferAreKept(t *testing.T) {
 	testkit.Equal(t, "state at a third spelling", alpha.stateAt(third), "key-mismatch")
 	testkit.Equal(t, "the key that it inherits", alpha.relayRow().Key, confirmed)
 }
+
+func TestRelaySetWithoutAKeyKeepsTheExpectedOne(t *testing.T) {
+	w := newWorld(t)
+	alpha, expected := w.host("alpha"), testkit.Must(wire.GenerateKey())
+	w.relay.Stop()
+	testkit.Must(alpha.SetRelay(t.Context(), w.relay.url, expected.Public().Fingerprint()))
+	w.relay.Start()
+	_, err := alpha.SetRelay(t.Context(), w.relay.url, "")
+	if _, ok := errors.AsType[*KeyMismatchError](err); !ok {
+		t.Fatalf("with another key: got %v; want a *KeyMismatchError", err)
+	}
+	w.relay.serveKey(expected)
+	testkit.Equal(t, "source of the pin", testkit.Must(alpha.SetRelay(t.Context(), w.relay.url, "")).Source, "owner")
+}

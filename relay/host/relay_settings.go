@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"encoding/json/jsontext"
@@ -95,6 +96,7 @@ func (h *Host) SetRelay(ctx context.Context, url, key string) (RelaySet, error) 
 			return hostdb.SetExpectedKey(t, url, want)
 		}
 		served := info.RelayKey.Fingerprint()
+		want := cmp.Or(want, r.Expected) // from an earlier call, which could not reach the relay
 		if want != "" && served != want {
 			return &KeyMismatchError{URL: url, Served: served, Want: want}
 		}
