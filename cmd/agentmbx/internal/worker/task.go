@@ -26,7 +26,7 @@ type task struct {
 
 // The reasons to stop a command while the worker goes on.
 var (
-	errSenderRemoved = errors.New("its sender's host was removed")
+	errSenderRemoved = errors.New("its sender's host was removed or paused")
 	errTaskGone      = errors.New("it is no longer in the mailbox")
 	errStopRequested = errors.New("it has had a failed reply from outside its command")
 )
