@@ -161,8 +161,8 @@ func (r proxyRig) pairHosts(relayURL string) {
 		r.host(name, "relay", "set", relayURL)
 	}
 	port := freePorts(r.T, 2)
-	daemon := r.start("http://127.0.0.1:"+port[0]+"/v1/status", r.bin, "daemon", "--home", "aa", "--lan-bind", "127.0.0.1", "--lan-port", port[0])
 	token := jsonStrings(r.host("aa", "pair", "--json"), "token")[0]
+	daemon := r.start("http://127.0.0.1:"+port[0]+"/v1/status", r.bin, "daemon", "--home", "aa", "--lan-bind", "127.0.0.1", "--lan-port", port[0])
 	r.host("bb", "join", "127.0.0.1:"+port[0], token, "--addr", "127.0.0.1:"+port[1])
 	daemon.Kill()
 	r.sync("aa", "bb")

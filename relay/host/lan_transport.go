@@ -113,6 +113,11 @@ func lanStatus(err error) int {
 	return 0
 }
 
+// isUnknownToPeer reports whether a request failed because the peer does not accept this host's key.
+func isUnknownToPeer(err error) bool {
+	return lanStatus(err) == http.StatusUnauthorized || errors.Is(err, lan.ErrNotInUse)
+}
+
 // isUnsupported reports whether a request failed because the peer's version lacks the route.
 func isUnsupported(err error) bool {
 	status := lanStatus(err)
@@ -146,7 +151,7 @@ func recordLANFailure(t *tx, p *hostdb.Peer, cause error) error {
 	if errors.Is(cause, errLANOff) {
 		return nil
 	}
-	if lanStatus(cause) == http.StatusUnauthorized {
+	if isUnknownToPeer(cause) {
 		// The peer may have lost key rotations that it accepted earlier, for example in a restore.
 		if err := hostdb.AnnounceAgainTo(t, p.HostID); err != nil {
 			return err

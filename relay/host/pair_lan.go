@@ -66,6 +66,11 @@ func (h *Host) NewPairToken(ctx context.Context, life time.Duration) (token stri
 	})
 }
 
+// UsesLAN implements lan.Node.
+func (h *Host) UsesLAN(ctx context.Context) (bool, error) {
+	return hostdb.ReadValue(ctx, h.db, hostdb.UsesLAN)
+}
+
 // Identity implements lan.Node.
 func (h *Host) Identity() lan.Identity { return lan.Identity{Host: h.Name(), HostKey: h.Key()} }
 
@@ -146,6 +151,11 @@ func (h *Host) Join(ctx context.Context, j lan.Join) (mac string, err error) {
 		if err := h.addPeer(t, j.Host, j.HostKey, j.OwnerKey, j.Addr); err != nil {
 			return err
 		}
+		if j.Addr == "" { // without any address, it would not count as a LAN peer
+			if err := hostdb.SetSeenAddr(t, wire.FoldName(j.Host), j.HostKey, j.SourceAddr); err != nil {
+				return err
+			}
+		}
 		key := keys[match]
 		mac = wire.PairingMAC(key, wire.PairAccept, j.Transcript)
 		if err := hostdb.DeleteToken(t, key); err != nil {
@@ -215,7 +225,7 @@ func (h *Host) JoinPeer(ctx context.Context, addr, token, own string) (name stri
 	}
 	hello, err := h.lan.client.Hello(ctx, addr)
 	if err != nil {
-		return "", fmt.Errorf("%s: %w", addr, err)
+		return "", h.explainJoinFailure(addr, err)
 	}
 	// Check for conflicts first. Otherwise the token would be spent and only the other host
 	// would be paired.
@@ -235,14 +245,8 @@ func (h *Host) JoinPeer(ctx context.Context, addr, token, own string) (name stri
 		Host: me.Host, HostKey: me.HostKey, Nonce: me.Nonce, Addr: own, NonceA: hello.Nonce,
 		MAC: wire.PairingMAC(key, wire.PairJoin, transcript),
 	})
-	if lanStatus(err) == http.StatusUnauthorized {
-		return "", ErrPairRefused
-	}
-	if lanStatus(err) == http.StatusConflict {
-		return "", fmt.Errorf("%w at the other host: create a host with another name; only if this machine replaces a lost %s, run agentmbx peers remove %[2]s there first", ErrTaken, me.Host)
-	}
 	if err != nil {
-		return "", fmt.Errorf("%s: %w", addr, err)
+		return "", h.explainJoinFailure(addr, err)
 	}
 	if wire.FoldName(host) != wire.FoldName(hello.Host) || !wire.CheckPairingMAC(key, wire.PairAccept, transcript, mac) {
 		return "", ErrUnproven
@@ -256,6 +260,19 @@ func (h *Host) JoinPeer(ctx context.Context, addr, token, own string) (name stri
 	}
 	h.requestTick()
 	return hello.Host, nil
+}
+
+// explainJoinFailure converts the error of a pairing request to the host at addr.
+func (h *Host) explainJoinFailure(addr string, err error) error {
+	switch {
+	case errors.Is(err, lan.ErrNotInUse):
+		return fmt.Errorf("%w (no token is open at %s, so check that address too)", ErrPairRefused, addr)
+	case lanStatus(err) == http.StatusUnauthorized:
+		return ErrPairRefused
+	case lanStatus(err) == http.StatusConflict:
+		return fmt.Errorf("%w at the other host: create a host with another name; only if this machine replaces a lost %s, run agentmbx peers remove %[2]s there first", ErrTaken, h.Name())
+	}
+	return fmt.Errorf("%s: %w", addr, err)
 }
 
 // ownAddr returns the local address that this machine uses to reach other, or "" if there

@@ -35,9 +35,9 @@ const (
 // Client sends requests to other hosts. A request times out when it makes no progress,
 // uses no proxy and follows no redirect. A Client is safe for concurrent use.
 //
-// An error matches ErrUnreachable if no connection was made, and is a *StatusError for a
-// status other than 200. Any text from the other host in an error is sanitised and
-// truncated.
+// An error matches ErrUnreachable if no connection was made, and is ErrNotInUse or a
+// *StatusError for a status other than 200. Any text from the other host in an error is
+// sanitised and truncated.
 //
 // Each addr is a host with or without a port; see NormalizeAddr.
 type Client struct {
@@ -118,6 +118,9 @@ func (c *Client) sendRequest(ctx context.Context, caller *Caller, method, addr, 
 		return &callError{what, err}
 	}
 	defer func() { _ = res.Body.Close() }()
+	if res.StatusCode == http.StatusNotFound && res.ContentLength == 0 {
+		return ErrNotInUse
+	}
 	if res.StatusCode != http.StatusOK {
 		return &StatusError{Status: res.StatusCode, Reason: errorReason(res)}
 	}

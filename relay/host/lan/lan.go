@@ -71,13 +71,18 @@ type Join struct {
 	Host       string
 	HostKey    wire.PublicKey
 	OwnerKey   string // empty for none
-	Addr       string // the address that the host claims to listen on
+	Addr       string // the address that the host claims to listen on; may be empty
+	SourceAddr string // the request's source address, with DefaultPort
 	Transcript []byte
 	MAC        string
 }
 
 // Node is the host behind the server. Its methods are safe for concurrent use.
 type Node interface {
+	// UsesLAN reports whether this host has a LAN peer or an open pairing token. While it has
+	// neither, every request gets a 404 without a body, so that nobody can identify the host.
+	UsesLAN(ctx context.Context) (bool, error)
+
 	// Identity returns this host's current identity.
 	Identity() Identity
 
@@ -150,7 +155,10 @@ type JoinRequest struct {
 // the request.
 var ErrUnreachable = errors.New("unreachable")
 
-// StatusError is a response with a status other than 200.
+// ErrNotInUse means that the response was a 404 without a body; see [Node.UsesLAN].
+var ErrNotInUse = errors.New("the host at that address has no LAN peer")
+
+// StatusError is any other response with a status other than 200.
 type StatusError struct {
 	Status int
 	Reason string // the response's error member, sanitised and truncated to 200 characters

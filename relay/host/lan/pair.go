@@ -3,6 +3,7 @@ package lan
 import (
 	"crypto/rand"
 	"encoding/base64"
+	"strconv"
 	"sync"
 	"time"
 
@@ -117,6 +118,7 @@ func (r *request) handleJoin() (any, error) {
 	id := r.node.Identity()
 	mac, err := r.node.Join(r.ctx, Join{
 		Host: j.Host, HostKey: j.HostKey, OwnerKey: j.OwnerKey, Addr: j.Addr, MAC: j.MAC,
+		SourceAddr: listenAddr(r.r.RemoteAddr, strconv.Itoa(DefaultPort)),
 		Transcript: wire.Transcript(
 			wire.PairSide{Host: id.Host, HostKey: id.HostKey, OwnerKey: id.OwnerKey, Nonce: j.NonceA},
 			wire.PairSide{Host: j.Host, HostKey: j.HostKey, OwnerKey: j.OwnerKey, Nonce: j.Nonce, Addr: j.Addr},

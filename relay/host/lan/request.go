@@ -94,6 +94,12 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (r *request) dispatchRoute() (any, error) {
+	switch inUse, err := r.node.UsesLAN(r.ctx); {
+	case err != nil:
+		return nil, fmt.Errorf("check for LAN peers and tokens: %w", err)
+	case !inUse:
+		return nil, ErrNotInUse
+	}
 	rt, ok := routes[r.path]
 	if !ok {
 		return nil, errPath
@@ -121,6 +127,8 @@ func (r *request) respondWithError(err error) {
 	switch {
 	case errors.As(err, &httpErr):
 		r.writeError(httpErr.status, httpErr.text)
+	case errors.Is(err, ErrNotInUse):
+		r.writeResponse(http.StatusNotFound, nil)
 	case errors.Is(err, ErrShape):
 		r.writeError(http.StatusBadRequest, ErrShape.Error())
 	case errors.Is(err, ErrRefused):
@@ -149,13 +157,18 @@ func (r *request) writeJSON(status int, v any) {
 	if err != nil {
 		panic("lan: answer: " + err.Error()) // every response type can be encoded
 	}
+	h := r.w.Header()
+	h.Set("Content-Type", "application/json")
+	h.Set("Cache-Control", "no-store")
+	h.Set("X-Content-Type-Options", "nosniff")
+	r.writeResponse(status, b)
+}
+
+func (r *request) writeResponse(status int, body []byte) {
 	out := r.slowTransfers.Response(r.w, writeGrace, responseTimeout, int64(r.reserved))
 	defer out.Release()
 	h := r.w.Header()
-	h.Set("Content-Type", "application/json")
-	h.Set("Content-Length", strconv.Itoa(len(b)))
-	h.Set("Cache-Control", "no-store")
-	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("Content-Length", strconv.Itoa(len(body)))
 	if r.bodyUnread {
 		// Close the connection, because the rest of the body would be parsed as the next
 		// request. This also stops net/http from reading the body before it responds.
@@ -163,7 +176,7 @@ func (r *request) writeJSON(status int, v any) {
 	}
 	r.responseStarted = true
 	r.w.WriteHeader(status)
-	_, _ = out.Write(b) // an error means that the client disconnected
+	_, _ = out.Write(body) // an error means that the client disconnected
 }
 
 // drainBody briefly discards the body of a rejected request, so that a client that is still

@@ -41,6 +41,8 @@ type fakeNode struct {
 	encPub wire.EncPublicKey
 }
 
+func (n *fakeNode) UsesLAN(context.Context) (bool, error) { return true, nil }
+
 func (n *fakeNode) Identity() Identity {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -90,7 +90,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 		Handler:           s.Handler(),
 		ReadHeaderTimeout: headerTimeout,
 		ReadTimeout:       bodyGrace,
-		WriteTimeout:      bodyGrace + writeGrace, // for net/http's own responses; writeJSON sets a new deadline
+		WriteTimeout:      bodyGrace + writeGrace, // for net/http's own responses; writeResponse sets a new deadline
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    maxHeaderBytes,
 

@@ -8,11 +8,19 @@ const (
 	MaxTokenFailures = 5 // failed attempts after which the token is void
 )
 
-// DeleteExpiredTokens deletes pairing tokens that have expired or failed too often. It also
-// deletes those that expire more than MaxTokenLife from now, which happens if the clock was
-// set back.
+// tokenIsVoid matches pairing tokens that have expired or failed too often. It also matches
+// those that expire more than MaxTokenLife from now, which happens if the clock was set back.
+const tokenIsVoid = "(expires_at <= ?1 OR expires_at > ?1 + ?2 OR failures >= ?3)"
+
+// DeleteExpiredTokens deletes the pairing tokens that no longer work.
 func DeleteExpiredTokens(t *Tx) error {
-	return t.Exec("DELETE FROM pair_tokens WHERE expires_at <= ?1 OR expires_at > ?1 + ?2 OR failures >= ?3", t.Now, MaxTokenLife.Milliseconds(), MaxTokenFailures)
+	return t.Exec("DELETE FROM pair_tokens WHERE "+tokenIsVoid, t.Now, MaxTokenLife.Milliseconds(), MaxTokenFailures)
+}
+
+// UsesLAN reports whether a peer has a LAN address, or a pairing token still works.
+func UsesLAN(t *Tx) (bool, error) {
+	return t.Exists("SELECT 1 FROM peers WHERE addr != '' OR seen_addr != '' UNION ALL SELECT 1 FROM pair_tokens WHERE NOT "+tokenIsVoid,
+		t.Now, MaxTokenLife.Milliseconds(), MaxTokenFailures)
 }
 
 // DeleteAllTokens deletes the pairing tokens, and returns their number.
