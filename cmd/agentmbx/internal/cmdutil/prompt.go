@@ -24,20 +24,12 @@ const unanswered = "the question was not answered, so nothing was done"
 // Prompt asks a question and returns the trimmed answer, which is not echoed if it is a
 // secret. e.In must be [Interactive].
 func Prompt(ctx context.Context, e Streams, question string, secret bool) (string, error) {
-	fd := RawInput(e.In).(*os.File).Fd()
-	state, err := term.GetState(fd)
-	if err != nil {
-		return "", fmt.Errorf("read from the terminal: %w", err)
-	}
-	if secret { // term.ReadPassword would ignore the end of input
-		hidden := *state
-		hidden.Lflag &^= syscall.ECHO
-		hidden.Lflag |= syscall.ICANON | syscall.ISIG
-		hidden.Iflag |= syscall.ICRNL
-		if err := term.Restore(fd, &hidden); err != nil {
-			return "", fmt.Errorf("turn off the terminal's echo: %w", err)
+	if secret {
+		restore, err := HideInput(e)
+		if err != nil {
+			return "", err
 		}
-		defer term.Restore(fd, state)
+		defer restore()
 	}
 	fmt.Fprint(e.Err, question+": ")
 	read := func(context.Context) (string, error) { // a read from a terminal cannot be cancelled
@@ -58,6 +50,24 @@ func Prompt(ctx context.Context, e Streams, question string, secret bool) (strin
 		return "", errkind.Refused(errors.New(unanswered))
 	}
 	return input.Trim(applyBackspaces(line)), nil
+}
+
+// HideInput turns off the terminal's echo until restore is called. e.In must be [Interactive].
+// term.ReadPassword would ignore the end of input, and reads only one line.
+func HideInput(e Streams) (restore func() error, err error) {
+	fd := RawInput(e.In).(*os.File).Fd()
+	state, err := term.GetState(fd)
+	if err != nil {
+		return nil, fmt.Errorf("read from the terminal: %w", err)
+	}
+	hidden := *state
+	hidden.Lflag &^= syscall.ECHO
+	hidden.Lflag |= syscall.ICANON | syscall.ISIG
+	hidden.Iflag |= syscall.ICRNL
+	if err := term.Restore(fd, &hidden); err != nil {
+		return nil, fmt.Errorf("turn off the terminal's echo: %w", err)
+	}
+	return func() error { return term.Restore(fd, state) }, nil
 }
 
 // applyBackspaces edits a line from a terminal whose Backspace key is not its erase character.

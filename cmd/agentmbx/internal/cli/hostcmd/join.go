@@ -48,7 +48,8 @@ the token are ignored. The other host will reach this one at the local IP addres
 connection and this daemon's port. Use --addr to give it a different address.
 
 If LINK or TOKEN is omitted or is -, it is read from standard input, which keeps it out
-of the process list. Line breaks and text around a link are ignored.`,
+of the process list. A terminal does not show it. Line breaks and text around a link
+are ignored.`,
 		Example: `  agentmbx join
   agentmbx join --name laptop < link.txt
   agentmbx join studio.local:7373 ABCD-EFGH-JKMN --addr 192.168.1.9:7373`,
@@ -116,7 +117,7 @@ func readLink(e cmdutil.Streams, text string) (_ wire.Link, err error) {
 }
 
 // readSecret reads a link or a token from standard input. At a terminal it reads one line, or
-// more if they continue a wrapped link.
+// more if they continue a wrapped link, without echo.
 func readSecret(e cmdutil.Streams, what string) (text string, err error) {
 	const limit = wire.MaxLinkText + 1
 	if !cmdutil.Interactive(e.In) {
@@ -126,6 +127,11 @@ func readSecret(e cmdutil.Streams, what string) (text string, err error) {
 		}
 		return input.Trim(string(data)), nil
 	}
+	restore, err := cmdutil.HideInput(e)
+	if err != nil {
+		return "", err
+	}
+	defer func() { err = errors.Join(err, restore()) }()
 	fmt.Fprint(e.Err, what+": ")
 	lines := bufio.NewScanner(io.LimitReader(e.In, limit))
 	for lines.Scan() && input.Trim(lines.Text()) != "" {
@@ -133,8 +139,9 @@ func readSecret(e cmdutil.Streams, what string) (text string, err error) {
 		if _, err := wire.ParseLink(text); !errors.Is(err, wire.ErrDamagedLink) {
 			break
 		}
-		fmt.Fprint(e.Err, "rest of the link, or Enter to stop: ")
+		fmt.Fprint(e.Err, "\nrest of the link, or Enter to stop: ")
 	}
+	fmt.Fprintln(e.Err)
 	return input.Trim(text), lines.Err()
 }
 
@@ -186,14 +193,13 @@ func joinError(addr string, err error) error {
 	return fmt.Errorf("cannot reach %s: %w: check the address, and that the daemon is running there", addr, op.Err)
 }
 
-// readToken reads a pairing token from standard input.
-func readToken(e cmdutil.Streams) (string, error) {
-	in := input.NewReader(e.In)
+// readToken reads a pairing token from the first line of standard input.
+func readToken(e cmdutil.Streams) (line string, err error) {
 	if cmdutil.Interactive(e.In) {
-		in = e.In // detecting a byte order mark would wait for more after an empty line
-		fmt.Fprint(e.Err, "token: ")
+		line, err = readSecret(e, "token")
+	} else {
+		line, err = bufio.NewReader(io.LimitReader(input.NewReader(e.In), 1024)).ReadString('\n')
 	}
-	line, err := bufio.NewReader(io.LimitReader(in, 1024)).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return "", err
 	}
