@@ -152,3 +152,23 @@ func FuzzEnrolProof(f *testing.F) {
 		refused(t, "enrol", r.Relay.Enrol(t.Context(), q), relay.Forbidden, "DENIED")
 	})
 }
+
+func TestHostThatWillNotWaitIsNotPending(t *testing.T) {
+	r := newRig(t, withApproval)
+	withoutWaiting := func(h *wiretest.Host, token string) error {
+		q := relaytest.EnrolRequest(h, testkit.Must(r.Relay.Challenge(h.Name, h.Pub().String())), "")
+		q.Proof = testkit.Must(json.Marshal(wire.InviteProof{Token: token, NoWait: true}))
+		return r.Relay.Enrol(t.Context(), q)
+	}
+	token, job, other := r.invite(1), wiretest.NewHost("job"), wiretest.NewHost("other")
+	testkit.Succeeds(t, "an open invite", withoutWaiting(wiretest.NewHost("first"), token))
+	testkit.Equal(t, "reason", refused(t, "a spent invite", withoutWaiting(job, token), relay.Forbidden, "DENIED").Reason, wire.ReasonBadInvite)
+	testkit.Equal(t, "pending", len(r.pendingHosts()), 0)
+
+	r.wantRefusedJoin(job, "", wire.ReasonPending)
+	r.wantRefusedJoin(other, "", wire.ReasonPending)
+	refused(t, "no invite", withoutWaiting(job, ""), relay.Forbidden, "DENIED")
+	pending := r.pendingHosts()
+	testkit.Equal(t, "pending after one has withdrawn", len(pending), 1)
+	testkit.Equal(t, "the remaining host", pending[0].Name, "other")
+}

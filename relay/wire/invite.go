@@ -61,5 +61,9 @@ func (i Invite) String() string { return i.ID() }
 
 // InviteProof is the proof member of an enrolment request that presents an invite.
 type InviteProof struct {
-	Token string `json:"invite"`
+	Token string `json:"invite,omitempty"`
+
+	// NoWait means that the key will not wait for approval, so a refusal removes it from the
+	// pending list instead of adding it. It needs no Token. Relays before 0.13.0 ignore it.
+	NoWait bool `json:"no_wait,omitempty"`
 }
