@@ -58,6 +58,10 @@ type Options struct {
 	// Version is the program version that GET /v1/status reports. Doctor compares it with the daemon's.
 	Version string
 
+	// Temporary means that the home is deleted after one job. Such a host uses a link only
+	// while the relay accepts mail, and does not wait for approval if its invite is refused.
+	Temporary bool
+
 	// Now is the clock; nil means time.Now.
 	Now func() time.Time
 

@@ -59,6 +59,7 @@ func (h *Host) Leave(ctx context.Context, force bool) (Departure, error) {
 	if err != nil {
 		return Departure{}, err
 	}
+	h.relay.leaving.Store(true)
 	exit := &relayExit{Host: h, url: plan.Relay}
 	hasPeers := len(plan.Peers) > 0
 	d, err := exit.depart(ctx, hasPeers, force)

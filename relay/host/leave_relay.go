@@ -40,6 +40,19 @@ func (e *env) undoLeave(ctx context.Context) error {
 	return e.db.WriteIf(ctx, hostdb.HasLeft, hostdb.ClearLeft)
 }
 
+// HasTriedToEnrol reports whether this process has sent an enrolment request. Until then, no relay
+// knows a host that the process has created.
+func (h *Host) HasTriedToEnrol() bool { return h.relay.triedEnrolment.Load() }
+
+// declinesApproval reports whether a refused enrolment must leave no entry in the relay's pending list.
+// A temporary host waits for approval only if it has no invite, and only until it leaves.
+func (rt *relayTransport) declinesApproval(invite string) bool {
+	if !rt.opts.Temporary {
+		return false
+	}
+	return invite != "" || rt.leaving.Load()
+}
+
 // relayExit is the part of [Host.Leave] that uses the relay.
 type relayExit struct {
 	*Host

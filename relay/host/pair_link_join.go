@@ -22,6 +22,14 @@ var (
 	ErrUnchecked   = errors.New("this host has already joined, but cannot check that now") // comes with ErrRelayUnusable
 )
 
+// These errors of JoinLink have the text of the error that they wrap.
+var (
+	// ErrRelayDown means that the relay may be restarting, overloaded or in maintenance.
+	ErrRelayDown = fmt.Errorf("%w", ErrRelayUnusable)
+	// ErrInviteRefused means that the invite is unknown, spent, expired or revoked.
+	ErrInviteRefused = fmt.Errorf("%w", ErrNotEnrolled)
+)
+
 // The reasons to refuse a link that has worked on this host.
 const (
 	endedHere  = "ended here"
@@ -45,12 +53,18 @@ func (e *env) linkRefusal(reason string, link hostdb.PairLink) error {
 		command += " --group"
 	}
 	step := "run " + command + " on " + link.Host + " for a new link"
+	if e.opts.Temporary {
+		step += ", with a new invite on a private relay"
+	}
 	if link.Replaces != "" { // a working machine may have the name by now
 		step = fmt.Sprintf("only if %s is still lost, run agentmbx pair --replace %[1]s on %s for a new link", link.Replaces, link.Host)
 	}
 	switch reason {
 	case wire.PairTaken:
 		step = fmt.Sprintf("join again with another --name; only if this machine replaces a lost %s, run agentmbx pair --replace %[1]s on %s", e.self.Name(), link.Host)
+		if e.opts.Temporary {
+			step = fmt.Sprintf("choose another --name; if an earlier job with this name was killed, run agentmbx peers remove %s --keep-links on %s", e.self.Name(), link.Host)
+		}
 	case wire.CodeLinkUnknown, endedThere: // as after a restore of the relay
 		step = "try again after the daemon of " + link.Host + " has run, or " + step
 	}
@@ -60,7 +74,7 @@ func (e *env) linkRefusal(reason string, link hostdb.PairLink) error {
 // JoinLink does whatever is missing of these: it pins the key of the link's relay, enrols, and
 // pairs with the link's host if there is one. Until that host replies, confirmed is false, and
 // the daemon undoes the pairing if the reply is a refusal. JoinLink is safe to repeat, also after
-// the link has expired. If the error matches ErrRateLimited, repeat it after a few seconds.
+// the link has expired. If the error matches ErrRateLimited or ErrRelayDown, repeat it after a few seconds.
 func (h *Host) JoinLink(ctx context.Context, link wire.Link) (confirmed bool, err error) {
 	return withCurrentKey(ctx, h, func() (bool, error) { return h.joinLink(ctx, link) })
 }
@@ -84,14 +98,15 @@ func (h *Host) joinLink(ctx context.Context, link wire.Link) (confirmed bool, er
 		return false, err
 	}
 	if link.Host != nil && !done {
-		return s.startJoin(ctx, join)
+		confirmed, err := s.startJoin(ctx, join)
+		return confirmed, s.markOutage(err)
 	}
 	id, err := hostdb.WriteValue(ctx, h.db, func(t *tx) (string, error) { return hostdb.MarkLinkUsed(t, join.Digest) })
 	if err != nil || link.Host == nil {
 		return false, err
 	}
 	err = s.checkStillPaired(ctx, join.PairLink, id)
-	return err == nil, err
+	return err == nil, s.markOutage(err)
 }
 
 // connectForLink opens a session with the link's relay. done is the result of checkJoin.
@@ -162,6 +177,11 @@ func (s *session) checkStillPaired(ctx context.Context, link hostdb.PairLink, id
 
 // startJoin sends this host's request, and stores the pairing unless that is refused.
 func (s *session) startJoin(ctx context.Context, join hostdb.PairJoin) (confirmed bool, err error) {
+	if s.opts.Temporary { // a member that cannot push can neither send its mail nor its notice of leaving
+		if err := s.client.PushNothing(ctx, s.relayCaller()); err != nil {
+			return false, err
+		}
+	}
 	defer s.transport.takeTurn(ctx)() // the daemon would publish a sender list for the new peer too
 	h := s.transport.host
 	result, err := s.requestPairing(ctx, &join)

@@ -120,6 +120,7 @@ func (s *session) sendEnrolment(ctx context.Context, cred *credential) (err erro
 	} else {
 		proof = s.transport.inviteProof(s.url)
 	}
+	s.transport.triedEnrolment.Store(true)
 	err = s.client.Enrol(ctx, caller, "", c.text, proof)
 	if statusOf(err) == http.StatusTooManyRequests {
 		s.transport.challenge.Store(&c)
@@ -142,6 +143,9 @@ func (s *session) enrolmentError(status *relayclient.StatusError, cred *credenti
 	failure := &relayError{state: hostdb.RelayEnrolFailed, hold: true, detail: status.Error(), cause: causeOf(status), reason: status.ReasonCode}
 	if failure.cause == hostdb.CauseNoSignIn || failure.cause.IsConflict() { // explainFailure gives a more exact step
 		failure.detail = withoutAdvice(*status)
+	}
+	if s.opts.Temporary && status.ReasonCode == wire.ReasonBadInvite { // the rest of the text advises an approval
+		failure.detail, _, _ = strings.Cut(status.Reason, ";")
 	}
 	switch {
 	case status.ReasonCode == wire.ReasonPending, status.ReasonCode == wire.ReasonBadInvite:

@@ -34,6 +34,28 @@ func (e *relayError) Error() string { return e.state + ": " + e.detail }
 
 func (e *relayError) Is(target error) bool { return e.rateLimited && target == ErrRateLimited }
 
+// mayEndByItself reports whether the relay may just be restarting, overloaded or in maintenance.
+// Some reverse proxies return 404 or a page of their own meanwhile.
+func (e *relayError) mayEndByItself() bool {
+	switch {
+	case e.retry.NoRelay, e.retry.Busy:
+		return true
+	case e.cause != "": // such as a certificate or a proxy's password
+		return false
+	case e.state == hostdb.RelayUnavailable:
+		return e.status >= http.StatusInternalServerError || e.status == http.StatusNotFound
+	}
+	return e.state == hostdb.RelayDown || e.state == hostdb.RelayBadResponse
+}
+
+// markOutage makes a request's error match ErrRelayDown if its cause may end by itself.
+func (s *session) markOutage(err error) error {
+	if failure, ok := errors.AsType[*relayError](s.translateError(err)); ok && failure.mayEndByItself() {
+		return fmt.Errorf("%w at %s: %w", ErrRelayDown, s.url, err)
+	}
+	return err
+}
+
 // translateError converts a request's error to a *relayError. If the relay no longer knows
 // this host, the host enrols again in the next pass. If the relay rejects it right after an
 // enrolment, the host backs off.

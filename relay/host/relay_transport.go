@@ -47,6 +47,9 @@ type relayTransport struct {
 	// mail straight to its peers' jobs. A pass in which only a push failed does not set it.
 	unreachable atomic.Bool
 
+	triedEnrolment atomic.Bool // this process has sent an enrolment request
+	leaving        atomic.Bool // this process has called Leave
+
 	// Only one function uses each of these.
 	triedRelay atomic.Bool                    // openSession has been called in this process
 	resentAt   atomic.Int64                   // when resendAfterOutage last resent in this process, or 0

@@ -43,6 +43,18 @@ type proxyError string
 
 func (e proxyError) Error() string { return string(e) }
 
+// gatewayError is the failure of a working proxy that could not reach the destination.
+type gatewayError string
+
+func (e gatewayError) Error() string { return string(e) }
+
+// IsGatewayFailure reports whether a proxy refused a tunnel with a 5xx status, as it does while
+// the destination is down.
+func IsGatewayFailure(err error) bool {
+	_, ok := errors.AsType[gatewayError](err)
+	return ok
+}
+
 const (
 	errUnreachable = proxyError("cannot connect to the proxy: check that it is running, or add the host to NO_PROXY")
 	errNoTunnel    = proxyError("the proxy did not open a connection: check its scheme, address and password, or add the host to NO_PROXY")
@@ -53,6 +65,9 @@ const (
 // failure repeats.
 func Failure(err error) error {
 	if e, ok := errors.AsType[proxyError](err); ok {
+		return e
+	}
+	if e, ok := errors.AsType[gatewayError](err); ok {
 		return e
 	}
 	if e, ok := errors.AsType[*net.OpError](err); ok {
@@ -92,7 +107,11 @@ func checkTunnel(res *http.Response) error {
 		next = "check the user name and password in the proxy variable"
 	}
 	status := strings.TrimSpace(fmt.Sprint(res.StatusCode, " ", http.StatusText(res.StatusCode)))
-	return proxyError(fmt.Sprintf("the proxy returned %s: %s", status, next))
+	text := fmt.Sprintf("the proxy returned %s: %s", status, next)
+	if res.StatusCode >= http.StatusInternalServerError {
+		return gatewayError(text)
+	}
+	return proxyError(text)
 }
 
 // proxyFor returns the proxy that variable names, or nil if target is reached directly.

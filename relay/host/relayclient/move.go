@@ -43,7 +43,7 @@ func (c *Client) CheckSigned(ctx context.Context, caller Caller, epoch, usedURL 
 		return err
 	}
 	admitted := err == nil
-	if err := c.pushNothing(ctx, caller); !wasVerified(err) {
+	if err := c.PushNothing(ctx, caller); !wasVerified(err) {
 		return err
 	}
 	if _, err := c.Ack(ctx, caller, epoch, 0); !wasVerified(err) {
@@ -63,9 +63,9 @@ func (c *Client) PullNothing(ctx context.Context, caller Caller, epoch string) e
 	return err
 }
 
-// pushNothing sends a push without items. Like a real push, it has some kilobytes of base64 and
-// unsorted members, so its signature fails if a proxy truncates or re-encodes it.
-func (c *Client) pushNothing(ctx context.Context, caller Caller) error {
+// PushNothing sends a push without items, which maintenance mode refuses. Like a real push, it has some
+// kilobytes of base64 and unsorted members, so its signature fails if a proxy truncates or re-encodes it.
+func (c *Client) PushNothing(ctx context.Context, caller Caller) error {
 	body := `{"items":[],"filler":"` + strings.Repeat("aZ+/", 2000) + `"}`
 	q := request{operation: "push", method: "POST", target: "/v2/relay/items", body: []byte(body), caller: &caller, maxBytes: maxSmallResponse}
 	_, err := fetch(ctx, c, q, func(body []byte) ([]PushResult, error) { return parseResults(body, nil) })

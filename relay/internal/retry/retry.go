@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/outbound"
 )
 
 // Limits of a delay, before its jitter.
@@ -49,7 +50,7 @@ var rateLimitCodes = []string{"RATE", "ROTATION_LIMIT"}
 func CauseOf(err error) Cause {
 	status, responded := errors.AsType[*relayclient.StatusError](err)
 	if !responded {
-		return Cause{TimedOut: errors.Is(err, context.DeadlineExceeded)}
+		return Cause{TimedOut: errors.Is(err, context.DeadlineExceeded), NoRelay: outbound.IsGatewayFailure(err)}
 	}
 	after := min(status.RetryAfter, MaxRetryAfter)
 	switch status.Status {

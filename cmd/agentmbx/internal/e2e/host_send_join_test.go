@@ -17,6 +17,7 @@ import (
 type jobRig struct {
 	t      *testing.T
 	relay  *process
+	store  string
 	studio *homeDir
 	worker *testkit.Process
 	link   string
@@ -27,7 +28,8 @@ const echoOrHang = `body=$(cat); if [ "$body" = hang ]; then echo hanging >&2; e
 
 func newJobRig(t *testing.T) *jobRig {
 	t.Parallel()
-	r := &jobRig{t: t, relay: serve(t, t.TempDir()), studio: newHome(t, "studio"), tmp: t.TempDir()}
+	r := &jobRig{t: t, store: t.TempDir(), studio: newHome(t, "studio"), tmp: t.TempDir()}
+	r.relay = serve(t, r.store)
 	r.studio.run("relay", "set", r.relay.url)
 	r.studio.start("--no-lan")
 	r.worker = r.studio.startWork(echoOrHang)
@@ -126,7 +128,7 @@ func TestJobThatCannotLeavePrintsItsName(t *testing.T) {
 	advice, _, _ = strings.Cut(advice, "\n")
 	testkit.Equal(t, "the advice", advice, "peers remove job-1 --keep-links")
 
-	runToEnd(t, r.job("text", "--name", "job-1")).want(t, cmdutil.CodeRefused, "already has a peer with this host's name")
+	runToEnd(t, r.job("text", "--name", "job-1")).want(t, cmdutil.CodeRefused, "run agentmbx "+advice+" on studio")
 	runToEnd(t, r.studio.command(strings.Fields(advice)...)).want(t, 0, "warning: anyone who has an unused group link can join again")
 	runToEnd(t, r.job("again", "--name", "job-1", "--wait-reply")).want(t, 0, "again") // so the removal has freed the worker
 	r.wantNoTrace()

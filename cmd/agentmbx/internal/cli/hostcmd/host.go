@@ -52,7 +52,7 @@ func (f *homeFlag) hostOptions() (host.Options, error) {
 	if err := config.CheckHostVariables(); err != nil {
 		return host.Options{}, errkind.Usage(err)
 	}
-	o := host.Options{Version: cmdutil.Version}
+	o := host.Options{Version: cmdutil.Version, Temporary: f.temporary}
 	if f.reportsWaits() {
 		o.OnLockWait = func() { f.cmd.PrintErrln("waiting for another process that is writing to host.db") }
 	}

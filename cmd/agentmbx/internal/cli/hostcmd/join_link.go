@@ -68,7 +68,7 @@ func createHostFor(ctx context.Context, e cmdutil.Streams, home *homeFlag, link 
 // for the inviting host's reply.
 func joinLink(ctx context.Context, e cmdutil.Streams, h *host.Host, dir string, link wire.Link, timeout *time.Duration) (*cmdutil.Result, error) {
 	self := initOutput{Host: h.Name(), Fingerprint: h.Key().Fingerprint(), Key: h.Key(), Home: dir}
-	confirmed, err := joinWhenAdmitted(ctx, e, h, link, timeout)
+	confirmed, err := joinWhenAdmitted(ctx, e, h, link, joinWait{timeout: timeout})
 	if errors.Is(err, host.ErrUnchecked) { // a container must start during an outage too
 		e.Advise("warning: " + cmdutil.OneLine(err))
 		confirmed, err = true, nil
@@ -112,20 +112,30 @@ func joinLink(ctx context.Context, e cmdutil.Streams, h *host.Host, dir string, 
 	return cmdutil.Advice(out, append(lines, "next   agentmbx daemon, to send and receive")...), nil
 }
 
-// joinWhenAdmitted repeats a join while it needs approval or is rate-limited. It stops after
-// timeout, unless that is nil.
-func joinWhenAdmitted(ctx context.Context, e cmdutil.Streams, h *host.Host, link wire.Link, timeout *time.Duration) (confirmed bool, err error) {
+// joinWait says how long a join is repeated.
+type joinWait struct {
+	timeout  *time.Duration // nil means no limit
+	forRelay bool           // also wait for a relay that is down from the start
+}
+
+// joinWhenAdmitted repeats a join while it needs approval or is rate-limited.
+func joinWhenAdmitted(ctx context.Context, e cmdutil.Streams, h *host.Host, link wire.Link, wait joinWait) (confirmed bool, err error) {
 	started, shown := time.Now(), ""
 	for {
 		confirmed, err = h.JoinLink(ctx, link)
 		notice, pause := shown, approvalPoll
 		switch {
+		case ctx.Err() != nil:
+			return confirmed, err
 		case errors.Is(err, host.ErrAwaitingApproval):
 			notice = fmt.Sprintf("%s is waiting for approval; its fingerprint is %s\nAsk the relay's operator to run:\n  agentmbx relay admin hosts approve %[2]s", h.Name(), h.Key().Fingerprint())
 		case errors.Is(err, host.ErrRateLimited):
 			notice = cmp.Or(shown, "the relay is limiting requests from this address; waiting, usually for up to a minute")
 			pause += mathrand.N(approvalPoll) // spreads out machines that started together
-		case errors.Is(err, host.ErrRelayUnusable) && shown != "": // the relay may restart during a long wait
+		case errors.Is(err, host.ErrRelayDown) && wait.forRelay:
+			notice = cmp.Or(shown, cmdutil.Printable(cmdutil.OneLine(noteSandbox(err)))+"; will retry")
+			pause += mathrand.N(approvalPoll)
+		case errors.Is(err, host.ErrRelayUnusable) && shown != "" && !wait.forRelay: // the relay may restart during a long wait
 		default:
 			return confirmed, err
 		}
@@ -133,8 +143,10 @@ func joinWhenAdmitted(ctx context.Context, e cmdutil.Streams, h *host.Host, link
 			fmt.Fprintln(e.Err, notice)
 			shown = notice
 		}
-		timedOut := timeout != nil && time.Since(started) >= *timeout
-		if timedOut || backoff.Sleep(ctx, pause) != nil {
+		if wait.timeout != nil {
+			pause = min(pause, *wait.timeout-time.Since(started))
+		}
+		if pause <= 0 || backoff.Sleep(ctx, pause) != nil {
 			return false, err
 		}
 	}

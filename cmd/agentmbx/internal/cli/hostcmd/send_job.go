@@ -30,6 +30,8 @@ type job struct {
 	from *mailboxChoice
 	name string
 	link wire.Link
+
+	mayHaveLeft bool // some host may get the message
 }
 
 // bindJob adds --join and --name to the command of s.
@@ -108,7 +110,7 @@ func (j *job) runInTemporaryHome(ctx context.Context, args []string) error {
 			return err
 		}
 		err := j.joinAndSend(ctx, h, args)
-		exit := jobExit{Streams: j.Streams, host: h, introducer: j.link.Host.Name}
+		exit := jobExit{Streams: j.Streams, host: h, introducer: j.link.Host.Name, hasTask: j.mayHaveLeft && !j.answered}
 		if j.wait.on && j.sent.ID != "" && !j.answered {
 			exit.stopTask(ctx, exitCtx, j.sent.ID)
 		}
@@ -148,6 +150,7 @@ func (j *job) joinAndSend(ctx context.Context, h *host.Host, args []string) erro
 	if j.sent.ID == "" {
 		return failInsteadOfTimeout(err)
 	}
+	j.mayHaveLeft = true
 	m, errLoad := j.agent.SentMail(context.WithoutCancel(ctx), j.sent.ID)
 	if errLoad != nil {
 		return failInsteadOfTimeout(errors.Join(err, errLoad))
@@ -162,7 +165,8 @@ func (j *job) joinAndSend(ctx context.Context, h *host.Host, args []string) erro
 		return err
 	}
 	j.Advise("warning: the message has not left for " + strings.Join(unsent, ", ") + ", and no further attempt is made")
-	if anyCouldReply := j.wait.on && len(unsent) < len(m.Routes); anyCouldReply {
+	j.mayHaveLeft = len(unsent) < len(m.Routes)
+	if anyCouldReply := j.wait.on && j.mayHaveLeft; anyCouldReply {
 		return err
 	}
 	return failInsteadOfTimeout(err)
@@ -183,7 +187,7 @@ func (j *job) join(ctx context.Context, h *host.Host) error {
 	if j.wait.timeout > 0 {
 		timeout = &j.wait.timeout
 	}
-	confirmed, err := joinWhenAdmitted(ctx, j.Streams, h, j.link, timeout)
+	confirmed, err := joinWhenAdmitted(ctx, j.Streams, h, j.link, joinWait{timeout: timeout, forRelay: true})
 	if err == nil && !confirmed {
 		wait := j.wait.start(j.Streams, func() (string, error) { return j.link.Host.Name + " to accept this host", nil })
 		if timeout != nil {
@@ -196,6 +200,11 @@ func (j *job) join(ctx context.Context, h *host.Host) error {
 		return errors.New("interrupted while joining")
 	case errors.Is(err, host.ErrNoMail):
 		return fmt.Errorf("%s did not accept this host within %s: its daemon must be running", j.link.Host.Name, j.wait.timeoutText)
+	case errors.Is(err, host.ErrRelayDown):
+		return fmt.Errorf("gave up after %s: %w", j.wait.timeoutText, err)
+	case errors.Is(err, host.ErrInviteRefused), errors.Is(err, host.ErrAwaitingApproval):
+		return fmt.Errorf("%w: ask the relay's operator for a new invite, run agentmbx pair --group --invite INVITE on %s for a new link, and put that in %s",
+			err, j.link.Host.Name, config.EnvLink)
 	case err != nil:
 		return err
 	}

@@ -13,9 +13,10 @@ import (
 )
 
 const (
-	jobStopTimeout  = 10 * time.Second // for the outcome of a stop
-	jobLeaveTimeout = 30 * time.Second // covers a restart of the relay
-	jobLeavePause   = time.Second
+	jobStopTimeout     = 10 * time.Second // for the outcome of a stop
+	jobLeaveTimeout    = 30 * time.Second // covers a restart of the relay
+	jobWithdrawTimeout = 10 * time.Second
+	jobLeavePause      = time.Second
 )
 
 // jobExit cleans up after a job. Its failures are warnings, because the job already has its result.
@@ -23,6 +24,7 @@ type jobExit struct {
 	cmdutil.Streams
 	host       *host.Host
 	introducer string
+	hasTask    bool // the message has left, and has no reply
 }
 
 // stopTask stops the job's task, because the job will not receive its reply. It waits for the outcome
@@ -48,15 +50,15 @@ func (x jobExit) stopTask(ctx, exitCtx context.Context, id string) {
 
 // leave leaves, and prints what remains to do if that fails. jobErr is the job's result.
 func (x jobExit) leave(ctx context.Context, jobErr error) {
-	ctx, cancel := context.WithTimeout(ctx, jobLeaveTimeout)
-	defer cancel()
-	introducer, errPeer := findPeer(context.WithoutCancel(ctx), x.host, x.introducer)
-	hasAsked := introducer.Name != "" || errPeer != nil
-	neverConnected := errors.Is(jobErr, host.ErrRelayUnusable) || errors.Is(jobErr, host.ErrOtherRelay)
-	if neverConnected && !hasAsked {
+	if !x.host.HasTriedToEnrol() {
 		return
 	}
+	introducer, errPeer := findPeer(context.WithoutCancel(ctx), x.host, x.introducer)
+	hasAsked := introducer.Name != "" || errPeer != nil
 	d, err := x.leaveWithRetries(ctx)
+	if errors.Is(err, host.ErrCannotNotify) && ctx.Err() == nil {
+		d, err = x.withdrawRequest(ctx, err)
+	}
 	isEnrolled := d.Relay != "" && d.Enrolment != host.EnrolmentEnded && d.Enrolment != host.EnrolmentDenied
 	isWithdrawn := introducer.Pending && !isEnrolled // the relay drops the request of a host that has left
 	lacksNotice := slices.Contains(d.NotNotified, x.introducer) && !isWithdrawn
@@ -67,7 +69,11 @@ func (x jobExit) leave(ctx context.Context, jobErr error) {
 	remove := fmt.Sprintf("run this on %s: agentmbx peers remove %s --keep-links", x.introducer, name)
 	switch {
 	case err != nil && hasAsked:
-		fmt.Fprintf(x.Err, "warning: %s could not leave, and its task may still run: %s\n", name, cmdutil.Printable(cmdutil.OneLine(err)))
+		problem := "could not leave"
+		if x.hasTask {
+			problem += ", and its task may still run"
+		}
+		fmt.Fprintf(x.Err, "warning: %s %s: %s\n", name, problem, cmdutil.Printable(cmdutil.OneLine(err)))
 		fmt.Fprintln(x.Err, "to remove it, "+remove)
 	case err != nil, isEnrolled:
 		fmt.Fprintf(x.Err, "warning: %s may still be enrolled: the relay's operator can run agentmbx relay admin hosts revoke %s --reason left\n",
@@ -80,8 +86,10 @@ func (x jobExit) leave(ctx context.Context, jobErr error) {
 	}
 }
 
-// leaveWithRetries repeats an attempt to leave that the relay has failed, until ctx ends.
+// leaveWithRetries repeats an attempt to leave that the relay has failed, for up to jobLeaveTimeout.
 func (x jobExit) leaveWithRetries(ctx context.Context) (d host.Departure, err error) {
+	ctx, cancel := context.WithTimeout(ctx, jobLeaveTimeout)
+	defer cancel()
 	for {
 		d, err = x.host.Leave(ctx, false)
 		mayRecover := errors.Is(err, host.ErrCannotNotify) && !errors.Is(err, host.ErrNotEnrolled)
@@ -95,4 +103,16 @@ func (x jobExit) leaveWithRetries(ctx context.Context) (d host.Departure, err er
 		}
 	}
 	return d, err
+}
+
+// withdrawRequest leaves without a notice if the introducer has not accepted this host yet. That works
+// in maintenance mode, and makes the relay drop the request. For a member, it returns notifyErr.
+func (x jobExit) withdrawRequest(ctx context.Context, notifyErr error) (host.Departure, error) {
+	ctx, cancel := context.WithTimeout(ctx, jobWithdrawTimeout)
+	defer cancel()
+	introducer, err := findPeer(ctx, x.host, x.introducer)
+	if err != nil || !introducer.Pending {
+		return host.Departure{}, errors.Join(notifyErr, err)
+	}
+	return x.host.Leave(ctx, true)
 }
