@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"net/http"
 	"strings"
 	"time"
 
@@ -182,7 +181,7 @@ func (a *attempt) combinedFailure(cause error) (hostdb.Fault, string) {
 		return hostdb.FaultNoRoute, cause.Error() + ", and no relay is set"
 	case a.relayError != "":
 		return a.fault, lanReason(cause) + "; " + a.relayError
-	case lanStatus(cause) == http.StatusUnauthorized:
+	case isUnknownToPeer(cause):
 		return hostdb.FaultSender, lanReason(cause)
 	}
 	return hostdb.NoFault, lanReason(cause)

@@ -178,7 +178,7 @@ func TestLinkAndItsTokenEndTogether(t *testing.T) {
 	work.useLink(link)
 	home.tick()
 	_, err := near.JoinPeer(t.Context(), home.startLANServer(), token, near.addr)
-	testkit.Equal(t, "error", err, ErrPairRefused)
+	testkit.ErrorIs(t, "error", err, ErrPairRefused)
 
 	token, link = both()
 	testkit.Must(near.JoinPeer(t.Context(), home.startLANServer(), token, near.addr))

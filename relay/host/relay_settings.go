@@ -249,10 +249,14 @@ func (rt *relayTransport) connectTo(ctx context.Context, url string) (*session, 
 	switch {
 	case failure.state == hostdb.RelayPending && failure.reason != wire.ReasonBadInvite:
 		err = fmt.Errorf("%w: %w", ErrNotEnrolled, ErrAwaitingApproval)
+	case failure.state == hostdb.RelayPending:
+		err = fmt.Errorf("%w: %s", ErrInviteRefused, failure.detail)
 	case failure.cause.IsAboutAccount():
 		err = fmt.Errorf("%w: %s", ErrAccountRefused, rt.explainFailure(ctx, url, failure))
 	case hostdb.IsRefusal(failure.state):
 		err = fmt.Errorf("%w: %s", ErrNotEnrolled, failure.detail)
+	case failure.mayEndByItself():
+		err = fmt.Errorf("%w at %s: %s", ErrRelayDown, url, failure.detail)
 	default:
 		err = fmt.Errorf("%w at %s: %s", ErrRelayUnusable, url, failure.detail)
 	}
@@ -288,10 +292,11 @@ func (rt *relayTransport) inviteProof(url string) jsontext.Value {
 	if err != nil {
 		rt.log.Warn("enrolling without the saved invite", "err", err)
 	}
-	if token == "" {
+	noWait := rt.declinesApproval(token)
+	if token == "" && !noWait {
 		return nil
 	}
-	proof, _ := json.Marshal(wire.InviteProof{Token: token}) // a string always encodes
+	proof, _ := json.Marshal(wire.InviteProof{Token: token, NoWait: noWait}) // a string always encodes
 	return proof
 }
 

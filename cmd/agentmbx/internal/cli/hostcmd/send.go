@@ -46,7 +46,8 @@ Both exit with 6 after --timeout. A message that was stored is not withdrawn, an
 "agentmbx next --thread" gets a late reply.
 
 --join is for a CI job, and implies --wait-sent. The command joins with the link in
-MBX_LINK as a temporary host, sends, waits and leaves. It exits with 1 if the message never
+MBX_LINK as a temporary host, sends, waits and leaves. It first waits for a relay that is
+down, overloaded or in maintenance, and exits with 1 if the message never
 left. If its wait for a reply times out or is interrupted, it stops the task. After a
 signal it ends within 7 seconds. If it cannot leave, it prints the name to remove.`,
 		Example: `  agentmbx send reviewer@studio --subject "Ready" --body "The branch is pushed."
