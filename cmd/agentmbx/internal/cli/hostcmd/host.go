@@ -25,7 +25,8 @@ import (
 type homeFlag struct {
 	dir       string
 	cmd       *cobra.Command
-	temporary bool // dir is a temporary home, and not the flag's value
+	isSet     bool // the command has set dir, which is not the flag's value
+	temporary bool // dir is the temporary home of a job
 }
 
 // bindHome adds the --home flag to cmd.
@@ -58,7 +59,7 @@ func (f *homeFlag) hostOptions() (host.Options, error) {
 	}
 	dir := f.dir
 	var err error
-	if f.temporary || f.cmd.Flags().Changed("home") {
+	if f.isSet || f.cmd.Flags().Changed("home") {
 		if dir == "" {
 			return o, errkind.Usage(errors.New("--home is empty: expected a folder"))
 		}

@@ -101,7 +101,7 @@ func (j *job) runInTemporaryHome(ctx context.Context, args []string) error {
 			j.Advise("warning: cannot delete the temporary home: " + cmdutil.OneLine(err))
 		}
 	}()
-	j.home.dir, j.home.temporary = dir, true
+	j.home.dir, j.home.isSet, j.home.temporary = dir, true, true
 	if err := createHostFor(exitCtx, j.Streams, j.home, j.link, j.name); err != nil {
 		return hostError(err)
 	}

@@ -124,7 +124,7 @@ func runWorker(ctx context.Context, w *worker.Worker, home *homeFlag, mailbox *m
 		return err
 	}
 	// A relative home must not be resolved again, because the working folder may be moved or deleted.
-	resolved := &homeFlag{dir: w.Home, cmd: home.cmd, temporary: true}
+	resolved := &homeFlag{dir: w.Home, cmd: home.cmd, isSet: true}
 	w.Open, err = resolved.serveMailbox(ctx, mailbox, func(address, _ string) error {
 		w.Ready = func() { w.Log.Info("ready", "address", address, "jobs", w.Jobs) }
 		return nil
