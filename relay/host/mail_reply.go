@@ -24,7 +24,7 @@ func (h *Host) Reply(ctx context.Context, mailbox, id string, d Draft) (Sent, er
 // reply is storeReply in its own transaction. A failed reply also stops the command that a worker
 // is running for the message, unless that command is the caller.
 func (h *Host) reply(ctx context.Context, mailbox, id, state string, d Draft) (Sent, error) {
-	if err := d.checkBodySize(); err != nil {
+	if err := d.CheckLimits(); err != nil {
 		return Sent{}, err
 	}
 	stops := d.Failed && !isProgressNote(d, state)

@@ -46,14 +46,14 @@ type Draft struct {
 
 	// MustFitRelay is like MustFit, but ignores LAN addresses, which may be out of reach.
 	MustFitRelay bool
+
+	// KnownHostsOnly sends the message with a warning where Send would return ErrNoMemberList.
+	KnownHostsOnly bool
 }
 
-func (d Draft) checkBodySize() error {
-	if len(d.Body) > wire.MaxPlainBody {
-		return fmt.Errorf("%w: %w", ErrBadMail, wire.ErrBodyTooLarge)
-	}
-	return nil
-}
+// ErrNoMemberList is returned for recipients that depend on the members of a group that this
+// host is still joining.
+var ErrNoMemberList = errors.New("no member list has arrived")
 
 // Sent is the result of Send.
 type Sent struct {
@@ -73,8 +73,8 @@ type Sent struct {
 }
 
 // Send stores a message and queues it for each destination host. If it returns nil, the
-// message is durable. The error matches ErrBadMail for an invalid draft, and ErrNoPeer for
-// a host that is not paired.
+// message is durable. The error matches ErrBadMail for an invalid draft, ErrNoPeer for
+// a host that is not paired, and ErrNoMemberList if a group's members would be left out.
 func (h *Host) Send(ctx context.Context, d Draft) (s Sent, err error) {
 	d.From = cmp.Or(d.From, "owner")
 	if !wire.ValidAgentName(d.From) {
@@ -83,7 +83,7 @@ func (h *Host) Send(ctx context.Context, d Draft) (s Sent, err error) {
 	if len(d.To) == 0 {
 		return Sent{}, fmt.Errorf("%w: no recipients", ErrBadMail)
 	}
-	if err := d.checkBodySize(); err != nil {
+	if err := d.CheckLimits(); err != nil {
 		return Sent{}, err
 	}
 	s, err = hostdb.WriteValue(ctx, h.db, func(t *tx) (Sent, error) { return h.queueMessage(t, d) })
@@ -219,21 +219,24 @@ type routePlan struct {
 	warnings    []string
 }
 
-// planRoutes is resolveRecipients, and also reports that a group's members may be left out.
+// planRoutes is resolveRecipients, but fails if a group's members may be left out.
 func (h *Host) planRoutes(t *tx, d Draft) (routePlan, error) {
 	plan, err := h.resolveRecipients(t, d)
 	if !plan.dependsOnMembers(err) {
 		return plan, err
 	}
-	missing, errLists := describeMissingLists(t)
-	if errLists != nil || missing == "" {
+	introducers, errLists := missingLists(t)
+	if errLists != nil || len(introducers) == 0 {
 		return plan, cmp.Or(errLists, err)
 	}
-	const advice = "with --wait-sent, the send command waits for the list until its --timeout"
+	missing := fmt.Errorf("%w from %s yet", ErrNoMemberList, doctor.JoinNames(introducers))
 	if err != nil {
-		return plan, fmt.Errorf("%w: %s; %s", err, missing, advice)
+		return routePlan{}, fmt.Errorf("%w: %w", err, missing)
 	}
-	plan.warnings = append(plan.warnings, missing+", so this message does not go to the group's other members; "+advice)
+	if !d.KnownHostsOnly {
+		return routePlan{}, fmt.Errorf("nothing was sent, because it would miss the group's other members: %w", missing)
+	}
+	plan.warnings = append(plan.warnings, missing.Error()+", so this message does not go to the group's other members")
 	return plan, nil
 }
 
@@ -287,7 +290,7 @@ func (h *Host) resolveRecipients(t *tx, d Draft) (routePlan, error) {
 				}
 			} else {
 				p.unmatched = append(p.unmatched, to)
-				err = cmp.Or(everyPeer(to), h.warnOfHostName(t, &p, to))
+				err = cmp.Or(everyPeer(to), h.checkBareName(t, to))
 			}
 		default:
 			hint, errHint := h.explainHostName(t, to)
@@ -304,14 +307,16 @@ func (h *Host) resolveRecipients(t *tx, d Draft) (routePlan, error) {
 	return p, nil
 }
 
-// warnOfHostName adds a warning if a bare name is that of a host. The mail is still sent, because a
-// peer may have a mailbox with that name.
-func (h *Host) warnOfHostName(t *tx, p *routePlan, name string) error {
+// checkBareName refuses the name of a host, unless a peer is known to have such a mailbox.
+func (h *Host) checkBareName(t *tx, name string) error {
 	hint, err := h.explainHostName(t, name)
-	if hint != "" && !slices.Contains(p.warnings, hint) {
-		p.warnings = append(p.warnings, hint)
+	if err != nil || hint == "" {
+		return err
 	}
-	return err
+	if known, err := hostdb.IsKnownPeerMailbox(t, name, newMailboxNote); err != nil || known {
+		return err
+	}
+	return fmt.Errorf("%w: no mailbox is known as %s, and %s", ErrBadMail, name, hint)
 }
 
 // explainHostName suggests an address if name is that of this host or a peer. Otherwise it returns "".

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 )
 
@@ -86,13 +85,4 @@ func missingLists(t *tx) (introducers []string, err error) {
 		}
 	}
 	return introducers, nil
-}
-
-// describeMissingLists returns a clause for a warning or an error, or "" if no list is missing.
-func describeMissingLists(t *tx) (string, error) {
-	introducers, err := missingLists(t)
-	if len(introducers) == 0 {
-		return "", err
-	}
-	return "no member list has arrived from " + doctor.JoinNames(introducers) + " yet", err
 }

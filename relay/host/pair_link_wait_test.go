@@ -1,6 +1,7 @@
 package host
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
@@ -15,7 +16,7 @@ func (h *testHost) newPendingJob() *testHost {
 	return job
 }
 
-func TestSendReportsAMissingMemberList(t *testing.T) {
+func TestSendFailsWithoutTheMemberList(t *testing.T) {
 	home, _, _ := newGroup(t)
 	job, ctx := home.newPendingJob(), t.Context()
 	testkit.NoError(t, job.AddMailbox(ctx, "builder", nil))
@@ -23,7 +24,11 @@ func TestSendReportsAMissingMemberList(t *testing.T) {
 	check := func() {
 		t.Helper()
 		for to, dependsOnList := range map[string]bool{"role:review": true, "*": true, "reviewer": true, "builder": false, "owner@home": false} {
-			warnings := testkit.Must(job.Send(ctx, Draft{To: []string{to}, Subject: "s"})).Warnings
+			before := job.count("messages")
+			_, err := job.Send(ctx, Draft{To: []string{"builder", to}, Subject: "s"})
+			testkit.Equal(t, "a refusal of "+to, errors.Is(err, ErrNoMemberList), dependsOnList)
+			testkit.Equal(t, "nothing is stored for "+to, job.count("messages") == before, dependsOnList)
+			warnings := testkit.Must(job.Send(ctx, Draft{To: []string{to}, Subject: "s", KnownHostsOnly: true})).Warnings
 			testkit.Equal(t, "a warning for "+to, strings.Contains(strings.Join(warnings, "\n"), missing), dependsOnList)
 			testkit.Equal(t, "a wait for "+to, job.WaitForMembers(ctx, []string{to}, afterEachCheck(job)) != nil, dependsOnList)
 		}

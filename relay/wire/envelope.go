@@ -13,6 +13,14 @@ const (
 	SigAlg        = "ed25519"
 )
 
+// Limits of an envelope's other members. Lengths are in UTF-16 units.
+const (
+	MaxRecipients   = 100
+	MaxRefs         = 100
+	MaxRefLength    = 2048
+	MaxThreadLength = 300 // also of reply_to
+)
+
 // ShapeError reports a document that is not a valid envelope. The field What names the
 // invalid part and never quotes the document.
 type ShapeError struct{ What string }
@@ -138,14 +146,14 @@ func (c *envelopeCheck) checkMember(name []byte) error {
 		if c.peek() == 'n' {
 			return c.skipValue()
 		}
-		_, err := c.checkShortString(300, "thread")
+		_, err := c.checkShortString(MaxThreadLength, "thread")
 		return err
 	case "reply_to":
 		c.seen |= hasReplyTo
 		if c.peek() == 'n' {
 			return c.skipValue()
 		}
-		_, err := c.checkShortString(300, "reply_to")
+		_, err := c.checkShortString(MaxThreadLength, "reply_to")
 		return err
 	case "kind":
 		c.seen |= hasKind
@@ -169,7 +177,7 @@ func (c *envelopeCheck) checkMember(name []byte) error {
 		return c.skipValue()
 	case "refs":
 		c.seen |= hasRefs
-		return c.checkStrings(100, 2048, "refs")
+		return c.checkStrings(MaxRefs, MaxRefLength, "refs")
 	case "meta":
 		c.seen |= hasMeta
 		return c.checkMeta()
@@ -251,7 +259,7 @@ func (c *envelopeCheck) checkStrings(count, limit int, fault string) error {
 }
 
 func (c *envelopeCheck) checkRecipients() error {
-	err := c.checkArray(100, "to", func() error {
+	err := c.checkArray(MaxRecipients, "to", func() error {
 		s, err := c.checkShortString(300, "to")
 		if c.fault == "" && err == nil {
 			c.head.To = append(c.head.To, string(s))

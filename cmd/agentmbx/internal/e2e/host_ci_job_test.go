@@ -50,8 +50,10 @@ func TestSendBeforeTheMemberListArrives(t *testing.T) {
 		return runToEnd(t, job.command(append([]string{"send", "role:review", "--subject", "s", "--body", "b"}, args...)...))
 	}
 	send("owner@studio", "--wait-sent", "--timeout", "1s").want(t, cmdutil.CodeTimeout, "nothing was sent")
+	send().want(t, cmdutil.CodeRefused, "no member list has arrived from home yet; add --wait-sent")
+	send("--wait-reply").want(t, cmdutil.CodeRefused, "nothing was sent")
+	send("owner@studio").want(t, cmdutil.CodeNotFound, "no member list has arrived from home")
 	testkit.Equal(t, "stored messages", column[int](job, "SELECT count(*) FROM messages")[0], 0)
-	send().want(t, 0, "warning: no member list has arrived from home")
 
 	leave := launch(t, job.command("leave", "--yes"))
 	leave.WaitForText("waiting for the reply to a pairing request", 1)

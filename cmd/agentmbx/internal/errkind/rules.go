@@ -50,6 +50,7 @@ var (
 		{KindRefused, isAnyOf(host.ErrUnsafe, host.ErrExists, host.ErrDaemonRuns, host.ErrOtherMachine, host.ErrForeignDB, host.ErrNewerDB)},
 		{KindRefused, isAnyOf(host.ErrTaken, host.ErrPairRefused, host.ErrUnproven, host.ErrTooManyOpen, host.ErrGroupFull, host.ErrNotIntroducer)},
 		{KindRefused, isAnyOf(host.ErrNotEnrolled, host.ErrLinkRefused, host.ErrOtherRelay, host.ErrTooManyLinks, host.ErrDeclined)},
+		{KindRefused, isAnyOf(host.ErrNoMemberList)},
 	}
 	outboxRules = []rule{
 		{KindRefused, isAnyOf(file.ErrForeign, file.ErrNewer)},

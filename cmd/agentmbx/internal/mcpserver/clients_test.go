@@ -29,13 +29,15 @@ func opener(h *host.Host) Opener {
 	return func(_ context.Context, fn func(host.Agent) error) error { return fn(h.Agent("owner")) }
 }
 
-func connect(t *testing.T, h *host.Host) client {
+func connect(t *testing.T, h *host.Host) client { return connectTo(t, opener(h)) }
+
+func connectTo(t *testing.T, open Opener) client {
 	near, far := net.Pipe()
 	ctx, interrupt := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		if err := Serve(ctx, opener(h), "1", cmdutil.Interruptible(ctx, far, io.Discard), far); err != nil {
+		if err := Serve(ctx, open, "1", cmdutil.Interruptible(ctx, far, io.Discard), far); err != nil {
 			t.Error(err)
 		}
 	}()
@@ -273,10 +275,12 @@ func TestEveryResultFitsTheSmallestClient(t *testing.T) {
 	testkit.Equal(t, "parts with max_bytes", strings.Contains(whole, "next_offset"), false)
 }
 
-func TestSendWarnsOfLikelyMistakes(t *testing.T) {
+func TestSendReportsLikelyMistakes(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
-	got := connect(t, h).call("mbx_send", `{"to":["owner",%q],"subject":"s","body":""}`, h.Name())
-	testkit.Contains(t, "the result", got.text, "the body is empty")
-	testkit.Contains(t, "the result", got.text, "did you mean owner@"+h.Name()+"?")
+	c := connect(t, h)
+	testkit.Contains(t, "the result", c.call("mbx_send", `{"to":["owner"],"subject":"s","body":""}`).text, "the body is empty")
+	got := c.try("mbx_send", `{"to":["owner",%q],"subject":"s","body":"b"}`, h.Name())
+	testkit.Equal(t, "a host's name is refused", got.failed, true)
+	testkit.Contains(t, "the error", got.text, "did you mean owner@"+h.Name()+"?")
 }

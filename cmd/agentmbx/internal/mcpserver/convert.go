@@ -11,7 +11,9 @@ import (
 	"github.com/google/jsonschema-go/jsonschema"
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 
+	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // clientArgument is an argument that Gemini CLI adds to every tool for its own use, and then passes on.
@@ -92,6 +94,10 @@ func convert(name string, value json.RawMessage, schema *jsonschema.Schema) json
 	return value
 }
 
+// maxListItems is over the limit of every list, so a list that is cut to this length is still
+// refused. Validating millions of items first would take seconds.
+const maxListItems = max(host.MaxTags, wire.MaxRecipients, wire.MaxRefs) + 1
+
 // convertList also accepts a single item, and a list that is encoded as a string. Only recipients
 // may be separated by commas or spaces, because a ref or tag can contain those.
 func convertList(name string, value json.RawMessage, item *jsonschema.Schema) json.RawMessage {
@@ -102,10 +108,12 @@ func convertList(name string, value json.RawMessage, item *jsonschema.Schema) js
 	case isText && json.Unmarshal([]byte(text), &list) == nil && list != nil:
 	case isText && name == "to":
 		isSeparator := func(r rune) bool { return r == ',' || unicode.IsSpace(r) }
-		return encode(append([]string{}, strings.FieldsFunc(text, isSeparator)...))
+		names := strings.FieldsFunc(text, isSeparator)
+		return encode(append([]string{}, names[:min(len(names), maxListItems)]...))
 	default:
 		list = []json.RawMessage{value}
 	}
+	list = list[:min(len(list), maxListItems)]
 	for i := range list {
 		list[i] = convert(name, list[i], item)
 	}

@@ -13,8 +13,8 @@ type contentArgs struct {
 	Body       string   `json:"body" jsonschema:"the text, up to 256 KiB"`
 	Kind       mailKind `json:"kind,omitempty" jsonschema:"what sort of message this is"`
 	NeedsReply bool     `json:"needs_reply,omitempty" jsonschema:"ask for a reply, and keep it from the mailbox's other clients"`
-	Refs       []string `json:"refs,omitempty" jsonschema:"references to related material, such as URLs"`
-	Tags       []string `json:"tags,omitempty" jsonschema:"labels for the message"`
+	Refs       []string `json:"refs,omitempty" jsonschema:"up to 100 references to related material, such as URLs"`
+	Tags       []string `json:"tags,omitempty" jsonschema:"up to 1000 labels for the message"`
 }
 
 // draft reserves the replies to a question for this client, in the transaction that sends it.
@@ -27,7 +27,7 @@ func (s *server) draft(c contentArgs, subject string) host.Draft {
 }
 
 type sendArgs struct {
-	To      []string `json:"to" jsonschema:"the recipients: name@host, a bare name, role:NAME, or * for everyone"`
+	To      []string `json:"to" jsonschema:"up to 100 recipients: name@host, a bare name, role:NAME, or * for everyone"`
 	Subject string   `json:"subject" jsonschema:"one line of up to 200 characters; unlike the body, a relay can read it"`
 	contentArgs
 	Thread string `json:"thread,omitempty" jsonschema:"the ID of a thread to continue, or of any message in it"`

@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/jsonschema-go/jsonschema"
 	"github.com/modelcontextprotocol/go-sdk/mcp"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -34,17 +35,13 @@ func Serve(ctx context.Context, open Opener, version string, in io.Reader, out i
 		return err
 	}
 	stopReserving := s.questions.keepReserved(ctx, open)
-	err := s.mcp.Run(ctx, &mcp.IOTransport{Reader: io.NopCloser(in), Writer: keepOpen{out}})
+	err := s.mcp.Run(ctx, newTransport(in, out))
 	errRelease := stopReserving()
 	if err == nil || ctx.Err() != nil {
 		return errRelease
 	}
 	return errors.Join(fmt.Errorf("MCP connection: %w", err), errRelease)
 }
-
-type keepOpen struct{ io.Writer }
-
-func (keepOpen) Close() error { return nil }
 
 type server struct {
 	open   Opener
@@ -64,6 +61,10 @@ const (
 	stopsWork
 )
 
+// maxWaits limits the concurrent calls of each tool that waits, because each call keeps checking
+// the host. The tools do not share the limit, so that waits for mail cannot prevent a stop.
+const maxWaits = 64
+
 func addTool[In, Out any](s *server, name string, e effect, call func(context.Context, host.Agent, In) (Out, error), description string) error {
 	input, errInput := schemaFor[In]()
 	output, errOutput := schemaFor[Out]()
@@ -75,7 +76,14 @@ func addTool[In, Out any](s *server, name string, e effect, call func(context.Co
 		Name: name, Description: description, InputSchema: input, OutputSchema: output,
 		Annotations: &mcp.ToolAnnotations{ReadOnlyHint: e == readsMail, DestructiveHint: new(e == stopsWork), IdempotentHint: e == stopsWork},
 	}
+	running := semaphore.NewWeighted(maxWaits)
 	mcp.AddTool(s.mcp, tool, func(ctx context.Context, _ *mcp.CallToolRequest, in In) (_ *mcp.CallToolResult, out Out, err error) {
+		if waits := input.Properties["timeout_seconds"] != nil; waits {
+			if !running.TryAcquire(1) {
+				return nil, out, callError{fmt.Errorf("nothing was done: at most %d calls of %s may wait at once: let one end, and call it again", maxWaits, name)}
+			}
+			defer running.Release(1)
+		}
 		err = s.open(ctx, func(a host.Agent) (err error) {
 			out, err = call(ctx, a, in)
 			return err
@@ -109,6 +117,8 @@ func addAdvice(err error) error {
 		return fmt.Errorf("%w: mbx_inbox lists received mail, and mbx_sent shows your own", err)
 	case errors.Is(err, host.ErrUnanswerable):
 		return fmt.Errorf("%w; do not wait for it again", err)
+	case errors.Is(err, host.ErrNoMemberList):
+		return fmt.Errorf("%w; try again in a minute, and otherwise ask your user to run agentmbx doctor", err)
 	case errors.Is(err, host.ErrNoPeer):
 		return fmt.Errorf("%w; mbx_whoami lists the paired hosts, and only your user can add one", err)
 	case errors.Is(err, wire.ErrBodyTooLarge):

@@ -23,13 +23,15 @@ func NewSend(e cmdutil.Streams) *cobra.Command {
 		Use:   "send TO... --subject TEXT",
 		Short: "Send mail to mailboxes here and at paired hosts",
 		Long: `Send mail. TO is name@host, a bare name, role:NAME, or * for everyone. A bare
-name means the mailbox on this host or, if there is none, on any paired host.
+name means the mailbox on this host or, if there is none, on any paired host. The name
+of a host is refused, unless a mailbox is known to have that name too.
 The body comes from --body, --body-file or standard input.
 
 Exit code 0 means that the mail is stored. The daemon then delivers it over the
 LAN or the relay; agentmbx sent shows its progress. If delivery fails, or no host
 has the name, the sending mailbox gets an alert. The command warns if the daemon is
-not running, if TO is the name of a host, or if the body is empty.
+not running, or if the body is empty. Until a new group's member list has arrived, it
+exits with 3 for a role, * or a bare name that is not local, and sends nothing.
 
 With --wait-sent, the command succeeds only once the relay or the recipient's host
 has the message. It needs no daemon. On a host that is joining a group, it first waits
@@ -176,9 +178,12 @@ func (s *sender) run(ctx context.Context, args []string) error {
 	})
 }
 
-// completeDraft reads the body, and checks that the draft is text.
+// completeDraft checks the limits, reads the body, and checks that the draft is text.
 func (s *sender) completeDraft() (err error) {
 	d := s.draft
+	if err := d.CheckLimits(); err != nil {
+		return errkind.Usage(err)
+	}
 	if !s.cmd.Flags().Changed("body") {
 		if d.Body, err = readBody(s.Streams, *s.bodyFile); err != nil {
 			return err
@@ -202,9 +207,13 @@ func (s *sender) deliver(ctx context.Context, h *host.Host, args []string) error
 	}
 	d.NeedsReply = d.NeedsReply || wait.on
 	d.AwaitReply = wait.on && !lacksMembers // a reservation would hide the late reply from next
+	d.KnownHostsOnly = lacksMembers
 	s.agent, s.sent, err = s.send(ctx, h, args)
 	if lacksMembers && errors.Is(err, host.ErrNoPeer) {
 		return fmt.Errorf("nothing was sent: %w", wait.missingListError())
+	}
+	if errors.Is(err, host.ErrNoMemberList) {
+		return fmt.Errorf("%w; add --wait-sent to wait for the list, or see agentmbx doctor", err)
 	}
 	if err != nil {
 		return explainBadSubject(err)

@@ -1,0 +1,169 @@
+package mcpserver
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+
+	"github.com/modelcontextprotocol/go-sdk/jsonrpc"
+	"github.com/modelcontextprotocol/go-sdk/mcp"
+)
+
+// Limits of a line of input.
+const (
+	maxLineBytes = 16 << 20 // without the newline
+	maxDepth     = 1000     // as in the SDK
+)
+
+// newTransport returns a transport that refuses a bad line and reads on. The SDK's own would end the session.
+func newTransport(in io.Reader, out io.Writer) mcp.Transport {
+	shared := &sharedWriter{w: out}
+	filter := &lineFilter{in: bufio.NewReaderSize(in, 64<<10), out: shared}
+	return &mcp.IOTransport{Reader: io.NopCloser(filter), Writer: shared, MaxLineLength: -1}
+}
+
+// sharedWriter keeps refusals out of the SDK's messages, each of which is one Write.
+type sharedWriter struct {
+	mu sync.Mutex
+	w  io.Writer
+}
+
+func (s *sharedWriter) Write(p []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.w.Write(p)
+}
+
+// Close leaves the output open.
+func (s *sharedWriter) Close() error { return nil }
+
+// lineFilter passes on the lines that are messages within the limits, and responds to the others itself.
+type lineFilter struct {
+	in     *bufio.Reader
+	out    io.Writer
+	unread []byte // of the last line that was accepted
+}
+
+func (f *lineFilter) Read(p []byte) (int, error) {
+	for len(f.unread) == 0 {
+		l, err := readLine(f.in)
+		if err != nil {
+			return 0, err
+		}
+		text := bytes.TrimSpace(l.text)
+		if len(text) == 0 && l.size <= maxLineBytes {
+			continue
+		}
+		if refusal := l.check(); refusal == nil {
+			f.unread = append(text, '\n')
+		} else if err := f.refuse(l, refusal); err != nil {
+			return 0, err
+		}
+	}
+	n := copy(p, f.unread)
+	f.unread = f.unread[n:]
+	return n, nil
+}
+
+// refuse responds with an error, unless l is a notification. The ID is null if it cannot be read.
+func (f *lineFilter) refuse(l *line, refusal *jsonrpc.Error) error {
+	var id any
+	if message, err := jsonrpc.DecodeMessage(l.outline); err == nil {
+		request, isRequest := message.(*jsonrpc.Request)
+		if !isRequest || !request.IsCall() {
+			return nil
+		}
+		id = request.ID.Raw()
+	}
+	return json.NewEncoder(f.out).Encode(map[string]any{"jsonrpc": "2.0", "id": id, "error": refusal})
+}
+
+// maxOutlineBytes is ample for a method and an ID.
+const maxOutlineBytes = 4 << 10
+
+// line is a line of input, which is scanned as it arrives.
+type line struct {
+	text []byte // nil if size is over maxLineBytes
+	size int
+
+	// outline is the text with each nested object and array left empty. It has the request's ID,
+	// which many clients write after the parameters.
+	outline []byte
+
+	depth, deepest    int
+	inString, escaped bool
+}
+
+// readLine returns io.EOF only after the last line, which needs no newline.
+func readLine(in *bufio.Reader) (*line, error) {
+	l := &line{}
+	for {
+		part, err := in.ReadSlice('\n')
+		l.add(bytes.TrimSuffix(part, []byte("\n")))
+		if errors.Is(err, io.EOF) && l.size > 0 {
+			return l, nil
+		}
+		if !errors.Is(err, bufio.ErrBufferFull) {
+			return l, err
+		}
+	}
+}
+
+func (l *line) add(part []byte) {
+	l.size += len(part)
+	if l.size <= maxLineBytes {
+		l.text = append(l.text, part...)
+	} else {
+		l.text = nil
+	}
+	for _, c := range part {
+		before := l.depth
+		l.scan(c)
+		isPadding := !l.inString && c <= ' '
+		if min(before, l.depth) <= 1 && !isPadding && len(l.outline) < maxOutlineBytes {
+			l.outline = append(l.outline, c)
+		}
+	}
+}
+
+func (l *line) scan(c byte) {
+	switch {
+	case l.escaped:
+		l.escaped = false
+	case c == '"':
+		l.inString = !l.inString
+	case l.inString:
+		l.escaped = c == '\\'
+	case c == '{', c == '[':
+		l.depth++
+		l.deepest = max(l.deepest, l.depth)
+	case c == '}', c == ']':
+		l.depth--
+	}
+}
+
+// check returns nil if the SDK can decode the line.
+func (l *line) check() *jsonrpc.Error {
+	refusal := func(code int64, format string, args ...any) *jsonrpc.Error {
+		return &jsonrpc.Error{Code: code, Message: "nothing was done: " + fmt.Sprintf(format, args...)}
+	}
+	switch {
+	case l.size > maxLineBytes:
+		return refusal(jsonrpc.CodeInvalidRequest, "a line of input may have at most %d MiB", maxLineBytes>>20)
+	case l.deepest > maxDepth:
+		return refusal(jsonrpc.CodeInvalidRequest, "a line of input may be nested at most %d levels deep", maxDepth)
+	case !json.Valid(l.text):
+		return refusal(jsonrpc.CodeParseError, "each line of input must be one JSON value")
+	}
+	if isBatch := l.outline[0] == '['; isBatch { // the SDK knows whether the client's revision has batches
+		return nil
+	}
+	if _, err := jsonrpc.DecodeMessage(l.text); err != nil {
+		return refusal(jsonrpc.CodeInvalidRequest, "the line is not a JSON-RPC 2.0 message")
+	}
+	return nil
+}

@@ -1,0 +1,10 @@
+package hostdb
+
+// IsKnownPeerMailbox reports whether a current peer has sent a receipt or a message from a mailbox
+// with this name. A receipt with the note newMailboxNote does not count.
+func IsKnownPeerMailbox(t *Tx, name, newMailboxNote string) (bool, error) {
+	return t.Exists(`SELECT 1 FROM confirmations c CROSS JOIN peers p ON p.fold = c.fold
+			WHERE instr(c.recipient, ?1) = 1 AND c.note <> ?2
+		UNION ALL
+		SELECT 1 FROM messages m CROSS JOIN peers p ON p.fold = m.origin WHERE instr(m.sender, ?1) = 1`, name+"@", newMailboxNote)
+}
