@@ -40,7 +40,7 @@ agentmbx relay admin hosts unblock laptop --yes`},
 "$DOCS_BINARY" join --home "$HOME/ci" <invite.txt
 "$DOCS_BINARY" init --name tablet --home "$HOME/tablet"
 "$DOCS_BINARY" relay set https://relay.example --home "$HOME/tablet"
-"$DOCS_BINARY" daemon --once --no-lan --home "$HOME/tablet"
+"$DOCS_BINARY" daemon --once --no-lan --home "$HOME/tablet" || true
 FINGERPRINT=$({ "$DOCS_BINARY" doctor --home "$HOME/tablet" || true; } | sed -n 's/.*hosts approve \([0-9a-f-]*\).*/\1/p' | sed -n 1p)`},
 		{"Forget idle hosts", "an invited host was last seen long ago", `
 systemctl stop agentmbx-relay

@@ -44,7 +44,10 @@ type relayState struct{ State, Detail string }
 func (h *host) sync(t *testing.T) relayState {
 	t.Helper()
 	var pass struct{ Relay relayState }
-	h.query(t, &pass, "daemon", "--once", "--no-lan")
+	out, err := h.command("daemon", "--once", "--no-lan", "--json").Output()
+	if errReport := json.Unmarshal(out, &pass); errReport != nil { // it also reports a relay that it cannot use
+		t.Fatalf("got the report %q: %v, %v", out, err, errReport)
+	}
 	return pass.Relay
 }
 

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -93,7 +94,9 @@ func (s *scenario) useHome() bool {
 		s.rotateHome(home, winner, mustWork)
 	}
 	s.logf("%s syncs", home.label)
-	s.runInHome(home, "daemon", "--once", "--no-lan").want(s.t, 0, "")
+	if synced := s.runInHome(home, "daemon", "--once", "--no-lan"); synced.code != 0 {
+		synced.want(s.t, cmdutil.CodeFailed, "cannot use the relay")
+	}
 	s.recordAccepted(h)
 
 	diagnosis := decode[host.Diagnosis](s.t, s.runInHome(home, "doctor", "--json"))

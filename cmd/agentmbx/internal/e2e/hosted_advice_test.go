@@ -46,7 +46,7 @@ func (h *homeDir) wantRefusal(relayURL, link, step string) (output string) {
 	h.wantStep(0, step, "doctor")
 	h.wantStep(3, step, "pair", "--relay")
 	h.wantStep(0, step, "relay", "set", relayURL)
-	h.wantStep(0, step, "daemon", "--once", "--no-lan")
+	h.wantStep(1, step, "daemon", "--once", "--no-lan")
 	return output
 }
 

@@ -67,9 +67,7 @@ func TestRekeyEndToEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, h := range []*homeDir{home, work} {
-		if out := h.run("daemon", "--once", "--no-lan", "--json"); !strings.Contains(out, `"state": "key-mismatch"`) {
-			t.Errorf("%s: got %s; want the relay not used", h.name, out)
-		}
+		runToEnd(t, h.command("daemon", "--once", "--no-lan", "--json")).want(t, cmdutil.CodeFailed, `"state": "key-mismatch"`)
 	}
 	for _, h := range []*homeDir{home, work} {
 		h.run("relay", "set", p.url, "--key", facts.To)

@@ -36,6 +36,11 @@ func (f Fault) IsAboutSize() bool {
 	return f == FaultItemSize || f == FaultProxySize || f == FaultQuotaSize
 }
 
+// AnyFailedPush reports whether a queued message has the fault FaultPush.
+func AnyFailedPush(t *Tx) (bool, error) {
+	return t.Exists("SELECT 1 FROM outbox WHERE fault = ?", string(FaultPush))
+}
+
 // RepeatedFailures is the number of failures in a row that doctor reports.
 const RepeatedFailures = 2
 

@@ -29,7 +29,8 @@ func NewDaemon(e cmdutil.Streams) *cobra.Command {
 Ctrl-C. Each host can have one daemon. Other commands work while it runs.
 
 With --once it sends and receives once and exits, for hosts that are not always on.
-The exit code is 0 even if the relay or a peer is unreachable, so check the output.`,
+It prints a report, and exits with 1 if a relay is set and cannot be used. A peer that
+is offline is not a failure.`,
 		Example: `  agentmbx daemon
   agentmbx daemon --lan-bind 192.168.1.9
   agentmbx daemon --once --json`,
@@ -72,10 +73,7 @@ The exit code is 0 even if the relay or a peer is unreachable, so check the outp
 		defer stopExtending()
 		return at.withHost(cmd.Context(), log, func(h *host.Host, dir string) error {
 			if once {
-				if noLAN {
-					h.SwitchLANOff()
-				}
-				return runOnce(cmd.Context(), e, h, *asJSON)
+				return runOnce(cmd.Context(), e, h, noLAN, *asJSON)
 			}
 			return h.Daemon(cmd.Context(), host.DaemonOptions{Listen: listen, Ready: func(served string) {
 				stopExtending()
@@ -98,7 +96,10 @@ type onceOutput struct {
 	host.Report
 }
 
-func runOnce(ctx context.Context, e cmdutil.Streams, h *host.Host, asJSON bool) error {
+func runOnce(ctx context.Context, e cmdutil.Streams, h *host.Host, noLAN, asJSON bool) error {
+	if noLAN {
+		h.SwitchLANOff()
+	}
 	report, err := h.Once(ctx)
 	if errors.Is(err, host.ErrDaemonRuns) {
 		return errkind.Refused(errors.New("a daemon is already running for this host: it sends and receives mail, so --once is not needed"))
@@ -106,7 +107,13 @@ func runOnce(ctx context.Context, e cmdutil.Streams, h *host.Host, asJSON bool) 
 	if err != nil {
 		return err
 	}
-	return cmdutil.Render(onceOutput{Host: h.Name(), RelayURL: orNull(h.RelayURL()), Report: report}, printOnce).Write(e, asJSON)
+	failure := h.CheckRelayUse(ctx, report.Relay)
+	if noLAN { // the LAN's report counts all postponed mail, some of which the relay's has counted too
+		report.Relay.Failed = max(report.Relay.Failed, report.LAN.Failed-report.Relay.Rejected)
+		report.LAN.Failed = 0
+	}
+	out := onceOutput{Host: h.Name(), RelayURL: orNull(h.RelayURL()), Report: report}
+	return cmdutil.Render(out, printOnce).FailWith(failure).Write(e, asJSON)
 }
 
 // orNull returns nil for "", which encodes as JSON null.

@@ -33,8 +33,8 @@ Without --force, the command first waits up to 20 seconds for a pairing that is 
 
 The plan counts the mail that is abandoned, and the sent mail that only the relay has.
 No file is deleted, and you can still read the mail that is here. The command lists what
-is left for you to stop and delete. If the enrolment could not be ended, it says why,
-and you can run it again.`,
+is left for you to stop and delete. It exits with 1 if the relay has held mail for this host,
+or if the request to end the enrolment fails. Keep the folder then, and run it again.`,
 		Example: `  agentmbx leave --dry-run
   agentmbx leave --yes`,
 	}
@@ -65,7 +65,7 @@ and you can run it again.`,
 			for _, step := range out.Remaining {
 				lines = append(lines, "  "+step)
 			}
-			return cmdutil.Advice(out, lines...).Write(e, *asJSON)
+			return cmdutil.Advice(out, lines...).FailWith(checkEnrolmentEnded(out.Departure, dir)).Write(e, *asJSON)
 		})
 	}
 	return cmd
@@ -97,6 +97,14 @@ func leave(ctx context.Context, e cmdutil.Streams, h *host.Host, force bool) (ho
 		err = fmt.Errorf("%w; this host has not left: add --force if the relay is gone or has revoked it, and otherwise try again later", err)
 	}
 	return d, err
+}
+
+// checkEnrolmentEnded returns an error if a later attempt could end the enrolment, which needs the keys in dir.
+func checkEnrolmentEnded(d host.Departure, dir string) error {
+	if d.Enrolment != host.EnrolmentFailed && d.Enrolment != host.EnrolmentHeldMail {
+		return nil
+	}
+	return fmt.Errorf("the enrolment at %s has not ended: keep %s until you have taken the first remaining step", d.Relay, dir)
 }
 
 func describeDeparture(verb string, d host.Departure) []string {
