@@ -386,7 +386,8 @@ func (g *groupSim) checkMail() {
 	sent := map[*simMachine]string{}
 	for _, m := range g.machines[1:] {
 		if !m.left && len(m.peers) > 0 {
-			sent[m] = m.sendBytes(10, "*").ID
+			d := Draft{To: []string{"*"}, Subject: "s", KnownHostsOnly: !slices.Contains(g.members(), m)} // its join may still be pending
+			sent[m] = testkit.Must(m.Send(m.w.t.Context(), d)).ID
 		}
 	}
 	g.round()

@@ -128,6 +128,9 @@ func (j *job) tryDraft(ctx context.Context, h *host.Host) error {
 		return explainBadSubject(err)
 	}
 	for _, to := range j.draft.To {
+		if introducer := j.link.Host.Name; wire.FoldName(input.Trim(to)) == wire.FoldName(introducer) {
+			return errkind.Usage(fmt.Errorf("%s is a host: did you mean owner@%[1]s?", introducer))
+		}
 		_, err := h.Send(ctx, host.Draft{To: []string{to}, Subject: trial.Subject})
 		switch {
 		case err == nil && input.Trim(to) != "*":
