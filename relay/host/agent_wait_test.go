@@ -108,7 +108,7 @@ func TestWaitForReplyEndsWhenItsMessageIsPruned(t *testing.T) {
 	var reply string
 	_, err := builder.WaitForReply(ctx, question, afterEachCheck(alpha, func() {
 		alpha.w.clock.Advance(time.Second)
-		testkit.Must(alpha.Prune(ctx, 0))
+		testkit.Must(alpha.pruneMail(ctx, PruneOptions{Unfinished: true}))
 		reply = testkit.Must(beta.Reply(ctx, "reviewer", question, Draft{})).ID
 		runRounds(beta, alpha)
 	}))

@@ -117,6 +117,7 @@ func TestExpiredMailIsReplacedOnce(t *testing.T) {
 	for _, w := range testkit.Must(alpha.View().FailedMail(t.Context())) {
 		testkit.Equal(t, "the original is eligible for a successor", w.ID == old, false)
 	}
+	alpha.ackAll("builder")
 	alpha.prune(-time.Second)
 	testkit.Equal(t, "facts after pruning", queryValue[int](alpha, "SELECT count(*) FROM facts WHERE name GLOB 'mail * replaced *'"), 0)
 }

@@ -122,6 +122,7 @@ func TestPruneKeepsWhatIsNotDone(t *testing.T) {
 	beta.tick()
 	beta.tick()
 	alpha.tick()
+	alpha.sql("UPDATE confirmations SET state = 'acked'")
 	accepted := alpha.sendByRelay(beta, "held by the relay")
 	repushed := alpha.sendByRelay(beta, "to be pushed again")
 	alpha.sql("UPDATE relay_sent SET state = 'repush' WHERE msg = ?", repushed)

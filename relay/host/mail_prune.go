@@ -12,21 +12,33 @@ import (
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 )
 
+// PruneOptions selects the mail for [Prune].
+type PruneOptions struct {
+	Age        time.Duration
+	Unfinished bool // also remove the mail that would count as Kept.Failed or Kept.OpenTasks
+	DryRun     bool
+}
+
 // Pruned is the result of Prune.
 type Pruned struct {
 	Removed int64 `json:"removed"`
 	Kept    struct {
 		Outbox int64 `json:"outbox"` // still queued, or accepted by a relay and not confirmed
 		Open   int64 `json:"open"`   // not acked in every local mailbox
+
+		Failed    int64 `json:"failed"`     // undelivered or unconfirmed, with an alert that is not acked
+		OpenTasks int64 `json:"open_tasks"` // sent tasks that a recipient has not acked
 	} `json:"kept"`
+	DryRun  bool   `json:"dry_run,omitempty"`
 	Warning string `json:"warning,omitempty"` // why host.db has not shrunk
 }
 
 // errNoSpaceToPrune replaces the error of a full disk, whose advice is to prune.
 var errNoSpaceToPrune = errors.New("the disk is too full even to remove mail: free up 8 MiB on it, and try again")
 
-// Prune opens a home, calls [Host.Prune] and closes it. It also works if the disk is too full for Open.
-func Prune(ctx context.Context, o Options, age time.Duration) (Pruned, error) {
+// Prune is like [Host.Prune], but has options, and opens and closes the home. It also works if the disk is
+// too full for Open.
+func Prune(ctx context.Context, o Options, p PruneOptions) (Pruned, error) {
 	o, err := o.withAbsoluteHome()
 	if err != nil {
 		return Pruned{}, err
@@ -39,26 +51,44 @@ func Prune(ctx context.Context, o Options, age time.Duration) (Pruned, error) {
 		if err != nil {
 			return Pruned{}, err
 		}
-		out, err := h.Prune(ctx, age)
+		out, err := h.pruneMail(ctx, p)
 		return out, errors.Join(err, h.Close())
 	}
 	if hostdir.Check(o.Home) != nil { // Open explains the problem
 		return prune()
 	}
+	if p.DryRun { // it needs the reserve only if the home does not open without it
+		if out, err := prune(); !errors.Is(err, errNoSpaceToPrune) {
+			return out, err
+		}
+	}
 	return o.withReservedSpace(prune)
 }
 
-// Prune removes messages older than age that are acked in every local mailbox and are not
-// awaiting delivery, and returns their space to the file system. It keeps their IDs
-// permanently to detect duplicates, because a sender or relay can be restored from a backup
-// of any age.
+// Prune removes the messages older than age that are finished, and returns their space to the file
+// system. [Pruned] lists the reasons to keep one. It keeps their IDs permanently to detect duplicates,
+// because a sender or relay can be restored from a backup of any age.
 //
 // A host reserves some disk space, so that Prune works on a full disk. After an error, Removed
 // counts the messages that are gone.
 func (h *Host) Prune(ctx context.Context, age time.Duration) (Pruned, error) {
-	return h.opts.withReservedSpace(func() (out Pruned, err error) {
-		counts, err := h.db.Prune(ctx, h.now().Add(-age).UnixMilli())
-		out.Removed, out.Kept.Outbox, out.Kept.Open = counts.Removed, counts.Waiting, counts.Open
+	return h.pruneMail(ctx, PruneOptions{Age: age})
+}
+
+func (h *Host) pruneMail(ctx context.Context, p PruneOptions) (out Pruned, err error) {
+	plan, err := hostdb.ReadValue(ctx, h.db, func(t *tx) (hostdb.PrunePlan, error) {
+		return hostdb.PlanPrune(t, h.now().Add(-p.Age).UnixMilli(), p.Unfinished)
+	})
+	if err != nil {
+		return out, err
+	}
+	out.Kept.Outbox, out.Kept.Open, out.Kept.Failed, out.Kept.OpenTasks = plan.Waiting, plan.Open, plan.Failed, plan.OpenTasks
+	if p.DryRun {
+		out.Removed, out.DryRun = int64(len(plan.Remove)), true
+		return out, nil
+	}
+	return h.opts.withReservedSpace(func() (_ Pruned, err error) {
+		out.Removed, err = h.db.Prune(ctx, plan.Remove)
 		if err != nil {
 			return out, explainPruneError(out, "then stopped", err)
 		}

@@ -86,7 +86,7 @@ func (s smallHome) reserve() int64 {
 
 func (s smallHome) prune(age time.Duration) Pruned {
 	s.t.Helper()
-	pruned, err := Prune(s.t.Context(), s.opts, age)
+	pruned, err := Prune(s.t.Context(), s.opts, PruneOptions{Age: age})
 	testkit.NoError(s.t, err)
 	return pruned
 }
@@ -162,6 +162,7 @@ func TestPruneOfNothingKeepsTheReserve(t *testing.T) {
 	testkit.Must(s.sendAndAck(3, 200_000))
 	for range 3 {
 		s.fillVolume()
+		testkit.Equal(t, "planned", testkit.Must(Prune(t.Context(), s.opts, PruneOptions{DryRun: true})).Removed, 3)
 		testkit.Equal(t, "removed", s.prune(time.Hour).Removed, 0)
 		testkit.Equal(t, "reserve", s.reserve(), 1<<20)
 	}
@@ -199,7 +200,7 @@ func TestPruneWithoutAReserve(t *testing.T) {
 
 	testkit.Must(hostdb.ReleaseReserve(s.opts.Home))
 	s.fillVolume()
-	_, err := Prune(t.Context(), s.opts, 0)
+	_, err := Prune(t.Context(), s.opts, PruneOptions{})
 	testkit.ErrorIs(t, "without a WAL either", err, errNoSpaceToPrune)
 }
 

@@ -373,7 +373,7 @@ func TestReceiptForPrunedMailIsStale(t *testing.T) {
 	alpha.tick()
 	testkit.Equal(t, "state before", alpha.sentState(msg), "settled")
 	w.clock.Advance(8 * 24 * time.Hour)
-	pruned, err := alpha.Prune(t.Context(), 7*24*time.Hour)
+	pruned, err := alpha.pruneMail(t.Context(), PruneOptions{Age: 7 * 24 * time.Hour, Unfinished: true})
 	testkit.NoError(t, err)
 	testkit.Equal(t, "removed", pruned.Removed, 1)
 

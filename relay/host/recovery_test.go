@@ -137,7 +137,8 @@ func TestRepushRules(t *testing.T) {
 	testkit.Equal(t, "after: outbox", alpha.outbox(), 0)
 	testkit.Equal(t, "after: alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered/unconfirmed to beta: hello")
 
-	// The host has given up, so the message can be pruned.
+	// The host has given up, so the message can be pruned once its alert is acked.
+	alpha.ackAll("builder")
 	testkit.Equal(t, "pruned later", alpha.prune(day).Removed, 1)
 }
 

@@ -10,55 +10,105 @@ import (
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 )
 
-// PruneCounts counts the messages that Prune removed, and those that it kept because they await
-// delivery or an ack.
-type PruneCounts struct{ Removed, Waiting, Open int64 }
+// SQL conditions on a message m, each of which is a reason to keep it.
+const (
+	inTransit = `(EXISTS (SELECT 1 FROM outbox o WHERE o.msg = m.id)
+		OR EXISTS (SELECT 1 FROM relay_sent s WHERE s.msg = m.id AND s.state IN ('relay-accepted', 'repush')))`
 
-// Prune removes the finished messages from before the time cut, and keeps their IDs.
-// After an error, Removed counts those that are gone.
-func (d *DB) Prune(ctx context.Context, cut int64) (out PruneCounts, err error) {
-	const (
-		waiting = `EXISTS (SELECT 1 FROM outbox o WHERE o.msg = m.id)
-			OR EXISTS (SELECT 1 FROM relay_sent s WHERE s.msg = m.id AND s.state IN ('relay-accepted', 'repush'))`
-		open = `EXISTS (SELECT 1 FROM deliveries d WHERE d.msg = m.id AND d.state <> 'acked')`
-	)
-	err = d.Read(ctx, func(t *Tx) error {
-		_, err := t.Get(`SELECT coalesce(sum(w), 0), coalesce(sum(NOT w AND o), 0) FROM (SELECT (`+waiting+`) AS w, (`+open+`) AS o FROM messages m WHERE m.at < ?)`,
-			[]any{cut}, &out.Waiting, &out.Open)
-		return err
-	})
-	if err != nil {
-		return out, err
-	}
-	type message struct {
-		id, origin string
-		at, n      int64
-	}
-	var last message // cursor, so that kept messages are scanned only once
-	err = d.inBatches(ctx, 500, func(limit int) (more bool, err error) {
-		var batch []message
-		err = d.writeInReserve(ctx, func(t *Tx) (err error) {
-			batch, err = Collect(t, func(m *message) []any { return []any{&m.id, &m.origin, &m.at, &m.n} },
-				`SELECT m.id, m.origin, m.at, m.n FROM messages m WHERE m.at < ? AND (m.at, m.n) > (?, ?)
-				AND NOT (`+waiting+`) AND NOT (`+open+`) ORDER BY m.at, m.n LIMIT ?`, cut, last.at, last.n, limit)
-			if err != nil {
+	openHere = "EXISTS (SELECT 1 FROM deliveries d WHERE d.msg = m.id AND d.state <> 'acked')"
+
+	// openAtRecipient is true of a task that a peer has, and that it has not acked.
+	openAtRecipient = "(EXISTS (SELECT 1 FROM routes r JOIN peers USING (fold) WHERE r.msg = m.id AND (" + awaitsAck + " OR " + awaitsReceipt + ")) AND " + isTask + ")"
+	awaitsReceipt   = "(r.state = 'handed-over' AND r.resend_at > 0 AND r.error = '')"
+
+	// isTask is host.Message.IsTask.
+	isTask = "(m.kind NOT IN ('reply', 'status', 'alert', 'message') OR json_extract(" + envelopeJSON + ", '$.needs_reply') IS TRUE" +
+		" OR m.kind = 'message' AND " + parentID + " IS NULL)"
+
+	// hasOpenAlert is true of mail that has failed, while the alert about that is not acked.
+	hasOpenAlert = "EXISTS (SELECT 1 FROM routes r WHERE r.msg = m.id AND " + hasFailed +
+		" AND (m.id IN (" + alertedMessages + ") OR lower(m.sender || ' ' || " + summaryOfRoute + ") IN (" + openSummaries + ")))"
+	hasFailed = "(r.state <> 'confirmed' OR r.error <> '' OR r.unknown <> '')"
+)
+
+// Only its text links an alert to its mail, so these parts of that text are a stored format. The body of an
+// alert about one message starts with "Message" and the ID. A summary has no thread, goes to the sender
+// of its mail, and has a subject that starts with summaryOfRoute and a colon.
+const (
+	openAlerts = "FROM deliveries d CROSS JOIN messages a ON a.id = d.msg WHERE d.state <> 'acked' AND a.origin = '' AND a.kind = 'alert'"
+	alertBody  = "json_extract(" + envelopeJSON + ", '$.body')"
+
+	alertedMessages = "SELECT substr(" + alertBody + ", length('Message ') + 1, 26) " + openAlerts + " AND " + alertBody + " GLOB 'Message *'"
+	openSummaries   = "SELECT lower(json_extract(" + envelopeJSON + ", '$.to[0]') || ' ' || substr(a.subject, 1, instr(a.subject, ':') - 1)) " +
+		openAlerts + " AND " + threadID + " = a.id"
+
+	summaryOfRoute = "CASE " + Stopped + ` WHEN 'discarded' THEN 'Undelivered' WHEN '' THEN CASE r.state
+		WHEN 'undelivered' THEN 'Undelivered to ' WHEN 'unconfirmed' THEN 'Undelivered/unconfirmed to ' WHEN 'confirmed' THEN 'Not acked by ' END || r.fold END`
+)
+
+// PrunePlan lists the messages to remove, and counts the others by the first reason to keep them.
+type PrunePlan struct {
+	Remove                           []int64 // positions, oldest first
+	Waiting, Open, Failed, OpenTasks int64
+}
+
+// PlanPrune examines the messages from before the time cut. With unfinished, it keeps none as
+// Failed or among OpenTasks.
+func PlanPrune(t *Tx, cut int64, unfinished bool) (plan PrunePlan, err error) {
+	kept := map[string]*int64{"waiting": &plan.Waiting, "open": &plan.Open, "failed": &plan.Failed, "task": &plan.OpenTasks}
+	err = t.Each("SELECT m.n, CASE WHEN "+inTransit+" THEN 'waiting' WHEN "+openHere+" THEN 'open' WHEN ?2 THEN ''"+
+		" WHEN "+hasOpenAlert+" THEN 'failed' WHEN "+openAtRecipient+" THEN 'task' ELSE '' END FROM messages m WHERE m.at < ?1 ORDER BY m.at, m.n",
+		[]any{cut, unfinished}, func(scan func(...any) error) error {
+			var position int64
+			var reason string
+			if err := scan(&position, &reason); err != nil {
 				return err
 			}
-			for _, m := range batch {
-				if err := pruneMessage(t, m.id, m.origin); err != nil {
-					return err
-				}
+			if reason == "" {
+				plan.Remove = append(plan.Remove, position)
+			} else {
+				*kept[reason]++
 			}
 			return nil
 		})
-		if err != nil || len(batch) == 0 {
+	return plan, err
+}
+
+// Prune removes the messages at the positions of a PrunePlan, and keeps their IDs. It skips any that has
+// been queued again since. After an error, removed counts those that are gone.
+func (d *DB) Prune(ctx context.Context, positions []int64) (removed int64, err error) {
+	err = d.inBatches(ctx, 500, func(limit int) (more bool, err error) {
+		batch := positions[:min(limit, len(positions))]
+		var n int64
+		err = d.writeInReserve(ctx, func(t *Tx) (err error) {
+			n, err = pruneBatch(t, batch)
+			return err
+		})
+		if err != nil {
 			return false, err
 		}
-		out.Removed += int64(len(batch))
-		last = batch[len(batch)-1]
-		return len(batch) == limit, nil
+		removed, positions = removed+n, positions[len(batch):]
+		return len(positions) > 0, nil
 	})
-	return out, err
+	return removed, err
+}
+
+func pruneBatch(t *Tx, positions []int64) (removed int64, err error) {
+	for _, position := range positions {
+		var id, origin string
+		found, err := t.Get("SELECT m.id, m.origin FROM messages m WHERE m.n = ? AND NOT "+inTransit, []any{position}, &id, &origin)
+		if err != nil {
+			return 0, err
+		}
+		if !found {
+			continue
+		}
+		if err := pruneMessage(t, id, origin); err != nil {
+			return 0, err
+		}
+		removed++
+	}
+	return removed, nil
 }
 
 // writeInReserve is Write, but does not make a new reserve from the space that was released for it.

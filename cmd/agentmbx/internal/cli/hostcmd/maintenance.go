@@ -54,13 +54,19 @@ func printRotation(e cmdutil.Streams, r host.Rotated) error {
 func NewPrune(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "prune",
-		Short: "Remove old, acked mail and free its disk space",
-		Long: `Remove old messages that are acked in every mailbox here, and free their disk
-space. Sent mail is removed too, even if it has failed or has no answer. Mail that
-is queued or waiting for confirmation is kept. The command works on a full disk.`,
-		Example: `  agentmbx prune --older-than 90d`,
+		Short: "Remove old, finished mail and free its disk space",
+		Long: `Remove old mail, received and sent, and free its disk space. The command works on a
+full disk. It always keeps mail that is in transit, or that a mailbox here has not acked.
+
+Without --include-unfinished, it also keeps the sent mail that you may still need to resend
+or stop: undelivered or unconfirmed mail whose alert is not acked, and tasks that a
+recipient has not acked.`,
+		Example: `  agentmbx prune --older-than 90d --dry-run
+  agentmbx prune --older-than 90d`,
 	}
 	age := cmdutil.AgeFlag(cmd, "remove mail older than this `age`, such as 30d or 12h")
+	unfinished := cmd.Flags().Bool("include-unfinished", false, "also remove failed mail whose alert is not acked, and tasks that are open at their recipient")
+	dryRun := cmd.Flags().Bool("dry-run", false, "show what would change without changing it")
 	home := bindHome(cmd)
 	withOptions := func(_ context.Context, fn func(host.Options) error) error {
 		o, err := home.hostOptions()
@@ -71,13 +77,26 @@ is queued or waiting for confirmation is kept. The command works on a full disk.
 	}
 	b := cmdutil.Builder[host.Options]{Streams: e, Cmd: cmd, Open: withOptions}
 	return b.Report(func(ctx context.Context, o host.Options, _ []string) (*cmdutil.Result, error) {
-		p, err := host.Prune(ctx, o, *age)
+		p, err := host.Prune(ctx, o, host.PruneOptions{Age: *age, Unfinished: *unfinished, DryRun: *dryRun})
 		if err != nil {
 			return nil, hostError(fmt.Errorf("%s: %w", o.Home, err))
 		}
 		if p.Warning != "" {
 			e.Advise("warning: " + p.Warning)
 		}
-		return cmdutil.Textf(p, "removed %d; kept %d in transit, %d not acked\n", p.Removed, p.Kept.Outbox, p.Kept.Open), nil
+		return cmdutil.Lines(p, describePruned(p)...), nil
 	})
+}
+
+func describePruned(p host.Pruned) []string {
+	removed, kept := "removed", "kept"
+	if p.DryRun {
+		removed, kept = "would remove", "would keep"
+	}
+	lines := []string{fmt.Sprintf("%s %d; %s %d in transit, %d not acked", removed, p.Removed, kept, p.Kept.Outbox, p.Kept.Open)}
+	if p.Kept.Failed == 0 && p.Kept.OpenTasks == 0 {
+		return lines
+	}
+	return append(lines, fmt.Sprintf("%s %d failed with an open alert, %d open at their recipient: to remove that mail too, add --include-unfinished",
+		kept, p.Kept.Failed, p.Kept.OpenTasks))
 }
