@@ -240,7 +240,10 @@ func (h *Host) ackIfRepeated(t *tx, id string, e wire.Envelope, origin string, b
 		}
 		for _, box := range had {
 			if err == nil && slices.Contains(boxes, box) {
-				_, _, err = h.advanceDelivery(t, box, id, StateAcked, original.ID+" had already arrived", "")
+				err = hostdb.WithoutUsingMailbox(t, box, func() error {
+					_, _, err := h.advanceDelivery(t, box, id, StateAcked, original.ID+" had already arrived", "")
+					return err
+				})
 			}
 		}
 		if err != nil {

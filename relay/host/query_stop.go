@@ -57,7 +57,7 @@ func (s *TaskStop) fail(err error) { s.Outcome, s.Problem, s.Err = OutcomeUnknow
 func (s *TaskStop) setEffect(e stopEffect) {
 	s.Outcome = e.outcome
 	if e.outcome == OutcomeStopped && e.uninterrupted {
-		s.Problem = notInterrupted + " and may still be working, because it is not a running worker of version 0.11.0 or later"
+		s.Problem = notInterrupted + " and may still be working, because it is not a running worker"
 	}
 }
 
@@ -333,11 +333,14 @@ func (h *Host) stopTask(t *tx, id string) (stopEffect, error) {
 	}
 	effect := stopEffect{outcome: OutcomeFinished}
 	for _, box := range boxes {
-		m, err := h.stopDelivery(t, box, id)
+		err := hostdb.WithoutUsingMailbox(t, box, func() error {
+			m, err := h.stopDelivery(t, box, id)
+			effect.addAck(m.Did, m.Note)
+			return err
+		})
 		if err != nil {
 			return stopEffect{}, err
 		}
-		effect.addAck(m.Did, m.Note)
 	}
 	return effect, nil
 }

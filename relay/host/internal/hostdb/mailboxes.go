@@ -1,6 +1,9 @@
 package hostdb
 
-import "strings"
+import (
+	"errors"
+	"strings"
+)
 
 // A mailbox is new if arriving mail created it, and no local user has added it, sent from it
 // or changed the state of a message in it. Its name may be a sender's typing mistake.
@@ -33,6 +36,23 @@ func NewMailboxes(t *Tx) ([]string, error) { return Column[string](t, newMailbox
 func EnsureMailbox(t *Tx, name string) error {
 	return t.Exec(`INSERT INTO mailboxes (name, created_at, made) VALUES (?, ?, 1)
 		ON CONFLICT (name) DO UPDATE SET made = 1 WHERE NOT made`, name, t.Now)
+}
+
+// WithoutUsingMailbox calls fn, which acks or replies for a mailbox automatically. That is no use by a local
+// user, so a mailbox that only mail has created stays so, and a new one stays new.
+func WithoutUsingMailbox(t *Tx, name string, fn func() error) error {
+	made, errMade := MailboxesNamed(t, name)
+	wasNew, errNew := IsNewMailbox(t, name)
+	if err := errors.Join(errMade, errNew); err != nil {
+		return err
+	}
+	if err := fn(); err != nil || len(made) > 0 {
+		return err
+	}
+	if err := t.Exec("UPDATE mailboxes SET made = 0 WHERE name = ?", name); err != nil || !wasNew {
+		return err
+	}
+	return SetFact(t, newMailboxFact+name, "")
 }
 
 // AddMailbox is like EnsureMailbox, and replaces the roles unless roles is empty.
