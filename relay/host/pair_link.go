@@ -27,7 +27,7 @@ var (
 	ErrNotIntroducer = errors.New("only a group's introducer can replace a member")
 )
 
-var errOldRelay = errors.New("the relay does not support pairing: ask its operator to upgrade it to 0.8.0, or pair over the LAN")
+var errOldRelay = errors.New("the relay does not support pairing links, and may be an AgentMBX 0.5.x relay: pair over the LAN, or use another relay")
 
 // LinkOptions describes a pairing link.
 type LinkOptions struct {

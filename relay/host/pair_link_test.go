@@ -318,7 +318,7 @@ func TestRelayWithoutPairingIsExplained(t *testing.T) {
 			c.status, c.response = http.StatusNotFound, []byte(`{"error":"not found","code":"NOT_FOUND"}`)
 		}
 	})
-	work.wantJoinError(link, errOldRelay, "upgrade")
+	work.wantJoinError(link, errOldRelay, "AgentMBX 0.5.x")
 	_, err := home.NewPairLink(t.Context(), LinkOptions{Life: LinkLife})
 	testkit.Equal(t, "error", err, errOldRelay)
 	testkit.Equal(t, "state", home.tick().Relay.State, "ok")

@@ -151,7 +151,7 @@ func (q *peerQuery) readResponse(canReceive bool) error {
 	case q.stored.Response == nil && q.stored.Sent && !canReceive:
 		return fmt.Errorf("%w from %s, because only a daemon can receive one on the LAN: run agentmbx daemon here, and try again", ErrNoResponse, name)
 	case q.stored.Response == nil && q.stored.Sent:
-		return fmt.Errorf("%w from %s: it may be offline, or too old for this request, which needs agentmbx 0.11.0%s", ErrNoResponse, name, q.laterEffect())
+		return fmt.Errorf("%w from %s: it may be offline, or run a program that ignores this request, such as AgentMBX 0.5.x%s", ErrNoResponse, name, q.laterEffect())
 	case q.stored.Response == nil:
 		return fmt.Errorf("%w from %s, because the request was not sent: %s", ErrNoResponse, name,
 			cmp.Or(q.stored.Problem, "check that this host's daemon is running, and is this version"))
@@ -167,7 +167,7 @@ func (q *peerQuery) readResponse(canReceive bool) error {
 
 func (q *peerQuery) laterEffect() string {
 	if q.request.Type == queryStop {
-		return "; if it is only offline, it stops the task when it returns"
+		return "; a host that supports it stops the task when it returns"
 	}
 	return ""
 }

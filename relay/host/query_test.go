@@ -94,7 +94,7 @@ func TestSilenceIsExplained(t *testing.T) {
 	alpha, beta := relayOnlyPair(w)
 	_, err := alpha.View().PeerMailboxes(t.Context(), "beta", whileRunning(alpha))
 	testkit.ErrorIs(t, "a silent peer", err, ErrNoResponse)
-	testkit.Contains(t, "a silent peer", err.Error(), "offline, or too old")
+	testkit.Contains(t, "a silent peer", err.Error(), "offline, or run a program that ignores this request, such as AgentMBX 0.5.x")
 	runRounds(beta, alpha) // the late response is dropped
 	alpha.wantHealthy()
 
