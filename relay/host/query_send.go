@@ -22,6 +22,14 @@ const (
 	maxQueryBackoff = time.Minute
 )
 
+// longestQueryDelay returns the limit of any delay before a query's next attempt.
+func longestQueryDelay(q hostdb.Query) time.Duration {
+	if q.Unattended {
+		return hostdb.MaxBackoff
+	}
+	return maxQueryBackoff
+}
+
 // startQueries starts the job that sends requests and responses, if any are due. It is a job of its
 // own, so that a request to stop a task does not wait behind mail.
 func (d *dispatcher) startQueries(ctx context.Context) error {
@@ -39,7 +47,7 @@ func (d *dispatcher) startQueries(ctx context.Context) error {
 			}
 			d.idleUntil = time.Time{}
 			wait := time.Duration(q.NextAt-t.Now) * time.Millisecond
-			if wait > maxQueryBackoff || !d.mustWait(wait) { // the clock may have been set back
+			if wait > longestQueryDelay(q) || !d.mustWait(wait) { // the clock may have been set back
 				due = append(due, q)
 			}
 		}
@@ -81,13 +89,19 @@ func (h *Host) sendQueries(ctx context.Context, due []hostdb.Query) error {
 		return err
 	}
 	var overLAN sync.WaitGroup
+	queued := map[string][]*outgoingQuery{}
 	for _, q := range attempts {
-		if q.peer == nil || q.peer.Addr == "" {
-			continue
-		}
-		if s == nil || h.lan.canReach(q.peer) {
+		switch {
+		case q.peer == nil, q.peer.Addr == "":
+		case s != nil && !h.lan.canReach(q.peer):
+		case q.Unattended:
+			queued[q.HostID] = append(queued[q.HostID], q)
+		default:
 			overLAN.Go(func() { h.lan.sendQuery(ctx, q) })
 		}
+	}
+	for _, queries := range queued {
+		overLAN.Go(func() { h.lan.sendQueriesInTurn(ctx, queries) })
 	}
 	overLAN.Wait()
 	if err := pushQueries(ctx, s, relayProblem, attempts); err != nil {
@@ -144,6 +158,17 @@ func (lt *lanTransport) sendQuery(ctx context.Context, q *outgoingQuery) {
 	}
 }
 
+// sendQueriesInTurn sends one peer's queries until one fails. A large cancellation has so many that,
+// sent at once, they would time out while they wait for each other at the peer.
+func (lt *lanTransport) sendQueriesInTurn(ctx context.Context, queries []*outgoingQuery) {
+	for _, q := range queries {
+		lt.sendQuery(ctx, q)
+		if !q.sent {
+			return
+		}
+	}
+}
+
 // sendControl gives a peer control mail over the LAN.
 func (lt *lanTransport) sendControl(ctx context.Context, p *hostdb.Peer, e wire.Envelope) error {
 	enc, err := lt.ensureEncKey(ctx, p)
@@ -188,6 +213,9 @@ func (q *outgoingQuery) record(t *tx) error {
 	if err != nil || stored == nil {
 		return err
 	}
+	if q.sent {
+		stored.SentAt = cmp.Or(stored.SentAt, t.Now)
+	}
 	isAwaited := !stored.IsResponse && !stored.Unattended
 	switch {
 	case stored.IsResponse && q.sent, q.peer == nil && !isAwaited:
@@ -198,8 +226,19 @@ func (q *outgoingQuery) record(t *tx) error {
 		stored.Sent = true
 	default:
 		stored.Problem = display.Line(strings.Join(q.reasons, "; "))
-		stored.NextAt = t.Now + backoff.Double(500*time.Millisecond, maxQueryBackoff, stored.Failures).Milliseconds()
+		stored.NextAt = t.Now + backoff.Double(500*time.Millisecond, q.backoffLimit(), stored.Failures).Milliseconds()
 		stored.Failures++
 	}
 	return stored.Save(t)
+}
+
+// backoffLimit lets the delay grow further if the only route refuses the peer, which may last as long as the query.
+func (q *outgoingQuery) backoffLimit() time.Duration {
+	if q.peer == nil || q.peer.Addr != "" {
+		return maxQueryBackoff
+	}
+	if q.mail.fault == hostdb.FaultTarget || q.mail.fault == hostdb.FaultSender {
+		return longestQueryDelay(q.Query)
+	}
+	return maxQueryBackoff
 }

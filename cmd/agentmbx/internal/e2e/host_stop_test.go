@@ -1,10 +1,12 @@
 package e2e
 
 import (
+	"encoding/json"
 	"strings"
 	"sync"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
@@ -20,25 +22,27 @@ func TestStopReportsAnAgentThatItCannotInterrupt(t *testing.T) {
 		send := func() string {
 			return strings.Fields(home.run("send", "worker@"+recipient.name, "--subject", "s", "--body", "b", "--wait-sent"))[0]
 		}
-		stop := func(id string, flags ...string) commandResult {
+		stop := func(id string, code int, flags ...string) commandResult {
 			got := runToEnd(t, home.command(append([]string{"cancel", id, "--stop", "--yes", "--timeout", testkit.Timeout.String()}, flags...)...))
-			got.want(t, 0, "stopped")
+			testkit.Equal(t, "exit code after "+got.errw, got.code, code)
 			return got
 		}
-		problemOf := func(id string) string {
-			return decode[struct{ Tasks []host.TaskStop }](t, stop(id, "--json")).Tasks[0].Problem
+		problemOf := func(id string, code int) string {
+			var out struct{ Tasks []host.TaskStop }
+			testkit.NoError(t, json.Unmarshal([]byte(stop(id, code, "--json").out), &out))
+			return out.Tasks[0].Problem
 		}
 		leased := send()
 		recipient.run("next", "--mailbox", "worker", "--wait")
-		stop(leased).want(t, 0, "stopped on "+recipient.name+", but "+problem)
-		testkit.Contains(t, "the problem of a leased task", problemOf(leased), problem)
+		testkit.Contains(t, "output", stop(leased, cmdutil.CodeUnhealthy).out, "stopped on "+recipient.name+", but "+problem)
+		testkit.Contains(t, "the problem of a leased task", problemOf(leased, cmdutil.CodeUnhealthy), problem)
 		text, _ := c.try("mbx_stop", `{"id":"`+leased+`"}`)
 		testkit.Contains(t, "mbx_stop", text, `"outcome":"stopped","problem":"`+problem)
 
 		worker := recipient.startWork("echo hanging >&2; exec sleep 1000")
 		running := send()
 		worker.WaitForText("hanging", 1)
-		testkit.Equal(t, "the problem of a running worker's task", problemOf(running), "")
+		testkit.Equal(t, "the problem of a running worker's task", problemOf(running, 0), "")
 		worker.WaitForText("task stopped", 1)
 		worker.Stop()
 	}

@@ -22,6 +22,8 @@ type Query struct {
 	Problem  string          `json:"problem,omitempty"` // why it is not sent yet
 	Response json.RawMessage `json:"response,omitempty"`
 
+	SentAt int64 `json:"sent_at,omitzero"` // when a request was first sent; a resend after an outage keeps it
+
 	// Unattended is set once no command waits for the response. The request is kept in case the relay loses it.
 	Unattended bool `json:"unattended,omitzero"`
 }
@@ -73,7 +75,7 @@ func (q Query) Peer(t *Tx) (*Peer, error) {
 
 // Keep replaces a request that has been sent with an unattended one, which lasts until the time until.
 func (q Query) Keep(t *Tx, until int64) error {
-	if err := errors.Join(q.Delete(t), deleteExpiredQueries(t, keptQueryFact)); err != nil {
+	if err := q.Delete(t); err != nil {
 		return err
 	}
 	q.Unattended, q.Sent, q.Until = true, true, until
@@ -88,12 +90,15 @@ func Queries(t *Tx) (current []Query, anyExpired bool, err error) {
 }
 
 // ResendQueries makes each request that has had no response due again.
-func ResendQueries(t *Tx) error {
+func ResendQueries(t *Tx) error { return resendQueries(t, 0) }
+
+// resendQueries is ResendQueries for the requests that were first sent at or after the time from.
+func resendQueries(t *Tx, from int64) error {
 	awaited, _, errAwaited := splitQueries(t, queryFact)
 	kept, _, errKept := splitQueries(t, keptQueryFact)
 	err := errors.Join(errAwaited, errKept)
 	for _, q := range append(awaited, kept...) {
-		if q.Sent && q.Response == nil {
+		if q.Sent && q.Response == nil && q.SentAt >= from {
 			due := q
 			due.Sent, due.Failures, due.NextAt = false, 0, 0
 			err = errors.Join(err, q.Delete(t), due.Save(t))
@@ -102,12 +107,12 @@ func ResendQueries(t *Tx) error {
 	return err
 }
 
-// DeleteExpiredQueries deletes the expired rows that Queries reports.
-func DeleteExpiredQueries(t *Tx) error { return deleteExpiredQueries(t, queryFact) }
-
-func deleteExpiredQueries(t *Tx, prefix string) error {
-	_, expired, err := splitQueries(t, prefix)
-	for _, name := range expired {
+// DeleteExpiredQueries deletes the expired rows that Queries reports, and those that Keep has stored.
+func DeleteExpiredQueries(t *Tx) error {
+	_, expired, errCurrent := splitQueries(t, queryFact)
+	_, expiredKept, errKept := splitQueries(t, keptQueryFact)
+	err := errors.Join(errCurrent, errKept)
+	for _, name := range append(expired, expiredKept...) {
 		err = errors.Join(err, deleteFact(t, name))
 	}
 	return err

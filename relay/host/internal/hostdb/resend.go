@@ -110,7 +110,7 @@ type Outage struct {
 	Previous  int64 // when the last such resend was, or 0 if that is unknown
 }
 
-// ResendAfterOutage resends the mail and receipts that the relay may have lost in an outage, and
+// ResendAfterOutage resends the mail, receipts and requests that the relay may have lost in an outage, and
 // deletes the record of that outage.
 //
 // A network that keeps failing must not cause a resend each time, so the delay after a message's last
@@ -131,7 +131,7 @@ func ResendAfterOutage(t *Tx, o Outage) error {
 		delay = outageReceiptsDelay
 	}
 	err = requeueReceiptsAt(t, "?1 + ?3", "resend_at >= ?2", from+FirstResend.Milliseconds(), delay.Milliseconds())
-	return errors.Join(err, deleteFact(t, relayOutageFact))
+	return errors.Join(err, resendQueries(t, from), deleteFact(t, relayOutageFact))
 }
 
 // OutageSince returns when the first outage since the last ResendAfterOutage began, or 0.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -53,7 +54,7 @@ mailbox and starts no worker. The other host's daemon must be running, and so mu
 host's if it has no relay.
 
 The exit code is 3 if the host declines. It is 6 if no response arrives, because the host
-is offline or runs a version before 0.11.0.`,
+is offline or ignores the request, as AgentMBX 0.5.x does.`,
 		Example: `  agentmbx peers mailboxes studio
   agentmbx peers mailboxes studio --timeout 2m --json`,
 		Args: cmdutil.NArgs(1, 1, "the name of a host"),
@@ -161,23 +162,28 @@ func (c *stopCommand) run(ctx context.Context, view host.View, ids []string, f *
 		return nil, explainInterrupt(err)
 	}
 	lines = nil
-	var unconfirmed []host.TaskStop
 	for _, task := range tasks {
 		lines = append(lines, task.ID+"  "+describeStop(task))
-		if task.Err != nil {
-			unconfirmed = append(unconfirmed, task)
-		}
 	}
-	result := cmdutil.Advice(stopOutput{Tasks: tasks}, lines...)
-	if len(unconfirmed) == 0 {
-		return result, nil
+	return cmdutil.Advice(stopOutput{Tasks: tasks}, lines...).FailWith(checkStopped(tasks)), nil
+}
+
+// checkStopped returns an error if any task may go on. A missing outcome decides the exit code
+// before an agent that was not interrupted, because another attempt may help.
+func checkStopped(tasks []host.TaskStop) error {
+	running := slices.DeleteFunc(slices.Clone(tasks), func(task host.TaskStop) bool { return task.Problem == "" })
+	if len(running) == 0 {
+		return nil
 	}
-	first := unconfirmed[0]
+	first, kind := running[0], errkind.KindUnhealthy
+	if i := slices.IndexFunc(running, func(task host.TaskStop) bool { return task.Err != nil }); i >= 0 {
+		first, kind = running[i], errkind.Of(errkind.FromHost(running[i].Err))
+	}
 	failure := fmt.Errorf("%s may still run on %s", first.ID, first.Host)
-	if len(unconfirmed) > 1 {
-		failure = fmt.Errorf("%w, and so may %d more: see above", failure, len(unconfirmed)-1)
+	if len(running) > 1 {
+		failure = fmt.Errorf("%w, and so may %d more: see above", failure, len(running)-1)
 	}
-	return result.FailWith(errkind.With(errkind.Of(errkind.FromHost(first.Err)), failure)), nil
+	return errkind.With(kind, failure)
 }
 
 func describeStop(task host.TaskStop) string {

@@ -31,17 +31,18 @@ func NewCancel(e cmdutil.Streams) *cobra.Command {
 		Long: `Stop sending mail that is queued, or that the relay has accepted and the recipient has
 not confirmed. Select it by ID, with --to or with --all. The daemon can keep running.
 
-A copy that has left this host cannot be recalled: only the relay's operator can discard
-it. The plan says how much mail may still be delivered. Recipients on the same host
-share one copy, so a message is cancelled for all of them. The ID of an expired message
-also selects the message with which "agentmbx resend" has replaced it.
+For each task that may have left this host, the command also queues a stop, and does not
+wait for it. The task's host then closes it, which stops a worker's command. Replies and
+notices that have left are still delivered.
 
-If an ID or the recipient has no waiting mail, nothing changes and the exit code is 4.
+Recipients on the same host share one copy, so a message is cancelled for all of them. The
+ID of an expired message also selects the message with which "agentmbx resend" has replaced
+it. If an ID or the recipient has no waiting mail, nothing changes and the exit code is 4.
 
-With --stop, the command also asks each host that may have one of the messages to close it,
-which stops a worker's command. A task that has had no reply gets a failed one. The command
-reports whether the task was stopped or had finished, and says if its agent could not be
-interrupted. The exit code is 6 if a host does not respond within --timeout.`,
+With --stop, the command also takes tasks that have been delivered, and waits for each host
+to report whether the task was stopped or had finished. A task that has had no reply gets a
+failed one. The exit code is 6 if a host does not respond within --timeout, and 5 if an
+agent could not be interrupted. An AgentMBX 0.5.x host ignores all stops.`,
 		Example: `  agentmbx cancel --all --dry-run
   agentmbx cancel --to reviewer@desktop --yes
   agentmbx cancel 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB
@@ -51,7 +52,7 @@ interrupted. The exit code is 6 if a host does not respond within --timeout.`,
 	return outboxCommand{
 		verb: "cancel", past: "cancelled", state: "waiting", confirmsIDs: true, stop: bindStop(e, cmd),
 		tooLate: "arrived or failed", find: findWaiting, apply: (*host.Host).Cancel,
-		effect: func(w host.Waiting) string { return w.Stage.Effect() },
+		effect: func(w host.Waiting) string { return w.Stage.Effect() }, countStops: (*host.Host).CountStops,
 		result: func(mail []host.Waiting, tooLate int, dryRun bool, lines []string) *cmdutil.Result {
 			return cmdutil.Lines(cancelOutput{mail, tooLate, dryRun}, lines...)
 		},
@@ -66,7 +67,9 @@ type outboxCommand struct {
 	confirmsIDs bool   // it asks for confirmation even if each message is named
 	queuesMail  bool   // its result depends on the daemon
 
-	stop *stopCommand // nil unless the command has --stop
+	// These are nil unless the command stops tasks.
+	stop       *stopCommand
+	countStops func(*host.Host, context.Context, []host.Waiting) (int, error)
 
 	find   func(context.Context, host.View, selection) ([]host.Waiting, error)
 	apply  func(*host.Host, context.Context, []host.Waiting, func(done int)) ([]host.Waiting, error)
@@ -105,7 +108,11 @@ func (c outboxCommand) bind(e cmdutil.Streams, cmd *cobra.Command) *cobra.Comman
 		planned := len(mail)
 		if planned > 0 && !f.DryRun {
 			if c.confirmsIDs || len(ids) == 0 {
-				if err := errors.Join(cmdutil.PrintLines(e.Err, c.describeMail(c.verb, mail)...), f.Ask(e)); err != nil {
+				stops, err := c.describeStops(ctx, h, "queue", mail)
+				if err != nil {
+					return nil, err
+				}
+				if err := errors.Join(cmdutil.PrintLines(e.Err, append(c.describeMail(c.verb, mail), stops...)...), f.Ask(e)); err != nil {
 					return nil, err
 				}
 			}
@@ -118,11 +125,19 @@ func (c outboxCommand) bind(e cmdutil.Streams, cmd *cobra.Command) *cobra.Comman
 		if c.queuesMail && len(mail) > 0 && !f.DryRun {
 			warnOfDelay(ctx, e, h)
 		}
+		stops, err := c.describeStops(ctx, h, f.Would("queued", "queue"), mail)
+		if err != nil {
+			return nil, err
+		}
+		if len(stops) > 0 && !f.DryRun {
+			warnOfUnsentStops(ctx, e, h)
+		}
 		tooLate := planned - len(mail)
 		if tooLate > 0 {
 			err = fmt.Errorf("%s %s meanwhile: see agentmbx sent", display.Plural(tooLate, "message"), c.tooLate)
 		}
-		return c.result(append([]host.Waiting{}, mail...), tooLate, f.DryRun, c.describeMail(f.Would(c.past, c.verb), mail)).FailWith(err), nil
+		lines := append(c.describeMail(f.Would(c.past, c.verb), mail), stops...)
+		return c.result(append([]host.Waiting{}, mail...), tooLate, f.DryRun, lines).FailWith(err), nil
 	})
 }
 
@@ -212,4 +227,25 @@ func (c outboxCommand) describeMail(verb string, mail []host.Waiting) []string {
 		lines = append(lines, fmt.Sprintf("  %d %s", counts[group], group))
 	}
 	return lines
+}
+
+// describeStops returns a line that counts the stops for mail, or none if it needs no stop.
+func (c outboxCommand) describeStops(ctx context.Context, h *host.Host, verb string, mail []host.Waiting) ([]string, error) {
+	if c.countStops == nil {
+		return nil, nil
+	}
+	n, err := c.countStops(h, ctx, mail)
+	if err != nil || n == 0 {
+		return nil, err
+	}
+	return []string{verb + " a stop for " + display.Plural(n, "task") + " that may have left"}, nil
+}
+
+func warnOfUnsentStops(ctx context.Context, e cmdutil.Streams, h *host.Host) {
+	switch daemon, err := h.DaemonStatus(ctx); {
+	case err != nil:
+		e.Advise("warning: cannot check the daemon: " + cmdutil.OneLine(err))
+	case !daemon.Runs:
+		e.Advise("warning: " + daemonStopped + ", so no task is stopped yet: run agentmbx daemon")
+	}
 }
