@@ -225,11 +225,11 @@ func (h *Host) WaitingMail(ctx context.Context) ([]Waiting, error) {
 	return h.View().WaitingMail(ctx)
 }
 
-// Cancel stops all attempts to send mail that [Host.WaitingMail] returned. It cannot recall a
-// copy that has left this host. It returns the mail that was still waiting, with its stage at
-// that moment, even after an error. progress receives the running count.
+// Cancel stops all attempts to send mail that [Host.WaitingMail] returned. For each task that may
+// have left this host, it queues a stop, as [View.QueueStop] does. It returns the mail that was still
+// waiting, with its stage at that moment, even after an error. progress receives the running count.
 func (h *Host) Cancel(ctx context.Context, mail []Waiting, progress func(done int)) (cancelled []Waiting, err error) {
-	return h.changeMail(ctx, mail, progress, cancelBatch)
+	return h.cancelAndStop(ctx, mail, progress)
 }
 
 // Resend queues mail that [View.FailedMail] returned, to be sealed for the key that its peer has

@@ -29,7 +29,9 @@ func (r *testRelay) loggedDiscard(pattern string) bool {
 
 func (s *sim) cancelMail(h *simHost) {
 	for _, w := range h.cancelAll() {
-		s.mail[slices.IndexFunc(s.mail, func(m *simMail) bool { return m.id == w.ID })].cancelled = w.Stage
+		if i := slices.IndexFunc(s.mail, func(m *simMail) bool { return m.id == w.ID }); i >= 0 { // else it is the reply to a stop
+			s.mail[i].cancelled = w.Stage
+		}
 	}
 }
 

@@ -151,10 +151,10 @@ const (
 // Facts for requests between hosts.
 const (
 	// queryFact is followed by a host ID, "request" or "response" and an ID, and is a Query. The daemon
-	// deletes it when it expires. A malformed one counts as expired.
+	// deletes it when it expires. A malformed one counts as expired. 0.13.0 added "sent_at".
 	queryFact = "query "
 	// keptQueryFact is followed by a host ID and an ID, and is an unattended Query that has been sent.
-	// Storing another one deletes those that have expired. A malformed one counts as expired.
+	// Sending any query deletes those that have expired. A malformed one counts as expired.
 	keptQueryFact = "kept query "
 	// listingOffFact is empty. With any value, this host declines to list its mailboxes. After a restore,
 	// the owner must repeat a later change.
