@@ -48,6 +48,19 @@ var intendedBreaks = []intendedBreak{
 	{what: "a staging copy forgets its open alerts once", phrase: "staging copy"},
 	{what: "the Railway file declares its volume also on PostgreSQL", phrase: "keptVolumes"},
 	{what: "relay restore of a stopped relay asks on a terminal", phrase: "relay restore"},
+	{what: "a host pauses a peer that was revoked as stolen", phrase: "peers resume"},
+	{what: "work exits with 3 in a folder that contains the host's keys", phrase: "--allow-keys-in-folder"},
+	{what: "the worker unit has a working folder", phrase: "~/agents/MAILBOX"},
+	{what: "cancel stops tasks, and cancel --stop exits with 5 if an agent goes on", phrase: "`cancel --stop` exits with 5"},
+	{what: "prune keeps unfinished mail", phrase: "--include-unfinished"},
+	{what: "daemon --once fails if the relay is unusable", phrase: "daemon --once"},
+	{what: "leave fails if the enrolment has not ended", phrase: "held-mail"},
+	{what: "send refuses a host's bare name", phrase: "name@host"},
+	{what: "send refuses a role or * without the member list", phrase: "member list"},
+	{what: "tags, waits and lines of MCP input have limits", phrase: "1,000 tags"},
+	{what: "a daemon that does not use the LAN responds with 404", phrase: "/v1/status"},
+	{what: "send --join waits for the relay", phrase: "send --join"},
+	{what: "a relay's pin applies to every spelling of its URL", phrase: "every spelling"},
 }
 
 // requireIntended reports the differences from the release that no intended break explains. It also

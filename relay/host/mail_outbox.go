@@ -131,12 +131,15 @@ func (h *Host) expireOutbox(t *tx, started int64) (n int, err error) {
 var errUnreadable = errors.New("cannot read the message from host.db")
 
 // errNotQueued means that a message left the outbox after it was selected, because it was
-// confirmed or its peer was removed. Callers must skip it.
+// confirmed or its peer was removed, or that its peer has been paused since. Callers must skip it.
 var errNotQueued = errors.New("the message is no longer queued")
 
 // load is loadEnvelope for a row that is about to be sent. It may return errNotQueued.
 func (r outboxRow) load(t *tx) (wire.Envelope, error) {
 	if queued, err := hostdb.InOutbox(t, r.msg, r.hostID); err != nil || !queued {
+		return wire.Envelope{}, cmp.Or(err, errNotQueued)
+	}
+	if paused, err := hostdb.IsPaused(t, r.hostID); err != nil || paused {
 		return wire.Envelope{}, cmp.Or(err, errNotQueued)
 	}
 	return loadEnvelope(t, r.msg)

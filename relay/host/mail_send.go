@@ -140,9 +140,10 @@ func (h *Host) queueMessage(t *tx, d Draft) (Sent, error) {
 			return Sent{}, err
 		}
 		s.Hosts = append(s.Hosts, p.Name)
-		if p.Revoked {
-			problem, fix := doctor.DescribeRevoked(p.Name)
-			s.Warnings = append(s.Warnings, problem+"; "+fix)
+		if p.Paused {
+			s.Warnings = append(s.Warnings, describePaused(p.Name))
+		} else if p.Revoked {
+			s.Warnings = append(s.Warnings, describeRevoked(p.Name))
 		}
 	}
 	for _, name := range plan.unmatched {

@@ -272,3 +272,14 @@ func TestNewMemberPausesAThiefWhoHasRotated(t *testing.T) {
 	cat.lookUpPeers()
 	cat.wantPaused("ann", true)
 }
+
+func TestPausedPeerGetsNoResponseButCanStopItsTask(t *testing.T) {
+	alpha, beta, task := lanPairAtRelay(t)
+	alpha.w.relay.reportStolen(beta, alpha.w.relay.Key)
+	alpha.lookUpPeers()
+	testkit.NoError(t, beta.View().QueueStop(t.Context(), []string{task}))
+	beta.tick()
+	testkit.Equal(t, "responses", queryValue[int](alpha, "SELECT count(*) FROM facts WHERE name GLOB 'query *'"), 0)
+	testkit.Equal(t, "resumption", alpha.resume(beta), Resumption{})
+	alpha.wantOffered()
+}

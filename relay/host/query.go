@@ -206,7 +206,8 @@ func receiveResponse(t *tx, from *hostdb.Peer, body []byte) error {
 	return q.Save(t)
 }
 
-// receiveRequest acts on a peer's request, and queues the response. A repeated request gets the same result.
+// receiveRequest acts on a peer's request, and queues the response unless that peer is paused.
+// A repeated request gets the same result.
 func (h *Host) receiveRequest(t *tx, from *hostdb.Peer, body []byte) error {
 	var request queryRequest
 	if queryID(body) == "" || wire.Decode(body, &request) != nil {
@@ -220,7 +221,7 @@ func (h *Host) receiveRequest(t *tx, from *hostdb.Peer, body []byte) error {
 	case request.Type == queryStop && isTaskList(request.Tasks):
 		response, err = h.stopTasksOf(t, from, request.Tasks)
 	}
-	if err != nil {
+	if err != nil || from.Paused {
 		return err
 	}
 	waiting, size, err := hostdb.CountResponses(t, from.HostID)

@@ -78,16 +78,18 @@ func (n *simNetwork) deliverDue() {
 // deliver releases the packets that match, including those that are sent meanwhile.
 func (n *simNetwork) deliver(matches func(*simPacket) bool) {
 	const busyLoop = 5000
+	released := map[string]int{}
 	for range busyLoop {
 		synctest.Wait()
 		p := n.takeFirst(matches)
 		if p == nil {
 			return
 		}
+		released[p.name]++
 		close(p.arrived)
 	}
 	synctest.Wait()
-	n.t.Fatal("a daemon keeps sending requests without a pause")
+	n.t.Fatalf("a daemon keeps sending requests without a pause: %v", released)
 }
 
 func (n *simNetwork) takeFirst(matches func(*simPacket) bool) *simPacket {

@@ -42,7 +42,7 @@ var (
 	}
 	hostRules = []rule{
 		{KindRefused, hasType[*host.KeyMismatchError]},
-		{KindNotFound, isAnyOf(host.ErrNoHome, account.ErrNoRecord, host.ErrNoPeer, host.ErrNoRelay, host.ErrNoMessage, host.ErrNotQuarantined)},
+		{KindNotFound, isAnyOf(host.ErrNoHome, account.ErrNoRecord, host.ErrNoPeer, host.ErrNotPaused, host.ErrNoRelay, host.ErrNoMessage, host.ErrNotQuarantined)},
 		{KindNotFound, isAnyOf(host.ErrNoMailbox)},
 		{KindTimeout, isAnyOf(host.ErrNoResponse)},
 		{KindUsage, isAnyOf(host.ErrAmbiguousID, host.ErrBadLease, host.ErrBadLinkUses)},
