@@ -47,7 +47,7 @@ func (m *simMail) String() string {
 func (s *sim) checkArrivals() {
 	for _, h := range s.hosts {
 		testkit.NoError(s.t, h.db.Read(s.t.Context(), func(t *tx) error {
-			return t.Each("SELECT msg, m.n, state FROM deliveries JOIN messages m ON id = msg WHERE mailbox = 'reviewer' ORDER BY m.n", nil, func(scan func(...any) error) error {
+			return t.Each("SELECT msg, m.n, state FROM deliveries JOIN messages m ON id = msg WHERE mailbox = 'reviewer' AND origin <> '' ORDER BY m.n", nil, func(scan func(...any) error) error {
 				var id, state string
 				var n int64
 				err := scan(&id, &n, &state)
@@ -138,7 +138,7 @@ func (s *sim) checkVerdicts(h *simHost) {
 		}
 		switch state {
 		case "confirmed", "handed-over":
-			if m.to.received[m.id] == 0 && !m.erased {
+			if m.to.received[m.id] == 0 && !m.erased && !m.mayBeStoppedUnseen() {
 				s.t.Errorf("step %d: %s is %s, but has not arrived", s.steps, m, state)
 			}
 		case "undelivered", "unconfirmed":
@@ -174,7 +174,7 @@ func (s *sim) mayFail(m *simMail, state string) bool {
 	age := s.clock.Now().Sub(m.at)
 	if age >= time.Duration(s.relay.Limits.RetentionDays)*simDay {
 		// A sleeping sender learns of an expiry when it wakes.
-		return m.discarded || m.receiptLost || m.paused || s.steps <= max(faultEnds, m.from.asleep)+1 || m.senderRestored.Sub(m.at) > 13*simDay
+		return m.discarded || m.receiptLost || m.paused || m.mayBeStoppedUnseen() || s.steps <= max(faultEnds, m.from.asleep)+1 || m.senderRestored.Sub(m.at) > 13*simDay
 	}
 	key := m.from.Key()
 	if m.extensions == hostdb.MaxExtensions && queryValue[bool](m.to.testHost, "SELECT count(*) = 0 FROM peers WHERE key = ?", key[:]) {
@@ -192,6 +192,8 @@ func (s *sim) outcome(m *simMail) string {
 		return "confirmed"
 	case m.forgotten:
 		return "sender-restored-from-before"
+	case m.mayBeStoppedUnseen():
+		return "cancelled-before-a-restore"
 	case m.erased && m.state == "confirmed":
 		return "receiver-restored-after-confirming"
 	case m.state == "handed-over" && m.from.routeState(m.id) == "":

@@ -35,6 +35,12 @@ func (s *sim) cancelMail(h *simHost) {
 	}
 }
 
+// mayBeStoppedUnseen reports whether a restore may have made m's sender forget that it has cancelled m.
+// The recipient has had the stop, so it drops m.
+func (m *simMail) mayBeStoppedUnseen() bool {
+	return m.cancelled != "" && !m.senderRestored.IsZero() && m.to.received[m.id] == 0
+}
+
 // checkStopped checks a message that its sender shows as discarded or cancelled.
 func (s *sim) checkStopped(m *simMail, how string) {
 	if how == "discarded" && !m.discarded || how == "cancelled" && m.cancelled == "" && !m.repeatsEarlierMail() {
@@ -58,7 +64,11 @@ func (s *sim) resendExpired() {
 		s.checkVerdicts(h)
 		for _, w := range h.expiredMail() {
 			s.clock.Advance(time.Millisecond)
-			old := s.mail[slices.IndexFunc(s.mail, func(m *simMail) bool { return m.id == w.ID })]
+			i := slices.IndexFunc(s.mail, func(m *simMail) bool { return m.id == w.ID })
+			if i < 0 { // the reply to a stop
+				continue
+			}
+			old := s.mail[i]
 			barred := old.replaced || old.cancelled != "" || old.discarded && !old.noticeLost
 			if barred && old.senderRestored.IsZero() {
 				s.t.Errorf("step %d: %s must not be sent again: %+v", s.steps, old, *old)

@@ -35,7 +35,7 @@ func (s *sim) mailIn(in *http.Request, path string) (mail []*simMail) {
 		return nil
 	}
 	for _, m := range s.mail {
-		if bytes.Contains(body, []byte(`"`+m.id+`"`)) {
+		if bytes.Contains(body, []byte(`id":"`+m.id+`"`)) { // not a reply to it
 			mail = append(mail, m)
 		}
 	}
