@@ -61,6 +61,31 @@ func TestServerGoesOnAfterABadLine(t *testing.T) {
 	testkit.NoError(t, near.Close(), testkit.Receive(t, "the end of the server", served))
 }
 
+func TestServerGoesOnAfterABatch(t *testing.T) {
+	t.Parallel()
+	valid := "[" + ping("1") + "]"
+	for _, tt := range []struct{ revision, batch, want string }{
+		{"2025-03-26", valid, `[{"jsonrpc":"2.0","id":7,"result"`},
+		{"2025-03-26", "[]", "a batch must have"},
+		{"2025-03-26", "[1]", "a batch must have"},
+		{"2025-03-26", "[" + ping("1") + "," + ping("1") + "]", "a batch must have"},
+		{"2025-06-18", valid, "has no batches"},
+	} {
+		near, far := net.Pipe()
+		served := make(chan error, 1)
+		go func() { served <- Serve(t.Context(), opener(newHost(t)), "1", far, far) }()
+		responses := bufio.NewReader(near)
+		exchange := func(line string) string {
+			testkit.Must(io.WriteString(near, line+"\n"))
+			return testkit.Must(responses.ReadString('\n'))
+		}
+		exchange(`{"jsonrpc":"2.0","id":1,"method":"initialize","params":{"protocolVersion":"` + tt.revision + `","capabilities":{},"clientInfo":{"name":"c","version":"1"}}}`)
+		testkit.Contains(t, tt.batch, exchange(tt.batch), tt.want)
+		testkit.Contains(t, "after "+tt.batch, exchange(ping("1")), `"result"`)
+		testkit.NoError(t, near.Close(), testkit.Receive(t, "the end of the server", served))
+	}
+}
+
 func TestLongLineIsNotKept(t *testing.T) {
 	t.Parallel()
 	l := testkit.Must(readLine(bufio.NewReader(strings.NewReader(strings.Repeat("x", maxLineBytes+1)))))

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 
 	"github.com/modelcontextprotocol/go-sdk/jsonrpc"
@@ -46,6 +47,8 @@ type lineFilter struct {
 	in     *bufio.Reader
 	out    io.Writer
 	unread []byte // of the last line that was accepted
+
+	hasBatches bool // the client has asked for a revision of the protocol that has them
 }
 
 func (f *lineFilter) Read(p []byte) (int, error) {
@@ -58,7 +61,7 @@ func (f *lineFilter) Read(p []byte) (int, error) {
 		if len(text) == 0 && l.size <= maxLineBytes {
 			continue
 		}
-		if refusal := l.check(); refusal == nil {
+		if refusal := f.check(l); refusal == nil {
 			f.unread = append(text, '\n')
 		} else if err := f.refuse(l, refusal); err != nil {
 			return 0, err
@@ -146,24 +149,56 @@ func (l *line) scan(c byte) {
 	}
 }
 
+func newRefusal(code int64, reason string) *jsonrpc.Error {
+	return &jsonrpc.Error{Code: code, Message: "nothing was done: " + reason}
+}
+
 // check returns nil if the SDK can decode the line.
-func (l *line) check() *jsonrpc.Error {
-	refusal := func(code int64, format string, args ...any) *jsonrpc.Error {
-		return &jsonrpc.Error{Code: code, Message: "nothing was done: " + fmt.Sprintf(format, args...)}
-	}
+func (f *lineFilter) check(l *line) *jsonrpc.Error {
 	switch {
 	case l.size > maxLineBytes:
-		return refusal(jsonrpc.CodeInvalidRequest, "a line of input may have at most %d MiB", maxLineBytes>>20)
+		return newRefusal(jsonrpc.CodeInvalidRequest, fmt.Sprintf("a line of input may have at most %d MiB", maxLineBytes>>20))
 	case l.deepest > maxDepth:
-		return refusal(jsonrpc.CodeInvalidRequest, "a line of input may be nested at most %d levels deep", maxDepth)
+		return newRefusal(jsonrpc.CodeInvalidRequest, fmt.Sprintf("a line of input may be nested at most %d levels deep", maxDepth))
 	case !json.Valid(l.text):
-		return refusal(jsonrpc.CodeParseError, "each line of input must be one JSON value")
-	}
-	if isBatch := l.outline[0] == '['; isBatch { // the SDK knows whether the client's revision has batches
+		return newRefusal(jsonrpc.CodeParseError, "each line of input must be one JSON value")
+	case l.outline[0] == '[' && !f.hasBatches:
+		return newRefusal(jsonrpc.CodeInvalidRequest, "this revision of the protocol has no batches")
+	case l.outline[0] == '[' && !isValidBatch(l.text):
+		return newRefusal(jsonrpc.CodeInvalidRequest, "a batch must have one or more JSON-RPC 2.0 messages with different IDs")
+	case l.outline[0] == '[':
 		return nil
 	}
-	if _, err := jsonrpc.DecodeMessage(l.text); err != nil {
-		return refusal(jsonrpc.CodeInvalidRequest, "the line is not a JSON-RPC 2.0 message")
+	message, err := jsonrpc.DecodeMessage(l.text)
+	if err != nil {
+		return newRefusal(jsonrpc.CodeInvalidRequest, "the line is not a JSON-RPC 2.0 message")
+	}
+	if request, ok := message.(*jsonrpc.Request); ok && request.Method == "initialize" {
+		var params mcp.InitializeParams
+		f.hasBatches = json.Unmarshal(request.Params, &params) == nil && slices.Contains(revisionsWithBatches, params.ProtocolVersion)
 	}
 	return nil
+}
+
+var revisionsWithBatches = []string{"2024-11-05", "2025-03-26"}
+
+func isValidBatch(text []byte) bool {
+	var batch []json.RawMessage
+	if json.Unmarshal(text, &batch) != nil || len(batch) == 0 {
+		return false
+	}
+	seen := map[jsonrpc.ID]bool{}
+	for _, raw := range batch {
+		message, err := jsonrpc.DecodeMessage(raw)
+		if err != nil {
+			return false
+		}
+		if request, ok := message.(*jsonrpc.Request); ok && request.IsCall() {
+			if seen[request.ID] {
+				return false
+			}
+			seen[request.ID] = true
+		}
+	}
+	return true
 }
