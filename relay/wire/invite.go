@@ -61,7 +61,7 @@ func (i Invite) String() string { return i.ID() }
 
 // InviteProof is the proof member of an enrolment request that presents an invite.
 type InviteProof struct {
-	Token string `json:"invite,omitempty"`
+	Token string `json:"invite"`
 
 	// NoWait means that the key will not wait for approval, so a refusal removes it from the
 	// pending list instead of adding it. It needs no Token. Relays before 0.13.0 ignore it.
