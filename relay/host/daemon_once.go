@@ -7,6 +7,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 )
 
+// RetryFailedPushes makes the mail due whose last push has failed. Otherwise [Host.Once] would skip it,
+// and could not show whether the relay accepts mail again.
+func (h *Host) RetryFailedPushes(ctx context.Context) error {
+	return h.db.WriteIf(ctx, hostdb.AnyFailedPush, hostdb.RetryFailedPushes)
+}
+
 // CheckRelayUse returns an error that matches ErrRelayUnusable if a relay is set, and r, the result
 // of [Host.Once], shows that it could not be used. The relay's rejection of single messages, as for
 // a peer's full queue, is not such a failure.

@@ -36,10 +36,13 @@ func (f Fault) IsAboutSize() bool {
 	return f == FaultItemSize || f == FaultProxySize || f == FaultQuotaSize
 }
 
-// AnyFailedPush reports whether a queued message has the fault FaultPush.
+// AnyFailedPush reports whether a queued message for a host that is not paused has the fault FaultPush.
 func AnyFailedPush(t *Tx) (bool, error) {
-	return t.Exists("SELECT 1 FROM outbox WHERE fault = ?", string(FaultPush))
+	return t.Exists("SELECT 1 FROM outbox WHERE fault = ? AND "+notPaused, string(FaultPush))
 }
+
+// RetryFailedPushes ends the backoff of the rows with the fault FaultPush.
+func RetryFailedPushes(t *Tx) error { return retryNow(t, "fault = ?2", string(FaultPush)) }
 
 // RepeatedFailures is the number of failures in a row that doctor reports.
 const RepeatedFailures = 2

@@ -100,6 +100,9 @@ func runOnce(ctx context.Context, e cmdutil.Streams, h *host.Host, noLAN, asJSON
 	if noLAN {
 		h.SwitchLANOff()
 	}
+	if err := h.RetryFailedPushes(ctx); err != nil {
+		return err
+	}
 	report, err := h.Once(ctx)
 	if errors.Is(err, host.ErrDaemonRuns) {
 		return errkind.Refused(errors.New("a daemon is already running for this host: it sends and receives mail, so --once is not needed"))
