@@ -232,6 +232,11 @@ func (h *Host) Cancel(ctx context.Context, mail []Waiting, progress func(done in
 	return h.cancelAndStop(ctx, mail, progress)
 }
 
+// CancelWithoutStops is like [Host.Cancel], but the copies that have left this host stay open.
+func (h *Host) CancelWithoutStops(ctx context.Context, mail []Waiting, progress func(done int)) ([]Waiting, error) {
+	return h.changeMail(ctx, mail, progress, cancelBatch)
+}
+
 // Resend queues mail that [View.FailedMail] returned, to be sealed for the key that its peer has
 // now. For mail that [View.ExpiredMail] returned, it queues a new message in the same thread, at most
 // once for each host. Its results are like those of [Host.Cancel].

@@ -60,6 +60,7 @@ func changeSenderMail(ctx context.Context, e cmdutil.Streams, svc admin.API, f *
 		"before you unblock it, its owner can empty its outbox with agentmbx cancel --all"}
 	if action.verb == holdAction.verb {
 		lines[2] = fmt.Sprintf("next: agentmbx relay admin quarantine release --sender %s --reason TEXT, or discard in place of release", h.Fingerprint)
+		lines[3] += " --no-stop" // a stop would close the mail that is released
 	}
 	if f.DryRun || r.Items == 0 {
 		lines = lines[:2]

@@ -32,8 +32,9 @@ func NewCancel(e cmdutil.Streams) *cobra.Command {
 not confirmed. Select it by ID, with --to or with --all. The daemon can keep running.
 
 For each task that may have left this host, the command also queues a stop, and does not
-wait for it. The task's host then closes it, which stops a worker's command. Replies and
-notices that have left are still delivered.
+wait for it. The task's host then closes it with a failed reply, and stops a worker's
+command. Every message counts as a task, except replies and notices that ask for no reply.
+With --no-stop, all mail that has left is still delivered and stays open.
 
 Recipients on the same host share one copy, so a message is cancelled for all of them. The
 ID of an expired message also selects the message with which "agentmbx resend" has replaced
@@ -49,10 +50,25 @@ agent could not be interrupted. An AgentMBX 0.5.x host ignores all stops.`,
   agentmbx cancel 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB --stop --yes`,
 		Args: cobra.ArbitraryArgs,
 	}
+	stop := bindStop(e, cmd)
+	noStop := cmd.Flags().Bool("no-stop", false, "do not stop the tasks that may have left")
+	cmd.MarkFlagsMutuallyExclusive("stop", "no-stop")
 	return outboxCommand{
-		verb: "cancel", past: "cancelled", state: "waiting", confirmsIDs: true, stop: bindStop(e, cmd),
-		tooLate: "arrived or failed", find: findWaiting, apply: (*host.Host).Cancel,
-		effect: func(w host.Waiting) string { return w.Stage.Effect() }, countStops: (*host.Host).CountStops,
+		verb: "cancel", past: "cancelled", state: "waiting", confirmsIDs: true, stop: stop,
+		tooLate: "arrived or failed", find: findWaiting,
+		apply: func(h *host.Host, ctx context.Context, mail []host.Waiting, progress func(int)) ([]host.Waiting, error) {
+			if *noStop {
+				return h.CancelWithoutStops(ctx, mail, progress)
+			}
+			return h.Cancel(ctx, mail, progress)
+		},
+		countStops: func(h *host.Host, ctx context.Context, mail []host.Waiting) (int, error) {
+			if *noStop {
+				return 0, nil
+			}
+			return h.CountStops(ctx, mail)
+		},
+		effect: func(w host.Waiting) string { return w.Stage.Effect() },
 		result: func(mail []host.Waiting, tooLate int, dryRun bool, lines []string) *cmdutil.Result {
 			return cmdutil.Lines(cancelOutput{mail, tooLate, dryRun}, lines...)
 		},
