@@ -51,11 +51,11 @@ func (r Route) failure() error {
 // explainDeadRoute returns the reason why a message can neither leave by a route nor get a reply
 // through it, or "" if it can.
 func (h *Host) explainDeadRoute(t *tx, id string, r Route) (string, error) {
-	if gone, err := h.explainLostPeer(t, id, r); err != nil || gone != "" {
-		return gone, err
-	}
 	if paused, err := hostdb.IsPaused(t, wire.FoldName(r.Host)); err != nil || paused {
 		return "the relay reports that " + r.Host + " was stolen, so it is paused, and mail for it stays queued: see agentmbx doctor", err
+	}
+	if gone, err := h.explainLostPeer(t, id, r); err != nil || gone != "" {
+		return gone, err
 	}
 	tooLarge, err := hostdb.IsTooLargeToLeave(t, id, wire.FoldName(r.Host))
 	if err != nil || !tooLarge {

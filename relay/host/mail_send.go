@@ -141,7 +141,7 @@ func (h *Host) queueMessage(t *tx, d Draft) (Sent, error) {
 		}
 		s.Hosts = append(s.Hosts, p.Name)
 		if p.Paused {
-			s.Warnings = append(s.Warnings, describePaused(p.Name))
+			s.Warnings = append(s.Warnings, describePaused(p.Known()))
 		} else if p.Revoked {
 			s.Warnings = append(s.Warnings, describeRevoked(p.Name))
 		}

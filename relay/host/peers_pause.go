@@ -77,7 +77,7 @@ func (h *Host) applyThefts(t *tx, k hostdb.KnownHost, thefts []wire.Theft) error
 	if err := hostdb.Audit(t, "peer.paused", describePairing(k)); err != nil {
 		return err
 	}
-	problem, fix := doctor.DescribePaused(k.Name)
+	problem, fix := doctor.DescribePaused(k)
 	body := fmt.Sprintf("%s;\n%s\nIts fingerprint is %s. If it has been replaced since, do not remove the new machine.\n", problem, fix, k.Keys[0].Fingerprint())
 	if n > 0 {
 		body += "\nThis host has " + display.Plural(n, "open message") + " from it. " + describeWithheld(mailboxes)
@@ -154,7 +154,7 @@ func (h *Host) endPause(t *tx, k hostdb.KnownHost) (released int64, paired bool,
 	return released, false, h.forgetPeer(t, p, pause.LeftEvent)
 }
 
-func describePaused(name string) string {
-	problem, fix := doctor.DescribePaused(name)
+func describePaused(k hostdb.KnownHost) string {
+	problem, fix := doctor.DescribePaused(k)
 	return problem + "; " + fix
 }

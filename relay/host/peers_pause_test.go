@@ -111,6 +111,7 @@ func TestPauseOutlastsEveryDeadline(t *testing.T) {
 	alpha.lookUpPeers()
 	alpha.wantPaused("beta", true)
 	queued := alpha.send(beta, "queued")
+	testkit.Contains(t, "a wait", fmt.Sprint(alpha.Agent("builder").WaitUntilSent(t.Context(), queued, Wait{})), "stays queued")
 	for range 17 {
 		w.clock.Advance(simDay)
 		alpha.tick()
@@ -209,6 +210,8 @@ func TestPauseOfAFormerPeerSparesItsSuccessor(t *testing.T) {
 	alpha.w.relay.revokeStolen(beta.Key())
 	alpha.lookUpPeers()
 	alpha.wantOffered(task)
+	hasCheck(t, alpha.doctor(), LevelFail, "revoked", "the former peer beta")
+	testkit.Equal(t, "doctor advises a removal", strings.Contains(alpha.doctor().String(), "peers remove"), false)
 	wantConfirmedOnce(alpha, successor, alpha.assign(successor))
 }
 
@@ -280,6 +283,7 @@ func TestPausedPeerGetsNoResponseButCanStopItsTask(t *testing.T) {
 	testkit.NoError(t, beta.View().QueueStop(t.Context(), []string{task}))
 	beta.tick()
 	testkit.Equal(t, "responses", queryValue[int](alpha, "SELECT count(*) FROM facts WHERE name GLOB 'query *'"), 0)
+	testkit.Contains(t, "a request for its mailboxes", fmt.Sprint(errorOf(alpha.View().PeerMailboxes(t.Context(), "beta", Wait{}))), "it is paused")
 	testkit.Equal(t, "resumption", alpha.resume(beta), Resumption{})
 	alpha.wantOffered()
 }

@@ -41,6 +41,9 @@ func (v View) PeerMailboxes(ctx context.Context, name string, w Wait) (MailboxLi
 	if err != nil {
 		return MailboxListing{}, err
 	}
+	if p.Paused {
+		return MailboxListing{}, errors.New(describePaused(p.Known()))
+	}
 	q := &peerQuery{peer: p, request: queryRequest{Type: queryMailboxes}}
 	if err := v.host.askPeers(ctx, []*peerQuery{q}, w); err != nil {
 		return MailboxListing{}, err

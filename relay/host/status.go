@@ -88,7 +88,7 @@ func listDistrusted(t *tx) (warnings []string, err error) {
 	paused, errPaused := hostdb.PausedHosts(t)
 	peers, errPeers := hostdb.AllPeers(t)
 	for _, k := range paused {
-		warnings = append(warnings, describePaused(k.Name))
+		warnings = append(warnings, describePaused(k))
 	}
 	for _, p := range peers {
 		if p.Revoked && !p.Paused {
