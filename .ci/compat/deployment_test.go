@@ -1,7 +1,9 @@
 package compat
 
 import (
+	"bytes"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -58,6 +60,13 @@ func (d *deployment) startProxy() {
 			http.Error(w, "no server is called "+r.Host, http.StatusBadGateway)
 			return
 		}
+		// The server closes the body when the response begins. A transport that is still reading it would then cut the response off.
+		body, err := io.ReadAll(r.Body)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+		r.Body = io.NopCloser(bytes.NewReader(body))
 		forward := httputil.ReverseProxy{Rewrite: func(p *httputil.ProxyRequest) { p.Out.URL.Host = addr.(string) }}
 		forward.ServeHTTP(w, r)
 	}))

@@ -19,8 +19,7 @@ func TestPauseBesideTheRelease(t *testing.T) {
 			t.Errorf("%s offers %v; want %d messages", h.binary, got, want)
 		}
 	}
-	rolledBack := ann
-	rolledBack.binary = release.binary
+	rolledBack := host{ann.using(release), ann.name, ann.mailbox}
 	wantOffered(ann, 0)
 	syncHosts(rolledBack)
 	wantOffered(rolledBack, 0)

@@ -17,6 +17,7 @@ func TestRoutes(t *testing.T) {
 		f, found := newFixture(t, b), set{}
 		f.env = append(f.env, openMetrics)
 		f.run("init --name fresh")
+		f.run("pair") // without a token or a LAN peer, the daemon has no routes
 		issuer := f.startIssuer()
 		servers := map[string]server{
 			"relay":    f.startRelay().as(f.keys["alpha"]),
