@@ -9,7 +9,7 @@ import (
 )
 
 // A tag does not cover a key outside the sender list, so the host must keep asking about one that
-// the operator can revoke.
+// the operator can revoke, or can still revoke as stolen.
 func TestLookupOfARevocableFormerKeyHasNoTag(t *testing.T) {
 	for name, prepare := range map[string]func(r *rig) *wiretest.Host{
 		"enrolled": func(r *rig) *wiretest.Host { return r.Enrol("old") },
@@ -41,7 +41,12 @@ func TestLookupOfARevocableFormerKeyHasNoTag(t *testing.T) {
 				r.revoke(old)
 				after := testkit.Must(r.Relay.WatchPeers(t.Context(), r.caller(watcher), keys, former))
 				testkit.Equal(t, "revoked keys", len(after.Revoked), 1)
-				testkit.Equal(t, "has a tag after the revocation", after.PeersTag != "", true)
+				testkit.Equal(t, "tag after the revocation", after.PeersTag, "")
+
+				testkit.Must(r.Relay.RevokeStolen(t.Context(), old.Pub(), operator))
+				last := testkit.Must(r.Relay.WatchPeers(t.Context(), r.caller(watcher), keys, former))
+				testkit.Equal(t, "thefts", len(testkit.Must(wire.ParseThefts(last.Stolen, r.Key.Public()))), 1)
+				testkit.Equal(t, "has a tag after the theft", last.PeersTag != "", true)
 			})
 		})
 	}
