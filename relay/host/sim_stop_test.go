@@ -41,6 +41,17 @@ func (m *simMail) mayBeStoppedUnseen() bool {
 	return m.cancelled != "" && !m.senderRestored.IsZero() && m.to.received[m.id] == 0
 }
 
+// repeatCancellations cancels that mail again, as its owner must after the restore.
+func (s *sim) repeatCancellations() {
+	for _, m := range s.mail {
+		if !m.mayBeStoppedUnseen() {
+			continue
+		}
+		waiting := slices.DeleteFunc(testkit.Must(m.from.WaitingMail(s.t.Context())), func(w Waiting) bool { return w.ID != m.id })
+		testkit.Must(m.from.Cancel(s.t.Context(), waiting, func(int) {}))
+	}
+}
+
 // checkStopped checks a message that its sender shows as discarded or cancelled.
 func (s *sim) checkStopped(m *simMail, how string) {
 	if how == "discarded" && !m.discarded || how == "cancelled" && m.cancelled == "" && !m.repeatsEarlierMail() {

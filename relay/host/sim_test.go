@@ -490,6 +490,7 @@ func (s *sim) heal() {
 		s.skip(d)
 		s.round()
 		s.resumeFalselyPaused(math.MaxInt)
+		s.repeatCancellations()
 		s.round()
 		s.steps++
 	}

@@ -22,13 +22,13 @@ func DescribeRevoked(name string) (problem, fix string) {
 
 // DescribePaused is DescribeRevoked for a host that is paused.
 func DescribePaused(k hostdb.KnownHost) (problem, fix string) {
-	undo := "; only if you know that it was not stolen, run agentmbx peers resume " + k.Name
+	undo := "only if you know that it was not stolen, run agentmbx peers resume " + k.Name
 	if !k.IsPeer() { // a new machine may have its name, and must not be removed
 		return "the relay reports that the former peer " + k.Name + " was stolen, so its open mail is withheld from workers",
-			"review that mail with agentmbx inbox MAILBOX --withheld, and ack it" + undo
+			"review that mail with agentmbx inbox MAILBOX --withheld, and ack it; " + undo
 	}
 	return "the relay reports that " + k.Name + " was stolen, so it is paused: its mail is withheld from workers, and mail for it stays queued",
-		"to stop trusting it, run agentmbx peers remove " + k.Name + undo
+		"to stop trusting it, run agentmbx peers remove " + k.Name + "; " + undo
 }
 
 // checkRevoked fails for each host that is paused, and for each other peer that the relay has revoked.
