@@ -21,6 +21,7 @@ var lastingDates = []string{
 	"Railway does not read railway.toml after 2026-12-01",
 	"expected a time such as 2026-12-01 or",      // input.Future replaces it
 	"expected one like 2026-11-20T08:00:00.000Z", // the format of an imported column
+	`"2024-11-05"`, `"2025-03-26"`, // revisions of MCP
 }
 
 // An example with a fixed date is refused, or finds nothing, once that date has passed.
