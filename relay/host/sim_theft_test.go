@@ -105,6 +105,7 @@ func (x *theftSim) sendFrom(h *simHost) {
 }
 
 func (x *theftSim) leave() {
+	x.stolen.rotations = simRotations{} // a host that has left does not know which of its rotations the relay has
 	d, err := x.stolen.Leave(x.t.Context(), true)
 	x.logf("  %+v, %v", d, err)
 }
