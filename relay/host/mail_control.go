@@ -98,12 +98,14 @@ func (ps *pusher) sealControl(ctx context.Context, m *controlMail) (it outgoingI
 		m.setRelayError(hostdb.FaultTarget, "the host is no longer paired")
 		return it, nil
 	}
-	if kind := m.envelope.Meta.Control; it.peer.Paused && (kind == controlList || kind == controlReport) {
+	kind := m.envelope.Meta.Control
+	isGroupMail := kind == controlList || kind == controlReport
+	if it.peer.Paused && isGroupMail {
 		m.setRelayError(hostdb.FaultTarget, reasonPaused)
 		return it, nil
 	}
 	it.item = relayclient.Item{Kind: wire.KindEnvelope, ID: m.envelope.ID, Target: it.peer.Key}
-	if m.envelope.Meta.Control == controlProbe { // it has no content, so an expired key will do
+	if kind == controlProbe { // it has no content, so an expired key will do
 		it.item.Redeliver, it.peer.EncKey = true, cmp.Or(it.peer.EncKey, it.peer.AdKey)
 	}
 	err = ps.sealEnvelope(ctx, &it, m.envelope)

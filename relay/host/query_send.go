@@ -158,8 +158,8 @@ func (lt *lanTransport) sendQuery(ctx context.Context, q *outgoingQuery) {
 	}
 }
 
-// sendQueriesInTurn sends one peer's queries until one fails. A large cancellation has so many that,
-// sent at once, they would time out while they wait for each other at the peer.
+// sendQueriesInTurn sends one peer's queries sequentially, and stops at the first failure. A large
+// cancellation queues many, and concurrent requests would time out at the peer.
 func (lt *lanTransport) sendQueriesInTurn(ctx context.Context, queries []*outgoingQuery) {
 	for _, q := range queries {
 		lt.sendQuery(ctx, q)

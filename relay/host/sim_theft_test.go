@@ -144,7 +144,7 @@ func (x *theftSim) checkPeer(h *simHost) {
 	}
 }
 
-// checkEnd checks that no peer has missed the theft, and that a resume offers all the mail again for good.
+// checkEnd checks that no peer has missed the theft, and that a resume permanently releases all the mail.
 func (x *theftSim) checkEnd() {
 	t, name := x.t, x.stolen.Name()
 	for _, h := range x.peers {

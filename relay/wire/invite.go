@@ -64,6 +64,6 @@ type InviteProof struct {
 	Token string `json:"invite"`
 
 	// NoWait means that the key will not wait for approval, so a refusal removes it from the
-	// pending list instead of adding it. It needs no Token. Relays before 0.13.0 ignore it.
+	// pending list instead of adding it. It needs no Token. A 0.12.0 relay ignores it.
 	NoWait bool `json:"no_wait,omitempty"`
 }

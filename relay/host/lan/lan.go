@@ -80,7 +80,7 @@ type Join struct {
 // Node is the host behind the server. Its methods are safe for concurrent use.
 type Node interface {
 	// UsesLAN reports whether this host has a LAN peer or an open pairing token. While it has
-	// neither, every request gets a 404 without a body, so that nobody can identify the host.
+	// neither, every request gets a 404 without a body, which does not identify the host.
 	UsesLAN(ctx context.Context) (bool, error)
 
 	// Identity returns this host's current identity.

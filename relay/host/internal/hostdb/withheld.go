@@ -40,7 +40,7 @@ const (
 	fromOpenMail   = fromDeliveries + openForWorkers
 )
 
-// Withhold marks a host's open messages for good. It returns how many were not so marked yet, and their mailboxes.
+// Withhold marks a host's open messages permanently. It returns the number of new permanent marks, and their mailboxes.
 func Withhold(t *Tx, r RemovedHost) (messages int64, mailboxes []string, err error) {
 	const from = fromDeliveries + "d.state <> 'acked' AND NOT EXISTS (SELECT 1 FROM facts WHERE name = " + withheldName + " AND value = '')"
 	return markWithheld(t, from, r, "")
