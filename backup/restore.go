@@ -55,6 +55,9 @@ type RestoreOptions struct {
 	// merge that mail by itself. Only an error of add or ctx may be returned. May be nil.
 	Mail       func(ctx context.Context, backup store.Info, has map[string]int64, add func([]store.Item) error) (losses []string, err error)
 	MailAlways bool
+	// Cutoff returns up to when the results of Access and Mail were complete, or zero times if that
+	// is not known. It is called after both. May be nil.
+	Cutoff func() Cutoff
 	// Warnings is called after Access. Its result is added to the receipt's
 	// warnings and to the alert. May be nil.
 	Warnings func() []string

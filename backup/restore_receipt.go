@@ -41,6 +41,8 @@ type RestoreReceipt struct {
 	// Degraded repeats the warnings which mean that the restore recovered less than it should
 	// have. The relay is unhealthy until the operator acknowledges them.
 	Degraded []string `json:"degraded,omitempty"`
+	// Cutoff is set if the store was lost, and the bucket had its revocation record.
+	Cutoff *Cutoff `json:"complete_through,omitempty"`
 	// Removed lists the older rollback copies that were removed afterwards or, in a plan, would be.
 	Removed []string `json:"removed,omitempty"`
 	// Dropped lists the local copies of backups that were removed for space, and remain in the
@@ -90,6 +92,9 @@ func (job *restoreJob) finishReceipt(c sqlite.MergeResult) ([]byte, error) {
 		job.addWarning("%s: any revocations, denials, rotations and holds newer than the backup were merged from the revocation record; sender lists are those of the backup", why)
 	case !job.current.isIntact():
 		job.addWarning("%s: hosts revoked or denied since the backup are admitted again unless you revoke them again", why)
+	}
+	if job.receipt.Cutoff = job.findCutoff(c); job.receipt.Cutoff != nil {
+		job.addWarning("%s", job.receipt.Cutoff.describe())
 	}
 	if job.receipt.Undo != "" && needsMigration(job.current.info.Schema) {
 		job.addWarning("the restored store is migrated to a newer schema than the replaced one, schema %d: to roll back, move relay.db* away and restore %s with the previous release",
@@ -197,6 +202,9 @@ func (job *restoreJob) restoreAlert(c sqlite.MergeResult) store.Alert {
 	text := fmt.Sprintf("restored from a backup of %s, %s old; the new epoch is %s; %s",
 		wire.FormatTime(job.receipt.TakenAt), max(time.Duration(job.receipt.AgeSeconds)*time.Second, 0), job.receipt.To, merged)
 	parts := slices.Concat([]string{text}, job.callerWarnings, job.mailWarnings(c))
+	if cutoff := job.findCutoff(c); cutoff != nil {
+		parts = append(parts, cutoff.describe())
+	}
 	if c.Invites != "" {
 		parts = append(parts, c.Invites)
 	}

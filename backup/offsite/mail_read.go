@@ -35,6 +35,8 @@ type MailReader struct {
 	Now        time.Time // segments that have expired by then are not read
 	// Add receives the items of each segment, oldest first. An item may come twice.
 	Add func([]store.Item) error
+	// Through is set by Read. Unless that has lost some, it has passed on all the waiting messages from before this time.
+	Through time.Time
 
 	done     map[string]bool // the segments that Add has taken
 	vanished bool            // a generation was removed during this pass, so its replacement may be unread
@@ -132,7 +134,9 @@ func (r *MailReader) plan(ctx context.Context, f *Folder, list []generation, fai
 		if r.vanished = r.vanished || g.last() == 0; g.last() <= g.after {
 			continue
 		}
-		g.replaces, g.problem = f.readReplaced(ctx, g.generation, g.after)
+		var end segmentHeader
+		end, g.problem = f.readEnd(ctx, g.generation, g.after)
+		g.replaces, r.Through = end.Replaces, later(r.Through, end.Through)
 		if n := g.firstMissing(g.after, g.last()); n > 0 && g.problem == nil {
 			g.problem = f.missingError(g.generation, n)
 		}
@@ -147,17 +151,17 @@ func (r *MailReader) plan(ctx context.Context, f *Folder, list []generation, fai
 	return plan, nil
 }
 
-// readReplaced returns what g replaces, if its base has ended after the given segment.
-func (f *Folder) readReplaced(ctx context.Context, g generation, after int64) (Segments, error) {
+// readEnd returns the header of the segment that ends the base of g, if it follows the given one.
+func (f *Folder) readEnd(ctx context.Context, g generation, after int64) (segmentHeader, error) {
 	i := slices.IndexFunc(g.segments, func(s segment) bool { return s.part == partEnd && s.n > after })
 	if i < 0 {
-		return nil, nil
+		return segmentHeader{}, nil
 	}
 	h, _, err := f.readSegment(ctx, g, g.segments[i], nil)
 	if err != nil {
-		return nil, err
+		return segmentHeader{}, err
 	}
-	return h.Replaces, nil
+	return h, nil
 }
 
 func (f *Folder) readSegment(ctx context.Context, g generation, s segment, ids []age.Identity) (segmentHeader, []store.Item, error) {
@@ -185,9 +189,10 @@ func (r *MailReader) readGeneration(ctx context.Context, f *Folder, g plannedGen
 		batch := rest[:batchLength(rest)]
 		rest = rest[len(batch):]
 		items, problems := make([][]store.Item, len(batch)), make([]error, len(batch))
+		headers := make([]segmentHeader, len(batch))
 		var group sync.WaitGroup
 		for i, s := range batch {
-			group.Go(func() { _, items[i], problems[i] = f.readSegment(ctx, g.generation, s, r.Identities) })
+			group.Go(func() { headers[i], items[i], problems[i] = f.readSegment(ctx, g.generation, s, r.Identities) })
 		}
 		group.Wait()
 		if err := ctx.Err(); err != nil {
@@ -205,6 +210,7 @@ func (r *MailReader) readGeneration(ctx context.Context, f *Folder, g plannedGen
 				return nil, err
 			}
 			r.done[key(s)], failures = true, 0
+			r.Through = later(r.Through, headers[i].Through)
 		}
 	}
 	return problem, nil

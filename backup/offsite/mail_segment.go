@@ -71,6 +71,7 @@ type segmentHeader struct {
 	Encrypted bool           `json:"encrypted"`
 	SHA256    []byte         `json:"sha256"`             // of the payload
 	Replaces  Segments       `json:"replaces,omitempty"` // only in partEnd
+	Through   time.Time      `json:"through,omitzero"`   // see MailWriter.Through
 }
 
 // segmentItem describes an item in a payload. It has no seq, because a merge assigns a new one.
@@ -86,7 +87,7 @@ type segmentItem struct {
 	Held       bool           `json:"held,omitempty"`
 }
 
-// sealSegment returns the object for items. h needs only its Name and Replaces.
+// sealSegment returns the object for items. h needs only its Name, Replaces and Through.
 func sealSegment(key wire.PrivateKey, h segmentHeader, items []store.Item, to []age.Recipient) (_ []byte, err error) {
 	var payload bytes.Buffer
 	h.V, h.RelayKey, h.Encrypted = 1, key.Public(), len(to) > 0 && len(items) > 0

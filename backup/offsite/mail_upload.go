@@ -17,6 +17,10 @@ import (
 //
 // Each segment is first added and then flushed. Between the two, the store must record [MailWriter.Last].
 type MailWriter struct {
+	// Through is stored in the next segment. Once that is uploaded, the bucket must have all the waiting
+	// messages from before this time. It may be zero.
+	Through time.Time
+
 	folder     *Folder
 	name       string
 	recipients []age.Recipient
@@ -76,7 +80,8 @@ func (w *MailWriter) prepare(s segment, items []store.Item, replaced Segments) e
 		return errors.New("the previous segment of waiting mail was not uploaded")
 	}
 	s.n = w.last.n + 1
-	body, err := sealSegment(w.folder.signer, segmentHeader{Name: w.name + "/" + s.objectName(), Replaces: replaced}, items, w.recipients)
+	header := segmentHeader{Name: w.name + "/" + s.objectName(), Replaces: replaced, Through: w.Through}
+	body, err := sealSegment(w.folder.signer, header, items, w.recipients)
 	if err != nil {
 		return fmt.Errorf("encode waiting mail: %w", err)
 	}

@@ -32,6 +32,8 @@ type Access = revocation.Record
 type Record struct {
 	Access Access `json:"access"`
 	Config []byte `json:"config,omitempty"` // the configuration file; only if encrypted
+	// At is when the relay read the record from its store. Only [Folder.Records] sets it.
+	At time.Time `json:"-"`
 }
 
 var recordName = lazyregexp.New(`^(\d{9,15})-(\d{1,15})\.json$`)
@@ -239,6 +241,7 @@ func (f *Folder) Records(ctx context.Context, storeCreated time.Time, ids []age.
 		if err != nil {
 			return nil, nil, fmt.Errorf("open the revocation record %s: %w", f.recordAt(e.Name), err)
 		}
+		r.At = e.At
 		records = append(records, r)
 	}
 	legacy, err := f.legacyRefusals(ctx, s, ids)

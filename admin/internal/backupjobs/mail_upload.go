@@ -171,6 +171,7 @@ func (u *mailUploader) addBatch(ctx context.Context, ranges []mailRange, minAge 
 	if err != nil || len(batch.items) == 0 {
 		return batch, err
 	}
+	g.Through = u.progress.through
 	if err := g.Add(batch.items, isBase); err != nil {
 		return batch, err
 	}
@@ -196,6 +197,7 @@ func (u *mailUploader) continueBase(ctx context.Context) error {
 	if err := u.uploadNewMail(ctx, mailMinAge); err != nil {
 		return err
 	}
+	g.Through = g.caughtUp
 	if err := g.EndBase(g.replaces); err != nil {
 		return err
 	}

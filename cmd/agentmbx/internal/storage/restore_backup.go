@@ -50,6 +50,7 @@ type restorer struct {
 
 	// mailFolders are those whose records were read. Without its holds and purges, a folder's mail must wait.
 	mailFolders []*offsite.Folder
+	mailThrough time.Time // see offsite.MailReader.Through
 
 	configActive bool   // a restored configuration file now applies
 	configNote   string // says where a configuration file was written
@@ -181,7 +182,7 @@ func (r *restorer) restoreFile(ctx context.Context, path, source string) (_ back
 func (r *restorer) chosenOptions(ctx context.Context) (backup.RestoreOptions, error) {
 	o := r.o
 	o.File, o.Source, o.Access = r.chosen.path, r.chosen.source, r.readRevocations
-	o.Mail = r.readMail
+	o.Mail, o.Cutoff = r.readMail, r.cutoff
 	o.Warnings = func() []string { return r.warnings.texts() }
 	o.Losses = func() []string { return r.warnings.losses() }
 	o.Record = func(report backup.Report, verifyErr error) { r.recordCheck(ctx, report, verifyErr) }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -48,7 +49,16 @@ func (r *restorer) readMail(ctx context.Context, in store.Info, has map[string]i
 			losses = append(losses, "some waiting mail in the bucket was not merged: "+cmdutil.OneLine(err))
 		}
 	}
+	r.mailThrough = reader.Through
 	return losses, nil
+}
+
+// cutoff implements backup.RestoreOptions.Cutoff. Without a backup, the recovery is degraded and says what it lacks.
+func (r *restorer) cutoff() backup.Cutoff {
+	if r.newest == nil || r.noBackup {
+		return backup.Cutoff{}
+	}
+	return backup.Cutoff{Mail: r.mailThrough, Revocations: r.newest.At}
 }
 
 // formerMailFolders returns the folders of former keys that r.mailFolders lacks, if the backup predates

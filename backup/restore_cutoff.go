@@ -1,0 +1,40 @@
+package backup
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Cutoff has the times up to which a recovery has the changes of the lost store. A bucket that was
+// full, slow or unreachable looks like that of an idle relay, so a recovery cannot know whether there were later ones.
+type Cutoff struct {
+	Mail        time.Time `json:"mail"`
+	Revocations time.Time `json:"revocations"` // and the other changes in the revocation record
+}
+
+func (c Cutoff) describe() string {
+	return fmt.Sprintf("any mail that was accepted after %s is missing until its sender resends it, and any revocation or block after %s must be repeated",
+		wire.FormatTime(c.Mail), wire.FormatTime(c.Revocations))
+}
+
+// findCutoff returns nil unless the bucket was the only source of changes after the backup.
+func (job *restoreJob) findCutoff(c sqlite.MergeResult) *Cutoff {
+	if job.Cutoff == nil || job.current.isIntact() || job.current.salvage != nil {
+		return nil
+	}
+	inBucket := job.Cutoff()
+	if inBucket.Revocations.IsZero() {
+		return nil
+	}
+	cutoff := Cutoff{Mail: job.receipt.TakenAt, Revocations: job.receipt.TakenAt}
+	if len(c.Losses) == 0 && inBucket.Mail.After(cutoff.Mail) {
+		cutoff.Mail = inBucket.Mail
+	}
+	if inBucket.Revocations.After(cutoff.Revocations) {
+		cutoff.Revocations = inBucket.Revocations
+	}
+	return &cutoff
+}
