@@ -13,6 +13,9 @@ var (
 	// ErrUnavailable means that the database is down, read-only or busy. Later calls may
 	// succeed. The error's text gives the reason and contains no address or credential.
 	ErrUnavailable = errors.New("the database is unavailable")
+	// ErrReadOnly means that the database serves reads, but refuses writes. Such an error is
+	// also ErrUnavailable.
+	ErrReadOnly = errors.New("the database is read-only")
 	// ErrNotLeader means that the term in the context has ended; see [WithTerm].
 	ErrNotLeader = errors.New("this replica is no longer the leader")
 )

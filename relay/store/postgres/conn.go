@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"net"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -27,6 +28,8 @@ type conn struct {
 	statements map[string]*statement
 	fresh      bool // it was opened just now
 	broken     bool
+	key        int64 // identifies its session on the server, unless it is 0; see assignKey
+	traffic    *traffic
 
 	generation int
 	releasedAt time.Time
@@ -41,11 +44,20 @@ type statement struct {
 }
 
 func openConn(ctx context.Context, e *endpoint) (*conn, error) {
-	driver, err := e.connect(ctx)
+	config, counts := e.currentConfig(), new(traffic)
+	dial := config.DialFunc
+	config.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
+		c, err := dial(ctx, network, address)
+		if err != nil {
+			return nil, err
+		}
+		return countedConn{c, counts}, nil
+	}
+	driver, err := pgx.ConnectConfig(ctx, config)
 	if err != nil {
 		return nil, err
 	}
-	c := &conn{Conn: driver, fresh: true, statements: map[string]*statement{}}
+	c := &conn{Conn: driver, fresh: true, traffic: counts, statements: map[string]*statement{}}
 	if err := c.setUp(ctx); err != nil {
 		closeConn(c.PgConn())
 		return nil, err
@@ -65,6 +77,9 @@ func (c *conn) setUp(ctx context.Context) error {
 		return err
 	}
 	c.proxied = pid != c.PgConn().PID()
+	if err := c.assignKey(ctx); err != nil {
+		return err
+	}
 	if c.proxied {
 		c.stateQuery = selectState(server.expression)
 		return nil
@@ -134,7 +149,7 @@ func (c *conn) runPipeline(ctx context.Context, queue []request) (atCommit bool,
 		// The server skips the rest after an error, so its error before the COMMIT is a known outcome.
 		commits = queue[0].commits
 		// A new connection finds out again which functions it may call, and has the latest credentials.
-		callsFunction := queue[0].readsState || queue[0].notifies
+		callsFunction := queue[0].readsState || queue[0].notifies || queue[0].sql == lockTransactionKey
 		if callsFunction && isWithheld(err) {
 			c.broken = true
 		}

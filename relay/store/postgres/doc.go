@@ -20,6 +20,14 @@
 // out waiting for the lock ends such a holder's session. It does the same to a frozen
 // [Transfer], and names any other holder in its error.
 //
+// # Dead connections
+//
+// A firewall or a proxy may drop a connection without notifying either end. If a round trip
+// receives nothing for about two seconds, the process asks the server on a new connection
+// what that session is doing. If two checks find it gone or waiting for its client, the process
+// ends the round trip and the session, and replaces its connections. The first round trip of a
+// transaction is then repeated. A commit is not, and returns [store.ErrUnknownOutcome].
+//
 // # Stamps and the ring
 //
 // Replicas share no memory, so each must learn from the database what the others have

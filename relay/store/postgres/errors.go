@@ -62,7 +62,7 @@ const (
 )
 
 var (
-	errReadOnly = unavailableError("it is read-only: connect to the primary server, and check default_transaction_read_only and the free disk space")
+	errReadOnly = tables.Tag(unavailableError("it is read-only: connect to the primary server, and check default_transaction_read_only and the free disk space"), store.ErrReadOnly)
 	errStandby  = unavailableError("the server is a read-only standby: promote it, or connect to the primary server")
 	errRewound  = unavailableError("it may have lost commits, and the epoch is being changed")
 	errLocked   = unavailableError("another session has held a lock for too long, as a restore, a migration or VACUUM FULL does: find it in pg_stat_activity")

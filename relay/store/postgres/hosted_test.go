@@ -120,7 +120,7 @@ func TestOptionalFunctions(t *testing.T) {
 	t.Parallel()
 	db, dir := newDatabase(t, postgrestest.Shared(t)), t.TempDir()
 	earlier := open(t, db.direct)
-	db.asAdmin(t, "REVOKE EXECUTE ON FUNCTION pg_notify, pg_table_size, pg_total_relation_size FROM PUBLIC")
+	db.asAdmin(t, "REVOKE EXECUTE ON FUNCTION pg_notify, pg_advisory_lock(bigint), pg_table_size, pg_total_relation_size FROM PUBLIC")
 	for i, s := range []*Store{open(t, db.direct), earlier} {
 		testkit.WaitUntil(t, "a push wakes its target", func() bool {
 			return s.Update(t.Context(), func(x store.Tx) error { x.(*tx).Wake(bob); return push(fmt.Sprint(i))(x) }) == nil

@@ -22,7 +22,7 @@ const (
 	// growDelay is how long a few callers wait for a kept connection before another is opened. Periodic
 	// tasks coincide, and each new connection costs a TLS handshake.
 	growDelay = 100 * time.Millisecond
-	// poolTick is how often the pool closes idle connections and retries a refused one.
+	// poolTick is how often the pool closes idle connections, retries a refused one and checks silent ones.
 	poolTick = time.Second
 )
 
@@ -33,6 +33,7 @@ type pool struct {
 	endpoint   *endpoint
 	limit      int
 	log        *slog.Logger
+	silence    *silenceMonitor
 	closing    context.Context
 	stop       context.CancelFunc
 	background sync.WaitGroup
@@ -41,10 +42,16 @@ type pool struct {
 	idle       []*conn     // the most recently used is last
 	waiting    []chan loan // the oldest is first
 	open       int         // idle or lent
-	dialing    int
-	generation int   // see reset
-	dialErr    error // of the last attempt
+	dials      []*dial     // in progress; the newest is last
+	generation int         // see reset
+	dialErr    error       // of the last attempt
 	warnedAt   time.Time
+}
+
+// dial is an attempt to open a connection.
+type dial struct {
+	began  time.Time
+	cancel context.CancelFunc
 }
 
 // loan is the result of waiting for a connection.
@@ -53,8 +60,9 @@ type loan struct {
 	err  error
 }
 
-func newPool(e *endpoint, limit int, log *slog.Logger) *pool {
+func newPool(e *endpoint, limit int, maxSilence time.Duration, log *slog.Logger) *pool {
 	p := &pool{endpoint: e, limit: limit, log: log}
+	p.silence = &silenceMonitor{pool: p, maxSilence: maxSilence, trips: map[int64]*watchedTrip{}}
 	p.closing, p.stop = context.WithCancel(context.Background())
 	p.background.Go(p.run)
 	return p
@@ -156,32 +164,41 @@ func (p *pool) discard(c *conn) {
 // grow opens a connection for each waiting caller. After a failure it leaves that to
 // maintain, unless there is no connection to wait for. The caller holds p.mu.
 func (p *pool) grow() {
-	for p.dialing < len(p.waiting) && p.canDial() {
-		if p.dialErr != nil && p.open+p.dialing != 0 {
+	for len(p.dials) < len(p.waiting) && p.canDial() {
+		if p.dialErr != nil && p.open+len(p.dials) != 0 {
 			return
 		}
 		p.startDial()
 	}
 }
 
-func (p *pool) canDial() bool { return p.open+p.dialing < p.limit && p.closing.Err() == nil }
+func (p *pool) canDial() bool { return p.open+len(p.dials) < p.limit && p.closing.Err() == nil }
 
 // startDial opens a connection in the background. The caller holds p.mu.
 func (p *pool) startDial() {
-	p.dialing++
+	ctx, cancel := context.WithCancel(p.closing)
+	attempt := &dial{time.Now(), cancel}
+	p.dials = append(p.dials, attempt)
 	generation := p.generation
 	p.background.Go(func() {
-		c, err := openConn(p.closing, p.endpoint)
+		defer cancel()
+		c, err := openConn(ctx, p.endpoint)
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.dialing--
+		p.dials = slices.DeleteFunc(p.dials, func(d *dial) bool { return d == attempt })
+		if err != nil && ctx.Err() != nil { // see replaceStalledDial
+			if len(p.waiting) > 0 && p.canDial() {
+				p.startDial()
+			}
+			return
+		}
 		switch p.dialErr = translateError(err); {
 		case err == nil:
 			p.open++
 			c.generation, c.releasedAt = generation, time.Now()
 			p.offer(c)
 			p.grow()
-		case p.open+p.dialing == 0 && p.closing.Err() == nil:
+		case p.open+len(p.dials) == 0 && p.closing.Err() == nil:
 			for _, result := range p.waiting {
 				result <- loan{err: p.dialErr}
 			}
@@ -196,9 +213,36 @@ func (p *pool) run() {
 		select {
 		case now := <-tick:
 			p.maintain(now)
+			p.checkSilent()
 		case <-p.closing.Done():
 			return
 		}
+	}
+}
+
+// checkSilent starts a check of any silent connections. It does not wait for an earlier
+// check, which may have begun while the network was down.
+func (p *pool) checkSilent() {
+	silent := p.silence.findSilent()
+	if len(silent) == 0 {
+		return
+	}
+	p.background.Go(func() {
+		if err := p.silence.check(p.closing, silent); err != nil { // an outage is reported by the calls that it fails
+			p.log.Debug("cannot check a silent database connection", "err", err)
+		}
+	})
+}
+
+// replaceStalledDial cancels the newest attempt to connect if it has stalled, and another then takes
+// its place. Attempts from an outage would otherwise fill the pool until they time out. The
+// older ones continue, because the server may only be slow. The caller holds p.mu.
+func (p *pool) replaceStalledDial(now time.Time) {
+	if len(p.dials) < 2 {
+		return
+	}
+	if newest := p.dials[len(p.dials)-1]; now.Sub(newest.began) >= maxSilence {
+		newest.cancel()
 	}
 }
 
@@ -218,6 +262,9 @@ func (p *pool) maintain(now time.Time) {
 		c := p.idle[0]
 		p.idle = slices.Delete(p.idle, 0, 1)
 		p.discard(c)
+	}
+	if len(p.waiting) > 0 && !p.canDial() {
+		p.replaceStalledDial(now)
 	}
 	if len(p.waiting) > 0 && p.canDial() {
 		p.startDial()

@@ -26,7 +26,8 @@ import (
 // Options configures [Open]. Only URL is required.
 type Options struct {
 	// URL names the database. Its parameter pool_max_conns sets the number of concurrent
-	// reads, 8 by default. A replica opens at most four more connections than that.
+	// reads, 8 by default. A replica opens at most four more connections than that,
+	// apart from brief ones to check a connection that has gone silent.
 	URL string
 	// DirectURL names the same database without a pooler. It is used only for LISTEN.
 	DirectURL string
@@ -142,12 +143,13 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 		writerSettings: writerSettings, pollTimeout: pollTimeout, trips: trips.From(ctx),
 		versions: new(tables.HostVersion), lockMeter: lockMeter{now: o.Now},
 	}
+	silence := maxSilence
 	if limit, ok := timeouts.From(ctx); ok {
-		s.writerSettings, s.pollTimeout = writerSettingsWith(limit), limit
+		s.writerSettings, s.pollTimeout, silence = writerSettingsWith(limit), limit, limit
 	}
 	s.id.Store(rand.Int64())
 	s.closing, s.stop = context.WithCancel(context.Background())
-	s.pool = newPool(&endpoint{currentURL: currentURL, config: config, log: o.Log}, readers+extraConns, o.Log)
+	s.pool = newPool(&endpoint{currentURL: currentURL, config: config, log: o.Log}, readers+extraConns, silence, o.Log)
 	s.watcher = newWatcher(s)
 	listenAt := s.pool.endpoint
 	if o.DirectURL != "" && o.DirectURL != o.URL {

@@ -77,7 +77,7 @@ func waitForDials(t *testing.T, s *Store) {
 	testkit.WaitUntil(t, "no connection is being opened", func() bool {
 		s.pool.mu.Lock()
 		defer s.pool.mu.Unlock()
-		return s.pool.dialing == 0
+		return len(s.pool.dials) == 0
 	})
 }
 

@@ -162,7 +162,7 @@ func (s *session) flushQueue() error {
 }
 
 // runQueue runs the queued statements in one round trip. If the first round trip of a
-// transaction finds its connection closed, as after a server restart, it takes another.
+// transaction finds its connection closed or dead, as after a server restart, it takes another.
 func (s *session) runQueue() (err error) {
 	queue, first := s.queue, !s.started
 	s.queue, s.started = nil, true
@@ -200,9 +200,12 @@ func (s *session) borrow() (err error) {
 }
 
 func (s *session) roundTrip(queue []request, first bool) error {
-	ctx, cancel := context.WithTimeout(s.base, s.timeout)
-	defer cancel()
 	c, proxy := s.borrowed, s.pool.endpoint
+	watched, abandon := context.WithCancelCause(s.base)
+	defer abandon(nil)
+	defer s.pool.silence.watch(c, abandon)()
+	ctx, cancel := context.WithTimeout(watched, s.timeout)
+	defer cancel()
 	if first && c.proxied {
 		c.setPrepared(proxy.notifies.Load() && !proxy.changesSessions.Load())
 		at := 0
@@ -210,6 +213,10 @@ func (s *session) roundTrip(queue []request, first bool) error {
 			at = 1
 		}
 		queue = slices.Insert(slices.Clip(queue), at, request{sql: proxiedSettings})
+		if c.key != 0 {
+			values, formats := encodeArgs([]driver.Value{c.key})
+			queue = slices.Insert(queue, at, request{sql: lockTransactionKey, values: values, formats: formats})
+		}
 	}
 	atCommit, refused, err := c.runPipeline(ctx, queue)
 	switch {
@@ -218,6 +225,9 @@ func (s *session) roundTrip(queue []request, first bool) error {
 	case s.base.Err() != nil:
 		c.cancelStatement()
 		err = s.base.Err()
+	case watched.Err() != nil:
+		s.pool.reset() // whatever silenced this connection has probably silenced the idle ones too
+		c.broken, err = true, errDeadConn
 	case ctx.Err() != nil && serverError(err) == nil:
 		err = errNoResponse
 	case hasCode(err, codeNoStatement, codeDuplicateStatement):

@@ -26,6 +26,8 @@ type Forwarder struct {
 	sent       atomic.Int64
 	ownIDs     atomic.Bool
 	cutAfter   atomic.Pointer[string]
+	silenceAt  atomic.Pointer[silencePoint]
+	silences   atomic.Int64 // calls of Silence
 
 	mu     sync.Mutex
 	socket string
@@ -36,7 +38,18 @@ type Forwarder struct {
 // Forward starts a forwarder to the server for the rest of the test.
 func (s *Server) Forward(t testing.TB) *Forwarder {
 	t.Helper()
-	f, err := NewForwarder(s.Socket())
+	return forwardTo(t, s.Socket())
+}
+
+// Forward starts a forwarder to the pooler for the rest of the test.
+func (p *Pooler) Forward(t testing.TB) *Forwarder {
+	t.Helper()
+	return forwardTo(t, p.process.socketPath(p.server.port))
+}
+
+func forwardTo(t testing.TB, socket string) *Forwarder {
+	t.Helper()
+	f, err := NewForwarder(socket)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,6 +133,19 @@ func (f *Forwarder) Cut() {
 // A prepared statement's text is sent only once, but its name is sent each time.
 func (f *Forwarder) LoseResponse(text string) { f.cutAfter.Store(&text) }
 
+// Silence makes the open connections carry nothing more, and notifies neither end, as a firewall
+// does that has forgotten them. New connections work.
+func (f *Forwarder) Silence() { f.silences.Add(1) }
+
+// SilenceAt is like Silence, but only for the connection of the next request that contains text.
+// The server receives all but the last lost bytes of that request.
+func (f *Forwarder) SilenceAt(text string, lost int) { f.silenceAt.Store(&silencePoint{text, lost}) }
+
+type silencePoint struct {
+	text string
+	lost int
+}
+
 // SetDelay holds back what clients send from now on, which adds d to each round trip. A
 // very long delay imitates a network that drops packets, until [Forwarder.Cut].
 func (f *Forwarder) SetDelay(d time.Duration) { f.delay.Store(int64(d)) }
@@ -162,7 +188,15 @@ func (f *Forwarder) forwardConn(client net.Conn) {
 		requests = make(chan request, 1024)
 		lose     atomic.Bool
 		progress = exchange{forwarder: f}
+		silenced atomic.Bool
+		silences = f.silences.Load()
 	)
+	isSilent := func() bool { return silenced.Load() || f.silences.Load() != silences }
+	end := func() { // one end of a silent connection does not learn that the other has closed
+		if !isSilent() {
+			cancel()
+		}
+	}
 	defer progress.close()
 	go func() {
 		defer close(requests)
@@ -175,7 +209,7 @@ func (f *Forwarder) forwardConn(client net.Conn) {
 		}), client)
 	}()
 	go func() {
-		defer cancel()
+		defer end()
 		for r := range requests {
 			sleepUntil(ctx, r.due)
 			if text := f.cutAfter.Load(); text != nil && bytes.Contains(r.data, []byte(*text)) && f.cutAfter.CompareAndSwap(text, nil) {
@@ -183,6 +217,13 @@ func (f *Forwarder) forwardConn(client net.Conn) {
 			}
 			if ctx.Err() != nil {
 				return
+			}
+			if isSilent() {
+				continue
+			}
+			if at := f.silenceAt.Load(); at != nil && bytes.Contains(r.data, []byte(at.text)) && f.silenceAt.CompareAndSwap(at, nil) {
+				silenced.Store(true)
+				r.data = r.data[:max(0, len(r.data)-at.lost)]
 			}
 			progress.requestSent()
 			f.sent.Add(int64(len(r.data)))
@@ -192,9 +233,12 @@ func (f *Forwarder) forwardConn(client net.Conn) {
 		}
 	}()
 	go func() {
-		defer cancel()
+		defer end()
 		changeID := f.ownIDs.Load()
 		_, _ = io.Copy(writer(func(b []byte) error {
+			if isSilent() {
+				return nil
+			}
 			f.received.Add(int64(len(b)))
 			if changeID {
 				if _, key, _ := bytes.Cut(b, backendKeyData); len(key) > 0 {
