@@ -95,11 +95,11 @@ func TestOutageOfTheDatabaseLeavesNoBackupWarning(t *testing.T) {
 	t.Parallel()
 	var fail atomic.Bool
 	fail.Store(true)
-	r := newRig(t, func(o *admin.Options) {
-		o.Store = failingLog{o.Store, &fail, &store.UnavailableError{Reason: "it is restarting"}}
-	})
-	testkit.Contains(t, "the run", r.MustRunJob(admin.JobBackup, nil).Detail, "interrupted, so not recorded in the relay log")
-	testkit.Equal(t, "a warning remains", strings.Contains(r.problems(), "the last backup: "), false)
+	for _, outage := range []error{&store.UnavailableError{Reason: "it is restarting"}, store.ErrUnknownOutcome} {
+		r := newRig(t, func(o *admin.Options) { o.Store = failingLog{o.Store, &fail, outage} })
+		testkit.Contains(t, "the run", r.MustRunJob(admin.JobBackup, nil).Detail, "interrupted, so not recorded in the relay log")
+		testkit.Equal(t, "a warning remains", strings.Contains(r.problems(), "the last backup: "), false)
+	}
 }
 
 // editedRuns is a store that replaces the detail of the runs that LastRun returns.

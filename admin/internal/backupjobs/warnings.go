@@ -44,7 +44,8 @@ func (o *Outcome) addWarning(ctx context.Context, what string, err error) {
 	if err == nil {
 		return
 	}
-	if errors.Is(ctx.Err(), context.Canceled) || errors.Is(err, store.ErrNotLeader) || errors.Is(err, store.ErrUnavailable) {
+	isOutage := errors.Is(err, store.ErrUnavailable) || errors.Is(err, store.ErrUnknownOutcome)
+	if errors.Is(ctx.Err(), context.Canceled) || errors.Is(err, store.ErrNotLeader) || isOutage {
 		o.detail += "; interrupted, so " + what
 	} else {
 		o.detail += "; WARNING: " + what + ": " + err.Error()
