@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // bucketWait is how long AwaitBucket waits. It exceeds the longest pause between two attempts to upload.
@@ -90,6 +92,9 @@ func (l *Local) uploadForCommand(ctx context.Context) error {
 		return fmt.Errorf("%w; the relay tries again at its next start: %w", errNotInBucket, err)
 	}
 	if l.store.IsShared() {
+		if err := l.awaitBucketReports(ctx); err != nil {
+			return fmt.Errorf("%w: %w", ErrBucketUnknown, err)
+		}
 		status, err := l.Status(ctx)
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrBucketUnknown, err)
@@ -102,6 +107,31 @@ func (l *Local) uploadForCommand(ctx context.Context) error {
 		return nil
 	}
 	return l.checkBucketUnused(ctx)
+}
+
+// awaitBucketReports waits until this process can tell whether the replicas have a bucket. One
+// that has just started reports that only after its first health check.
+func (l *Local) awaitBucketReports(ctx context.Context) error {
+	for l.o.Offsite == nil {
+		if known, err := storeio.View(ctx, l.store, l.knowsPeerBuckets); known || err != nil {
+			return err
+		}
+		if backoff.Sleep(ctx, 50*time.Millisecond) != nil {
+			return errors.New("a replica has not reported its settings yet")
+		}
+	}
+	return nil
+}
+
+// knowsPeerBuckets reports whether a live replica has reported a bucket, or all have reported none.
+func (l *Local) knowsPeerBuckets(r store.Reader) (bool, error) {
+	reported, err := l.replicas.readPeers(r)
+	if err != nil {
+		return false, err
+	}
+	all, err := l.replicas.readReplicas(r)
+	live := slices.DeleteFunc(all, func(p Replica) bool { return !p.Live })
+	return l.peerWithBucket(reported) != nil || len(reported) == len(live), err
 }
 
 // checkBucketUnused finds changes for a bucket whose settings only the stopped relay has.

@@ -72,6 +72,22 @@ func TestAwaitBucket(t *testing.T) {
 	}
 }
 
+// A command without the bucket's settings learns of the bucket only from the replicas' reports.
+//
+//test:slow realclock
+func TestAwaitBucketBeforeAReplicaHasReported(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, pgtest.URL(t))
+	c.change = admintest.StartBucket(t).Use
+	c.open("starting").register() // it runs no health check
+	c.change = nil
+	command := c.open("command")
+	testkit.Must(command.BlockAccount(t.Context(), admin.AccountAction{Action: admin.Action{Actor: "ann", Reason: "a test"}, Account: "acme"}))
+	if err := admin.AwaitBucket(t.Context(), command.Local); !errors.Is(err, admin.ErrBucketUnknown) {
+		t.Errorf("got %v; want ErrBucketUnknown", err)
+	}
+}
+
 //test:slow realclock
 func TestAwaitBucketFollowsTheLeader(t *testing.T) {
 	t.Parallel()
