@@ -43,9 +43,9 @@ func (l *Local) jobList() []jobs.Job {
 	list := []jobs.Job{
 		{Name: JobHeartbeat, Every: relay.HeartbeatInterval, EachReplica: true, Timeout: time.Minute, Do: l.runHeartbeat},
 		{Name: JobSweep, Every: relay.SweepEvery, AtStart: true, Do: l.runSweep},
-		{Name: JobBackup, Cron: l.o.BackupSchedule, Waits: l.backups.IsSpaceHeld, Timeout: 6 * time.Hour, Do: l.guardBackup(backupjobs.Job(l.backups.Backup))},
+		{Name: JobBackup, Cron: l.o.BackupSchedule, Waits: l.backups.IsSpaceHeld, WhileReadOnly: true, Timeout: 6 * time.Hour, Do: l.guardBackup(backupjobs.Job(l.backups.Backup))},
 		{Name: JobDrill, Cron: l.o.DrillSchedule, Waits: l.backups.IsSpaceHeld, Timeout: 6 * time.Hour, Do: backupjobs.Job(l.backups.Drill)},
-		{Name: JobBackupFile, Timeout: 6 * time.Hour, Do: backupjobs.Job(l.backups.BackupFile)},
+		{Name: JobBackupFile, WhileReadOnly: true, Timeout: 6 * time.Hour, Do: backupjobs.Job(l.backups.BackupFile)},
 		{Name: JobDrillFile, Timeout: 6 * time.Hour, Do: backupjobs.Job(l.drillBackup)},
 		{Name: JobVerify, Timeout: 6 * time.Hour, Do: backupjobs.Job(l.verifyBackup)},
 		{Name: JobCheckpoint, Every: 5 * time.Minute, EachReplica: true, Timeout: 10 * time.Minute, Do: l.runCheckpoint},

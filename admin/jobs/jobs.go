@@ -39,6 +39,9 @@ type Job struct {
 	// EachReplica makes every process of a shared store run the job on its schedule. Those
 	// runs are not stored, and State shows the ones of this process.
 	EachReplica bool
+	// WhileReadOnly lets a requested run go ahead if a shared store is read-only. That run is not
+	// stored, and does not exclude the runs of other processes; see Task.ReadOnly.
+	WhileReadOnly bool
 	// Timeout is how long a run may take before its context is cancelled. Zero means an hour.
 	Timeout time.Duration
 	// Do does the work and returns a one-line summary for the operator. It reports progress
@@ -54,6 +57,9 @@ type Task struct {
 	Secret  []byte          // from the Request, or nil
 	Confirm bool            // from the Request: proceed with work that would be held
 	Started time.Time
+	// ReadOnly means that the run has no claim, because the store is read-only. Another process
+	// may run the job meanwhile, so it must not remove or replace anything that they share.
+	ReadOnly bool
 
 	Result any // set by the job, and encoded as JSON
 
@@ -63,7 +69,7 @@ type Task struct {
 
 // Check returns an error if this process may no longer run the job, as after it was
 // suspended. Call it right before an effect outside the store. It always returns nil
-// unless the store is shared.
+// unless the run has a claim in a shared store.
 func (t *Task) Check(ctx context.Context) error {
 	if t.renewClaim == nil {
 		return nil

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -31,10 +32,11 @@ type localRun struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 
+	unstored bool // it has no row; see Job.EachReplica and Job.WhileReadOnly
+
 	// Only for scheduled runs in a shared store.
-	lead     *leadership // the leadership term that started it
-	dueRows  newestRun   // the rows that made it due
-	unstored bool        // it has no row; see Job.EachReplica
+	lead    *leadership // the leadership term that started it
+	dueRows newestRun   // the rows that made it due
 
 	// Only for requested runs.
 	attempts *liveness.Observer // to record its start
@@ -116,8 +118,8 @@ func (r *Runner) setProgress(l *localRun, p Progress) {
 }
 
 // Start begins a requested run and returns it once it is recorded. On a full SQLite store,
-// the run has no row until there is space. Cancelling ctx does not stop the run; use Wait
-// to wait for it. Errors include store.ErrRunning, ErrNoJob and ErrStopped.
+// the run has no row until there is space; see also Job.WhileReadOnly. Cancelling ctx does not
+// stop the run; use Wait to wait for it. Errors include store.ErrRunning, ErrNoJob and ErrStopped.
 func (r *Runner) Start(ctx context.Context, q Request) (Run, error) {
 	j := r.findJob(q.Job)
 	if j == nil {
@@ -131,15 +133,27 @@ func (r *Runner) Start(ctx context.Context, q Request) (Run, error) {
 	if err != nil {
 		return Run{}, err
 	}
-	if err := r.recordRequested(ctx, l); errors.Is(err, store.ErrFull) && !r.shared {
+	switch err := r.recordRequested(ctx, l); {
+	case errors.Is(err, store.ErrFull) && !r.shared:
 		r.log.Error("cannot record the start of a job; running it anyway", "job", j.Name, "err", err)
-	} else if err != nil {
+	case errors.Is(err, store.ErrReadOnly) && j.WhileReadOnly:
+		r.log.Warn("the database is read-only, so this run of a job is not recorded", "job", j.Name, "asked_by", q.By)
+		r.markReadOnly(l)
+	case err != nil:
 		r.discardRun(l, err)
 		return Run{}, fmt.Errorf("start %s: %w", j.Name, err)
 	}
 	run := r.snapshotRun(l)
 	go r.executeRun(l)
 	return run, nil
+}
+
+// markReadOnly lets a run go ahead without a row. Its ID becomes a random one, because a caller
+// behind a load balancer may ask another replica for it, which must not return a run of its own.
+func (r *Runner) markReadOnly(l *localRun) {
+	id := -1<<32 - rand.Int64N(1<<52) // exact in JavaScript
+	l.unstored, l.task.ReadOnly, l.task.ID = true, true, id
+	r.updateRun(l, func() { l.run.ID = id })
 }
 
 func (r *Runner) snapshotRun(l *localRun) Run {
@@ -210,7 +224,7 @@ func (r *Runner) executeRun(l *localRun) {
 func (j *job) noteEnd(l *localRun, mono time.Duration) {
 	run := l.run
 	j.running, j.triedRequest, j.seen = nil, l.requestID, newestRun{}
-	if l.refused {
+	if l.refused || l.task.ReadOnly {
 		return
 	}
 	j.last = &run

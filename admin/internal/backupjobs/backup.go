@@ -25,6 +25,8 @@ type BackupArgs struct {
 	TakeOver bool `json:"take_over,omitempty"`
 }
 
+var errFileInRegularBackup = fmt.Errorf("%w: to back up to a file, use the job %s", errkind.ErrBadRequest, JobBackupFile)
+
 // CheckArgs rejects arguments of JobBackup that do not suit the bucket's configuration.
 func (m *Manager) CheckArgs(a BackupArgs) error {
 	if m.bucketWorker == nil && a.TakeOver {
@@ -39,6 +41,9 @@ func (m *Manager) CheckArgs(a BackupArgs) error {
 // Backup takes a regular backup, and uploads it if there is a bucket. The upload does not
 // hold the backup folder, so old backups can still be removed for mail while a bucket is slow.
 func (m *Manager) Backup(ctx context.Context, t *jobs.Task, a BackupArgs) (o Outcome, err error) {
+	if t.ReadOnly {
+		return m.backupWhileReadOnly(ctx, t, a)
+	}
 	defer func() {
 		manifest, _ := o.result.(backup.Manifest) // zero after a failure
 		m.last.Store(&LastBackup{Warned: o.warned, TakenAt: manifest.At, plain: a.Plain})
@@ -91,7 +96,7 @@ func (m *Manager) Backup(ctx context.Context, t *jobs.Task, a BackupArgs) (o Out
 // A confirmed run accepts a folder that has replaced the known one.
 func (m *Manager) backupToFolder(ctx context.Context, t *jobs.Task, a BackupArgs, p period, olderInBucket bool) (o Outcome, err error) {
 	if a.File != "" {
-		return o, fmt.Errorf("%w: to back up to a file, use the job %s", errkind.ErrBadRequest, JobBackupFile)
+		return o, errFileInRegularBackup
 	}
 	target, err := m.folderFor(ctx, a.Plain)
 	if err != nil {
@@ -165,7 +170,10 @@ func (m *Manager) createBackup(ctx context.Context, t *jobs.Task, a BackupArgs, 
 		return manifest, o, err
 	}
 	o.removed = manifest.Removed
-	if err := t.Check(ctx); err != nil {
+	// A file that the operator has named needs no record, and nothing is pruned after it.
+	err = t.Check(ctx)
+	needsNoClaim := a.File != "" && errors.Is(err, store.ErrReadOnly)
+	if err != nil && !needsNoClaim {
 		return manifest, o, fmt.Errorf("the backup is in %s, but was not recorded: %w", manifest.File, err)
 	}
 	o.result, o.detail = manifest, fmt.Sprintf("%s, %s, %s", display.Plural(manifest.Items, "item"), display.Plural(manifest.Enrolments, "host"), display.Size(manifest.Bytes))

@@ -32,11 +32,18 @@ func fetchBackup(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.
 	action := admin.Action{Actor: cmdutil.Actor()}
 	for attempt := 1; ; attempt++ {
 		run, jobErr := connect.QueueJob(ctx, e, svc, backupRequest(admin.BackupArgs{Plain: a.Plain}, false))
+		if run.ID < 0 && len(run.Result) > 0 { // a read-only database has prevented only the upload, and the manifest says so
+			jobErr = nil
+		}
 		taken, err := backupOfRun(ctx, svc, run, jobErr)
 		if err != nil {
 			return backup.Manifest{}, "", err
 		}
-		saved, err := Download(ctx, e, svc, admin.DownloadAction{Action: action, Name: taken.File}, taken, a.File)
+		var saved backup.Manifest
+		err = connect.AskRunner(ctx, svc, run, func() (err error) {
+			saved, err = Download(ctx, e, svc, admin.DownloadAction{Action: action, Name: taken.File}, taken, a.File)
+			return err
+		})
 		if errors.Is(err, admin.ErrNotFound) && taken.Offsite != "" { // another replica may have responded
 			saved, err = Download(ctx, e, svc, admin.DownloadAction{Action: action, Name: taken.Offsite}, taken, a.File)
 		}

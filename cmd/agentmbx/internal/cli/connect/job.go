@@ -73,9 +73,13 @@ func awaitRun(ctx context.Context, e cmdutil.Streams, svc admin.API, run jobs.Ru
 			show(p.Stage, p.Done, p.Total)
 		}
 		time.Sleep(PollInterval)
-		next, err := svc.Run(ctx, run.ID)
+		var next jobs.Run
+		find := func() error {
+			return AskRunner(ctx, svc, run, func() (err error) { next, err = svc.Run(ctx, run.ID); return err })
+		}
+		err := find()
 		for failures := 1; err != nil && AwaitRetry(ctx, svc, err, failures); failures++ {
-			next, err = svc.Run(ctx, run.ID)
+			err = find()
 		}
 		if ctx.Err() != nil {
 			err = errors.New("interrupted")
