@@ -3,6 +3,7 @@ package postgres
 //test:file slow realclock
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"math"
@@ -134,7 +135,7 @@ func TestSlowUploadIsNotCut(t *testing.T) {
 	t.Parallel()
 	s, network, _ := openBehindNetwork(t)
 	update(t, s, func(tx store.Tx) error {
-		err := tx.SetState("large", make([]byte, 2<<20)) // it is sent with the COMMIT
+		err := tx.SetState("large", bytes.Repeat([]byte("1"), 2<<20)) // it is sent with the COMMIT
 		network.SetDelay(longPause)
 		time.AfterFunc(poolTick, func() { network.SetDelay(0) }) // for the checks
 		return err
