@@ -36,7 +36,7 @@ func (f *Folder) Create(ctx context.Context, src Source, file string, progress f
 	job := &createJob{Folder: f, src: src, progress: progress, writeDir: f.Dir}
 	job.manifest = Manifest{V: 1, Type: manifestType, At: began.UTC().Truncate(time.Millisecond), RelayKey: f.Key.String(),
 		Fingerprint: f.Key.Fingerprint(), Version: f.Version, Encrypted: len(f.Recipients) > 0, Redacted: f.Redact, Unscheduled: f.Unscheduled, AfterRestore: f.AfterRestore,
-		StoreRestored: f.StoreRestored}
+		NewHosts: f.NewHosts, StoreRestored: f.StoreRestored}
 	defer func() {
 		if err != nil {
 			err = explainDiskFull(errors.Join(f.explainNotWritable(err, job.writeDir), job.removeCreated()), job.writeDir)
@@ -93,9 +93,12 @@ func (job *createJob) prepareNumbered(ctx context.Context) error {
 	if job.manifest.N, err = job.nextNumber(list); err != nil {
 		return err
 	}
-	if job.AfterRestore {
+	switch {
+	case job.AfterRestore:
 		err = job.checkSpaceAfterRestore(ctx, job.src, list)
-	} else {
+	case job.NewHosts:
+		err = job.CheckSpace(ctx, job.src)
+	default:
 		job.manifest.Removed, err = job.freeForBackup(ctx, job.src)
 	}
 	if err != nil {

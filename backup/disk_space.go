@@ -43,6 +43,12 @@ func (f *Folder) checkSpaceForFile(ctx context.Context, src Source, dir string) 
 	return nil
 }
 
+// CheckSpace returns [ErrNoSpace] unless a numbered backup of src fits without the removal of another.
+func (f *Folder) CheckSpace(ctx context.Context, src Source) error {
+	_, err := f.measureWithoutScratch(ctx, func() (int64, error) { return f.missingSpace(ctx, src, f.existingDir(), 1, reservedSpace) })
+	return err
+}
+
 // checkSpaceAfterRestore checks that the backup after a restore fits, and leaves so much space
 // that no last copy in list has to make way for mail.
 func (f *Folder) checkSpaceAfterRestore(ctx context.Context, src Source, list []Entry) error {

@@ -40,6 +40,8 @@ type Folder struct {
 	Unscheduled bool
 	// AfterRestore sets Manifest.AfterRestore in new backups, and removes no backup to make space for them.
 	AfterRestore bool
+	// NewHosts sets Manifest.NewHosts in new backups. Creating and pruning then remove only backups that have it.
+	NewHosts bool
 	// OlderInBucket is set if the bucket has all the older backups. A backup with AfterRestore then
 	// requires less free space, because removing their local copies for mail loses nothing.
 	OlderInBucket bool

@@ -37,6 +37,9 @@ type Manifest struct {
 	Unscheduled bool `json:"unscheduled,omitempty"`
 	// AfterRestore is set for the backup that a relay takes by itself after a restore.
 	AfterRestore bool `json:"after_restore,omitempty"`
+	// NewHosts is set for a backup that a relay takes by itself, because no off-site backup has one of
+	// its hosts. Unscheduled is set too.
+	NewHosts bool `json:"new_hosts,omitempty"`
 	// PreviousRestore is set for a replaced store, to the time of the one before it.
 	PreviousRestore time.Time `json:"previous_restore,omitzero"`
 

@@ -60,7 +60,7 @@ func (f *Folder) planWithCheck(ctx context.Context, good int64, record bool) ([]
 // checkNewest hashes the verified backups of list, newest first, until one matches its
 // manifest. It returns a copy of list in which the ones that did not match are no longer
 // verified. A manifest does not show later damage, so this must precede the removal of
-// older backups.
+// older backups. It continues past a backup for new hosts, which replaces no other.
 func (f *Folder) checkNewest(ctx context.Context, list []Entry, record bool) ([]Entry, error) {
 	list = slices.Clone(list)
 	for i := range list {
@@ -70,7 +70,7 @@ func (f *Folder) checkNewest(ctx context.Context, list []Entry, record bool) ([]
 		if err := f.checkHash(ctx, &list[i], record); err != nil {
 			return nil, err
 		}
-		if list[i].Verified {
+		if list[i].Verified && !list[i].Receipt.NewHosts {
 			break
 		}
 	}
@@ -158,12 +158,15 @@ func (f *Folder) planRetention(list []Entry) (plan []Decision, err error) {
 				d.Why = "newest verified"
 			}
 		}
+		if f.NewHosts && !e.Receipt.NewHosts {
+			d.Remove = false
+		}
 		plan = append(plan, d)
 	}
 	if ours > 0 && rank == 0 {
 		return plan, fmt.Errorf("%w: %s has no verified backup, so nothing was pruned: take one with agentmbx relay backup", ErrRefused, f.Dir)
 	}
-	if rank > 0 && !f.ScratchClaimed() { // scratch files would count as used space
+	if rank > 0 && !f.NewHosts && !f.ScratchClaimed() { // scratch files would count as used space
 		f.planEvictions(plan)
 	}
 	return plan, nil

@@ -109,19 +109,23 @@ func (f *Folder) pickForEviction(list []Entry, d spaceDeficit) []Entry {
 	return pickInOrder(f.evictionOrder(list), d)
 }
 
-// evictionOrder returns the backups that may be removed for space: failed ones, those that followed
-// a restore, unscheduled ones, scheduled ones, then those that KeepDaily keeps, each oldest first. It
-// omits the newest good one, and is empty if there is no good one.
+// evictionOrder returns the backups that may be removed for space: failed ones, those for new
+// hosts, those that followed a restore, unscheduled ones, scheduled ones, then those that KeepDaily
+// keeps, each oldest first. It omits the newest good one, which is one for new hosts only if there is
+// no other. It is empty if there is no good one.
 func (f *Folder) evictionOrder(list []Entry) []Entry {
 	good := countedBackups(list)
 	if len(good) == 0 {
 		return nil
 	}
 	rule := f.newRule()
-	rule.Count(good[0].Receipt)
-	var daily, scheduled, unscheduled, afterRestore []Entry
-	for _, e := range good[1:] {
+	newest := max(slices.IndexFunc(good, func(e Entry) bool { return !e.Receipt.NewHosts }), 0)
+	var daily, scheduled, unscheduled, afterRestore, newHosts []Entry
+	for i, e := range good {
 		switch {
+		case i == newest:
+		case e.Receipt.NewHosts:
+			newHosts = append(newHosts, e)
 		case rule.KeptDay(e.Receipt) != "":
 			daily = append(daily, e)
 		case e.Receipt.AfterRestore:
@@ -133,7 +137,7 @@ func (f *Folder) evictionOrder(list []Entry) []Entry {
 		}
 		rule.Count(e.Receipt)
 	}
-	order := slices.Concat(daily, scheduled, unscheduled, afterRestore)
+	order := slices.Concat(daily, scheduled, unscheduled, afterRestore, newHosts)
 	for _, e := range list {
 		if e.isFailed() {
 			order = append(order, e)
@@ -226,7 +230,7 @@ func (f *Folder) freeForBackup(ctx context.Context, src Source) (removed []strin
 // size bytes to spare for verifying a new one.
 func (job *createJob) freeForSorting(ctx context.Context, size int64) error {
 	job.manifest.SortBytes = size
-	if size == 0 || job.manifest.N == 0 || job.AfterRestore || job.storeDeviceFits(size) {
+	if size == 0 || job.manifest.N == 0 || job.AfterRestore || job.NewHosts || job.storeDeviceFits(size) {
 		return nil
 	}
 	missing, err := job.measureWithoutScratch(ctx, func() (int64, error) {

@@ -13,7 +13,8 @@ import (
 // Retention is the rule for how long backups stay, in a folder and in a bucket. It keeps
 // Keep scheduled backups and Keep unscheduled ones, but none that Keep scheduled ones have
 // followed. An unscheduled backup therefore never displaces a scheduled one. A backup that
-// followed a restore displaces only others that did.
+// followed a restore displaces only others that did. A backup for new hosts counts for no number
+// and no day, and the next backup replaces it, unless the store was restored between them.
 //
 // It also keeps the last backup of each of KeepDaily days. Only days that have a backup count, in the
 // order of the backups, so neither an outage nor a wrong clock expires the history. Those days
@@ -27,7 +28,8 @@ type Retention struct {
 	KeepDaily int
 	Zone      *time.Location // of the days; nil means UTC
 
-	scheduled, unscheduled, afterRestore int // the good backups so far
+	scheduled, unscheduled, afterRestore int       // the good backups so far
+	newer                                *Manifest // the last of them that has all of its store's data
 
 	days         int       // the days so far
 	lastDay      string    // of the last backup that counted for a day
@@ -40,7 +42,11 @@ func (f *Folder) newRule() *Retention {
 
 // Count records a good backup.
 func (r *Retention) Count(m Manifest) {
+	if !m.Redacted {
+		r.newer = &m
+	}
 	switch {
+	case m.NewHosts:
 	case m.AfterRestore:
 		r.afterRestore++
 	case m.Unscheduled:
@@ -55,7 +61,7 @@ func (r *Retention) Count(m Manifest) {
 }
 
 // countsForDay reports whether m can be a day's backup. The one after a restore has an earlier time's data.
-func (m Manifest) countsForDay() bool { return !m.AfterRestore && !m.Redacted }
+func (m Manifest) countsForDay() bool { return !m.AfterRestore && !m.Redacted && !m.NewHosts }
 
 func (r *Retention) dayOf(m Manifest) string {
 	return m.At.In(cmp.Or(r.Zone, time.UTC)).Format(time.DateOnly)
@@ -112,6 +118,12 @@ func (r *Retention) decideByNumber(m Manifest) (expired bool, why string) {
 		return false, "the relay's MBX_BACKUP_KEEP is unknown: set it, or start the relay"
 	case r.scheduled >= r.Keep:
 		return true, fmt.Sprintf("older than the last %d scheduled", r.Keep)
+	case m.NewHosts && r.newer != nil && r.newer.StoreRestored.Equal(m.StoreRestored):
+		return true, "taken for new hosts, and replaced by a newer backup"
+	case m.NewHosts && r.newer != nil:
+		return false, "taken for new hosts, and the last before a restore"
+	case m.NewHosts:
+		return false, "the last one for new hosts"
 	case m.AfterRestore && r.afterRestore >= r.Keep:
 		return true, fmt.Sprintf("older than the last %d that followed a restore", r.Keep)
 	case !m.Unscheduled:
@@ -130,11 +142,11 @@ func (r *Retention) decideByNumber(m Manifest) (expired bool, why string) {
 func (r *Retention) Remaining(m Manifest, hasSchedule bool) int {
 	expired, _ := r.decideByNumber(m)
 	switch {
-	case expired:
+	case expired, m.NewHosts && r.newer == nil:
 		return 1
 	case hasSchedule:
 		return r.Keep - r.scheduled
-	case m.Unscheduled:
+	case m.Unscheduled && !m.NewHosts:
 		return r.Keep - r.unscheduled
 	}
 	return 0

@@ -65,6 +65,9 @@ func (d Describer) Manifest(m backup.Manifest, version string) (list Facts) {
 	if m.AfterRestore {
 		list.add("note", "taken after a restore, so it is a copy of the restored store")
 	}
+	if m.NewHosts {
+		list.add("note", "taken for new hosts, so the next backup replaces it")
+	}
 	if m.Encrypted {
 		list.add("encrypted", "yes, with age")
 	}

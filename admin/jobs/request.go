@@ -31,6 +31,15 @@ func MarkDue(tx store.Tx, job, why string) error {
 	return writeRequest(tx, job, runRequest{ID: uuid.NewString(), Why: why, PostponedTo: pending.PostponedTo})
 }
 
+// Wanted returns the reason of a job's pending request, or "" if there is none.
+func Wanted(r store.Reader, job string) (why string, err error) {
+	request, err := readRequest(r, job)
+	return request.Why, err
+}
+
+// Withdraw clears a job's pending request, so that the scheduler does not retry a run that fails.
+func Withdraw(tx store.Tx, job string) error { return tx.SetState(requestStateName(job), nil) }
+
 func requestStateName(job string) string { return store.StateJobRequest + job }
 
 func writeRequest(tx store.Tx, job string, request runRequest) error {
@@ -79,7 +88,7 @@ func completeRequest(tx store.Tx, job, id string, ok bool) error {
 	case err != nil || request.ID != id:
 		return err
 	case ok:
-		return tx.SetState(requestStateName(job), nil)
+		return Withdraw(tx, job)
 	case !request.Tried:
 		request.Tried = true
 		return writeRequest(tx, job, request)

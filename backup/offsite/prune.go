@@ -26,6 +26,8 @@ type Retention struct {
 	// SpareOthers keeps the objects of other writers even if they are abandoned.
 	SpareOthers bool
 	KeepAll     bool // see backup.Folder.KeepAll
+	// NewHosts removes no backup unless its manifest has NewHosts.
+	NewHosts bool
 	// KeepDaily and Zone are as in backup.Retention.
 	KeepDaily int
 	Zone      *time.Location
@@ -204,6 +206,9 @@ func (f *Folder) planRetention(ctx context.Context, s folderScan, r *Retention) 
 			}
 			d.Why, d.Day = why, rule.KeptDay(b.Receipt)
 			rule.Count(b.Receipt)
+		}
+		if r.NewHosts && !b.Receipt.NewHosts {
+			d.Remove = false
 		}
 		if d.Remove && !r.DryRun {
 			if err := f.checkNewest(ctx, newest, r); err != nil {

@@ -170,6 +170,7 @@ func (f *Folder) removeIfOurs(ctx context.Context, s folderScan, r Retention, si
 			Redacted      bool
 			Unscheduled   bool
 			AfterRestore  bool `json:"after_restore"`
+			NewHosts      bool `json:"new_hosts"`
 		}](f, signedAs, signed)
 		id := cmp.Or(d.Writer, d.ID)
 		_, known := s.findWriter(id)
@@ -178,7 +179,7 @@ func (f *Folder) removeIfOurs(ctx context.Context, s folderScan, r Retention, si
 		if damage != nil || ofOtherStore {
 			return nil
 		}
-		m := backup.Manifest{N: d.N, At: d.At, StoreRestored: d.StoreRestored, Redacted: d.Redacted, Unscheduled: d.Unscheduled, AfterRestore: d.AfterRestore}
+		m := backup.Manifest{N: d.N, At: d.At, StoreRestored: d.StoreRestored, Redacted: d.Redacted, Unscheduled: d.Unscheduled, AfterRestore: d.AfterRestore, NewHosts: d.NewHosts}
 		if signedAs == manifestContext && !r.hasExpired(m, s.goodBackups(r)) {
 			return nil
 		}

@@ -18,6 +18,7 @@ const StateBackupsEncrypted = staterow.BackupsEncrypted
 const (
 	StateAlertLedger      = staterow.AlertLedger
 	StateAlertsNotified   = staterow.AlertsNotified
+	StateBackupForHosts   = staterow.BackupForHosts
 	StateBackupRecipients = staterow.BackupRecipients
 	StateBackupRetention  = staterow.BackupRetention
 	StateBackupsStopped   = staterow.BackupsStopped

@@ -49,6 +49,9 @@ func (m *Manager) Backup(ctx context.Context, t *jobs.Task, a BackupArgs) (o Out
 		m.last.Store(&LastBackup{Warned: o.warned, TakenAt: manifest.At, plain: a.Plain})
 	}()
 	p := m.periodOf(ctx, t)
+	if p.newHosts, err = m.beginForNewHosts(ctx, t, p); err != nil {
+		return Outcome{}, err
+	}
 	olderInBucket := false
 	take := func(ctx context.Context) (Outcome, error) { return m.backupToFolder(ctx, t, a, p, olderInBucket) }
 	if m.bucketWorker == nil {
@@ -77,7 +80,11 @@ func (m *Manager) Backup(ctx context.Context, t *jobs.Task, a BackupArgs) (o Out
 	o, err = m.folderWorker.runOnFile(ctx, func(ctx context.Context) (Outcome, error) {
 		return m.bucketWorker.uploadBackup(ctx, t, manifest, p, local)
 	})
-	m.bucketWorker.noteUpload(manifest, err)
+	if manifest.NewHosts { // a retry would exceed the limit of one an hour
+		m.bucketWorker.requestAudit()
+	} else {
+		m.bucketWorker.noteUpload(manifest, err)
+	}
 	if err == nil {
 		if p.afterRestore { // instead of pruning, which leaves the same space
 			space.FreeForCopies(ctx, m.Folder.StoreDir, 1, manifest)
@@ -113,6 +120,7 @@ func (m *Manager) backupToFolder(ctx context.Context, t *jobs.Task, a BackupArgs
 		return o, err
 	}
 	target.Unscheduled, target.AfterRestore, target.OlderInBucket = !due, p.afterRestore, olderInBucket
+	target.NewHosts = p.newHosts
 	manifest, o, err := m.createBackup(ctx, t, a, target)
 	if err != nil {
 		return o, err
@@ -121,7 +129,9 @@ func (m *Manager) backupToFolder(ctx context.Context, t *jobs.Task, a BackupArgs
 	o.detail = filepath.Base(manifest.File) + ": " + o.detail
 	o.addWarning(ctx, "other replicas cannot list this backup", m.publishBackup(ctx, manifest))
 	if !p.afterRestore {
-		done, err := m.currentFolder().PruneAfter(ctx, manifest)
+		current := m.currentFolder() // the policy may have changed during the backup
+		current.NewHosts = p.newHosts
+		done, err := current.PruneAfter(ctx, manifest)
 		manifest.Pruned = backup.RemovedPaths(done)
 		o.removed = slices.Concat(o.removed, manifest.Pruned)
 		o.addWarning(ctx, "older backups could not be removed", errors.Join(err, m.logPrune(ctx, done, t.AskedBy, "after a backup")))

@@ -120,6 +120,7 @@ func (m *Manager) Lead(ctx context.Context) {
 	ctx, stop := context.WithCancel(ctx)
 	var group sync.WaitGroup
 	group.Go(func() { b.keeper.run(ctx) })
+	group.Go(func() { (&hostWatcher{bucket: b, backupFolder: m.folderWorker}).run(ctx) })
 	if b.copiesMail() {
 		group.Go(func() { b.uploader.run(ctx) })
 	}

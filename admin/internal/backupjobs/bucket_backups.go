@@ -133,7 +133,7 @@ func (b *bucket) uploadBackup(ctx context.Context, t *jobs.Task, manifest backup
 	if b.Bucket.Client().AppendOnly() {
 		o.detail += "; the bucket is append-only"
 	} else if err = t.Check(ctx); err == nil && !manifest.AfterRestore {
-		done, notes, err = b.applyRetention(ctx, offsite.Retention{StoreCreated: created, Checked: sent.Name})
+		done, notes, err = b.applyRetention(ctx, offsite.Retention{StoreCreated: created, Checked: sent.Name, NewHosts: manifest.NewHosts})
 	}
 	pruned := backup.RemovedPaths(done)
 	manifest.Pruned = slices.Concat(manifest.Pruned, pruned)

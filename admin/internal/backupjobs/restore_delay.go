@@ -17,6 +17,8 @@ const (
 	maxRestoreDelay = 15 * time.Minute
 )
 
+func isSmallStore(size store.Size) bool { return size.Data-size.Reusable < smallStoreBytes }
+
 // DelayAfterRestore returns how long the backup that a restore has requested should leave the
 // processor to the reconnecting hosts. It is zero if no such backup is pending, if the store is
 // small, or if a lost volume could not be recovered from the bucket meanwhile.
@@ -26,7 +28,7 @@ func (m *Manager) DelayAfterRestore(ctx context.Context) (time.Duration, error) 
 		return 0, err
 	}
 	size, err := m.Source.Size(ctx)
-	if err != nil || size.Data-size.Reusable < smallStoreBytes {
+	if err != nil || isSmallStore(size) {
 		return 0, err
 	}
 	if m.bucketWorker != nil {

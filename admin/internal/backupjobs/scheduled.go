@@ -22,6 +22,7 @@ type period struct {
 	started     time.Time // when this run began
 
 	afterRestore bool // the scheduler started the run because of a restore, so it removes no backup
+	newHosts     bool // it started the run only for new hosts; see new_hosts.go
 }
 
 // whyRestored is the reason with which a restore requests a backup. It is a stored value.

@@ -30,6 +30,7 @@ var Kinds = []Kind{
 	{Rejections, "0.7.0", Newest, Remove, Keep, AsMissing},
 
 	{BackupsEncrypted, "0.6.0", Newest, Keep, Keep, AsSet},
+	{BackupForHosts, "0.13.0", Newest, Keep, Keep, AsMissing},
 	{BackupRecipients, "0.9.0", Newest, Keep, Keep, AsMissing},
 	{BackupRetention, "0.10.0", Newest, Keep, Keep, AsMissing},
 	{BackupsStopped, "0.11.0", Newest, Keep, Keep, AsMissing},
@@ -121,6 +122,8 @@ const (
 const (
 	// BackupsEncrypted is true if the store requires encrypted backups.
 	BackupsEncrypted = "backups_encrypted"
+	// BackupForHosts is when the last backup for new hosts was attempted.
+	BackupForHosts = "backup-for-hosts"
 	// BackupRecipients is a digest of the last regular backup's recipients.
 	BackupRecipients = "backup-recipients"
 	// BackupRetention is the config.Retention of the last relay that started or reloaded.
