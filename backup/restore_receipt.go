@@ -49,10 +49,13 @@ type RestoreReceipt struct {
 	// bucket. A dry run sets WouldDrop instead.
 	Dropped   []string `json:"dropped,omitempty"`
 	WouldDrop []string `json:"would_drop,omitempty"`
-	// LostHosts counts the live hosts of the replaced store that must enrol again, and
-	// LostHostNames has the first 20 of their names. Relays up to 0.10.0 set neither.
+	// LostHosts counts the hosts that must enrol again, and LostHostNames has the first 20 of their
+	// names. If the store was lost, only approved hosts are known. Relays up to 0.10.0 set neither.
 	LostHosts     *int64   `json:"lost_hosts,omitempty"`
 	LostHostNames []string `json:"lost_host_names,omitempty"`
+	// LogGap is set if the replaced store could not supply all log entries since the backup. Relays
+	// up to 0.12.0 do not set it; see [RestoreReceipt.MissingLog].
+	LogGap *LogGap `json:"log_gap,omitempty"`
 }
 
 // maxLostHostNames bounds the size of a receipt in the relay log.
@@ -79,6 +82,7 @@ func (job *restoreJob) finishReceipt(c sqlite.MergeResult) ([]byte, error) {
 	}
 	job.receipt.LostHosts = new(int64(len(c.LostHosts)))
 	job.receipt.LostHostNames = c.LostHosts[:min(len(c.LostHosts), maxLostHostNames)]
+	job.receipt.LogGap = job.logGap(c)
 	why := job.whyNoCurrentStore()
 	switch {
 	case job.current.previewErr != nil:
@@ -109,7 +113,7 @@ func (job *restoreJob) finishReceipt(c sqlite.MergeResult) ([]byte, error) {
 		job.addWarning("%s", display.PluralOf(c.Discarded, "item that was discarded after the backup is held: discard it again, or release it",
 			"items that were discarded after the backup are held: discard them again, or release them"))
 	}
-	job.receipt.Warnings = append(job.receipt.Warnings, c.Warnings...)
+	job.receipt.Warnings = slices.Concat(job.receipt.Warnings, c.Warnings, lostHostWarnings(c))
 	job.receipt.Degraded = job.listLosses(c)
 	if job.onStep != nil { // lets tests fail inside the transaction
 		if err := job.onStep("renewing", false); err != nil {
@@ -208,5 +212,6 @@ func (job *restoreJob) restoreAlert(c sqlite.MergeResult) store.Alert {
 	if c.Invites != "" {
 		parts = append(parts, c.Invites)
 	}
+	parts = append(parts, lostHostWarnings(c)...)
 	return store.Alert{At: job.startedAt, Kind: alertRestored, Text: strings.Join(parts, "; ")}
 }

@@ -48,6 +48,32 @@ func (m *merger) descendsFromBackup() (bool, error) {
 	return true, nil
 }
 
+// coveredSince returns the time from which a table of the replaced store has every change. It is the
+// time of the restore if that store is missing, damaged or older than the backup, and zero if
+// the table covers all of the time since the backup.
+func (m *merger) coveredSince(table string) (time.Time, error) {
+	if m.replacedSchema == 0 || m.opts.Salvage.Lost(table) {
+		return m.opts.At, nil
+	}
+	if m.descends {
+		return time.Time{}, nil
+	}
+	inBackup, err := m.tx.Info()
+	if err != nil {
+		return time.Time{}, err
+	}
+	inReplaced, err := m.replaced.Info()
+	switch {
+	case err != nil:
+		return time.Time{}, err
+	case inReplaced.Heartbeat.Before(inBackup.Heartbeat):
+		return m.opts.At, nil
+	case inReplaced.CreatedAt.After(inBackup.Heartbeat): // it started empty after the backup's store was lost
+		return inReplaced.CreatedAt, nil
+	}
+	return time.Time{}, nil
+}
+
 func sameLogEntry(a, b store.Op) bool {
 	return a.At.Equal(b.At) && a.Op == b.Op && string(a.Receipt) == string(b.Receipt)
 }

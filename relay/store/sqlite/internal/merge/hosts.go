@@ -2,6 +2,7 @@ package merge
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"slices"
@@ -12,7 +13,16 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// findLostHosts names the live hosts of the replaced store that the merged store does not know.
+// ApprovedHost is a host that the operator has approved, or that has used an invite.
+type ApprovedHost struct {
+	Name        string // "" if it was approved before it asked to enrol
+	Fingerprint string
+
+	approvedAt time.Time
+}
+
+// findLostHosts names the hosts that the merged store does not know: the live ones of the replaced
+// store and, if that may not have them all, the approved ones.
 func (m *merger) findLostHosts() error {
 	known := map[wire.PublicKey]bool{}
 	if err := m.tx.Conn.Query(func(r tables.Row) error {
@@ -21,14 +31,52 @@ func (m *merger) findLostHosts() error {
 	}, "SELECT host_pubkey FROM enrolments"); err != nil {
 		return err
 	}
-	err := m.replaced.Conn.Query(func(r tables.Row) error {
-		if !known[r.Key(0)] {
-			m.result.LostHosts = append(m.result.LostHosts, r.Text(1))
+	if m.replacedSchema > 0 {
+		if err := m.replaced.Conn.Query(func(r tables.Row) error {
+			if !known[r.Key(0)] {
+				known[r.Key(0)] = true
+				m.result.LostHosts = append(m.result.LostHosts, r.Text(1))
+			}
+			return nil
+		}, "SELECT host_pubkey, host_name FROM enrolments WHERE revoked_at IS NULL"); err != nil {
+			return err
 		}
-		return nil
-	}, "SELECT host_pubkey, host_name FROM enrolments WHERE revoked_at IS NULL")
+	}
+	since, err := m.coveredSince("enrolments")
+	if err == nil && !since.IsZero() {
+		m.result.LostApprovals, err = m.approvedExcept(known)
+	}
+	for _, h := range m.result.LostApprovals {
+		m.result.LostHosts = append(m.result.LostHosts, cmp.Or(h.Name, h.Fingerprint))
+	}
 	slices.Sort(m.result.LostHosts)
 	return err
+}
+
+// approvedExcept returns the approved hosts that are not known, have not left and were not
+// forgotten, the latest first. A rotation moves these policies to the host's new key.
+func (m *merger) approvedExcept(known map[wire.PublicKey]bool) (hosts []ApprovedHost, err error) {
+	gone := map[string]bool{}
+	if err := m.tx.Policies(store.PolicyForgotten, "", func(p store.Policy) bool {
+		gone[p.Subject] = true
+		return true
+	}); err != nil {
+		return nil, err
+	}
+	err = m.tx.Policies(store.PolicyAdmission, "", func(p store.Policy) bool {
+		var admission struct {
+			State, Name string
+			At          time.Time
+		}
+		key, err := wire.ParsePublicKey(p.Subject)
+		isApproval := err == nil && json.Unmarshal(p.Value, &admission) == nil && admission.State == store.AdmissionApproved
+		if isApproval && !known[key] && !gone[p.Subject] {
+			hosts = append(hosts, ApprovedHost{admission.Name, key.Fingerprint(), admission.At})
+		}
+		return true
+	})
+	slices.SortStableFunc(hosts, func(a, b ApprovedHost) int { return b.approvedAt.Compare(a.approvedAt) })
+	return hosts, err
 }
 
 // mergeSenderLists copies the sender lists that are newer than the backup's.

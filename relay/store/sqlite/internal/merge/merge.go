@@ -74,10 +74,16 @@ type Result struct {
 	After     store.Totals `json:"-"` // totals of the restored store
 	NewerMail int64        `json:"-"` // queued in the replaced store, but neither in the backup nor merged
 	HeldAgain int          `json:"-"` // held in the backup but not in the replaced store
-	LostHosts []string     `json:"-"` // sorted names of the replaced store's live hosts that must enrol again
+	LostHosts []string     `json:"-"` // sorted names of the hosts that must enrol again, as far as they are known
 	Invites   string       `json:"-"` // for an alert: names the open invites that were kept or closed
 	Warnings  []string     `json:"-"`
 	Losses    []string     `json:"-"` // the warnings about data that was not merged
+
+	// LostApprovals are those of the LostHosts that only their approvals show, the latest first.
+	LostApprovals []ApprovedHost `json:"-"`
+	// LogResumes is the end of the period after the backup for which the log may lack entries.
+	// It is zero if the replaced store covers all of that time.
+	LogResumes time.Time `json:"-"`
 }
 
 // ErrReplaced marks an error that comes from the replaced store.
@@ -226,7 +232,7 @@ func (m *merger) steps() []revrecord.Step {
 		m.stepSince(1, "log", m.mergeLog),
 		m.record.LogSteps(),
 		m.record.IndexSteps(),
-		m.stepSince(1, "hosts", m.findLostHosts),
+		[]revrecord.Step{{What: "hosts", Merge: m.findLostHosts}},
 	)
 }
 
@@ -293,6 +299,9 @@ func (m *merger) mergeAll(ctx context.Context) (err error) {
 		return err
 	}
 	if err := m.readReplacedRecord(); err != nil {
+		return err
+	}
+	if m.result.LogResumes, err = m.coveredSince("ops"); err != nil {
 		return err
 	}
 	if err := m.dropStaleRows(); err != nil {
