@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/logtext"
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
@@ -19,6 +20,13 @@ type TokenTheft struct {
 	Changes []TokenChange `json:"changes"`
 	// Omitted counts the older entries of each kind that Changes leaves out.
 	Omitted map[string]int `json:"omitted,omitempty"`
+
+	// LogGaps are the periods in the token's life for which Changes may be incomplete.
+	LogGaps []backup.LogGap `json:"log_gaps,omitempty"`
+	// Unattributed are the blocks and revocations of those periods, newest first. The token may have made any of them.
+	Unattributed []UnloggedChange `json:"unattributed,omitempty"`
+	// UnattributedOmitted counts the older ones of each kind that Unattributed leaves out.
+	UnattributedOmitted map[string]int `json:"unattributed_omitted,omitempty"`
 }
 
 // TokenChange summarises an entry of the relay log. Actor and Summary are untrusted text.
@@ -36,13 +44,14 @@ const changesOfAKind = 10
 // describeTheft returns what it could read, even with an error.
 func (l *Local) describeTheft(ctx context.Context, t relay.RevokedToken) (*TokenTheft, error) {
 	var theft TokenTheft
+	gaps, errGaps := LogGaps(ctx, l, LogFilter{Since: t.FirstCreated()})
 	err := l.view(ctx, func(snap *snapshot) error {
-		theft = TokenTheft{Changes: []TokenChange{}, Omitted: map[string]int{}}
+		theft = TokenTheft{Changes: []TokenChange{}, Omitted: map[string]int{}, LogGaps: gaps}
 		hosts, errHosts := snap.relay.HostsAdmittedBy(snap.Reader, t)
 		theft.Hosts = append([]relay.JoinRequest{}, hosts...)
-		return errors.Join(errHosts, theft.readChanges(ctx, snap, t))
+		return errors.Join(errHosts, theft.readChanges(ctx, snap, t), theft.readUnlogged(snap))
 	})
-	return &theft, err
+	return &theft, errors.Join(errGaps, err)
 }
 
 func (theft *TokenTheft) readChanges(ctx context.Context, snap *snapshot, t relay.RevokedToken) error {

@@ -65,6 +65,16 @@ func HasAccountStates(v store.Reader) (found bool, err error) {
 	return found, err
 }
 
+// AccountBlocks calls each for every blocked account. each must not read the store.
+func AccountBlocks(v store.Reader, each func(account string, b AccountBlock)) error {
+	return listPolicies(v, staterow.PolicyAccount, "", func(subject string, s AccountState) bool {
+		if s.Block != nil {
+			each(strings.TrimPrefix(subject, accountPrefix), *s.Block)
+		}
+		return true
+	})
+}
+
 func (tx *txn) setAccountState(account string, s AccountState) error {
 	if s == (AccountState{}) {
 		return tx.removePolicy(staterow.PolicyAccount, accountPrefix+account)

@@ -57,6 +57,9 @@ type TokenDescendant struct {
 // Acted reports whether an actor has used the token, or one of its descendants, at a time.
 func (t RevokedToken) Acted(actor string, at time.Time) bool { return t.family.acted(actor, at) }
 
+// FirstCreated returns when the oldest of the revoked tokens was created.
+func (t RevokedToken) FirstCreated() time.Time { return t.family.began }
+
 // tokenRevocationEntry describes a revocation in a log entry.
 type tokenRevocationEntry struct {
 	TokenGrant

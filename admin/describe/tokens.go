@@ -101,6 +101,7 @@ func describeTheft(theft admin.TokenTheft) (lines []string) {
 	for _, op := range slices.Sorted(maps.Keys(theft.Omitted)) {
 		lines = append(lines, fmt.Sprintf("  and %s: see agentmbx relay admin log --op %s", display.PluralOf(theft.Omitted[op], "older entry", "older entries"), op))
 	}
+	lines = slices.Concat(lines, LogGaps(theft.LogGaps), describeUnattributed(theft))
 	return append(lines, "Finish the checklist in docs/operate/admin.md#an-admin-laptop-was-stolen")
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
@@ -49,7 +50,7 @@ func (r logRow) key() string { return fmt.Sprint(r.id, " ", r.at.UnixMilli(), " 
 func newLog() kit.Screen {
 	return kit.NewList(kit.ListSpec[logRow]{
 		Title: "Log", Caption: "newest first", Empty: "the log is empty", WrapLast: true, ID: logRow.key, Row: func(e kit.Env, r logRow) widget.Row { return r.tableRow(e) },
-		Open: newLogEntry, Follows: true,
+		Open: newLogEntry, Follows: true, Summary: logGaps,
 		Columns: []widget.Column{{Title: "TIME (UTC)"}, {Title: "KIND"}, {Title: "BY", Drop: 1, IsActor: true}, {Title: "SUMMARY", IsText: true}},
 		Grammar: kit.Grammar{Fields: []string{"since", "until", "actor", "host", "kind"}}, SearchesTerms: true,
 		KindOf: func(r logRow) string { return r.op },
@@ -65,6 +66,14 @@ func newLog() kit.Screen {
 			{Key: kit.KeyCopy, Rare: true, Run: copyLogEntry},
 		},
 	}, "")
+}
+
+// logGaps names the periods that the log lacks.
+func logGaps(ctx context.Context, e kit.Env) (describe.Facts, error) {
+	gaps, err := admin.LogGaps(ctx, e.Service, admin.LogFilter{})
+	return kit.Map(describe.LogGaps(gaps), func(line string) describe.Fact {
+		return describe.Fact{Value: line, Severity: admin.SeverityWarning}
+	}), err
 }
 
 // newestLogEntry returns the key of the newest entry of a kind or, with "", of any kind. It returns

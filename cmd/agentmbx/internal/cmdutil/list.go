@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -56,6 +58,8 @@ type List[T any] struct {
 	Heading   string // tab-separated column names
 	Cells     func(T) []string
 	Page      func(p admin.Paging) (admin.Page[T], error)
+	// Extra has further members of the page that --json prints.
+	Extra map[string]json.RawMessage
 }
 
 // Pager is a [List] of any type of row.
@@ -212,6 +216,9 @@ func (r *Rows[T]) End(next string) {
 	if next != "" {
 		at, _ := json.Marshal(next) // marshalling a string cannot fail
 		fmt.Fprintf(&r.buf, ",\n  \"next\": %s", at)
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.Extra)) {
+		fmt.Fprintf(&r.buf, ",\n  %q: %s", name, r.Extra[name])
 	}
 	fmt.Fprintf(&r.buf, ",\n  \"looked\": %d\n}\n", r.scanned)
 }

@@ -3,12 +3,15 @@ package connect
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
@@ -50,6 +53,7 @@ func newLog(e cmdutil.Streams, path string) (*cobra.Command, *cmdutil.Listing) {
 		Long: `List the relay log, newest first: starts, crashes, problems, backups, restores, drills,
 sweeps and admin actions. Each entry is summarised in one line; --json prints it in full.
 The log keeps the last 1000 entries of each kind, and filters search all of them.
+If a recovery has lost entries, the period is named on stderr, or in a page's "log_gaps".
 
 --follow prints the last entries oldest first, then new ones as they are written, also
 across restarts of the relay. With --json it prints one object per line.
@@ -100,7 +104,35 @@ heading and the IDs, and its --json is an array instead of a page.`,
 }
 
 func printLog(ctx context.Context, e cmdutil.Streams, svc admin.API, f admin.LogFilter, listing *cmdutil.Listing) error {
-	return cmdutil.PrintList(e, listing, cmdutil.List[admin.LogEntry]{
+	gaps, err := admin.LogGaps(ctx, svc, f)
+	if err != nil { // the entries may still be readable, and otherwise their error ends the command
+		e.Advise("warning: " + cmdutil.Printable(err.Error()))
+	}
+	list := logList(ctx, svc, f, listing)
+	printsPage := listing.JSON && !listing.Bare
+	if printsPage && len(gaps) > 0 {
+		encoded, err := json.MarshalIndent(gaps, "  ", "  ")
+		if err != nil {
+			return err
+		}
+		list.Extra = map[string]json.RawMessage{"log_gaps": encoded}
+	}
+	if err := cmdutil.PrintList(e, listing, list); err != nil || printsPage {
+		return err
+	}
+	noteGaps(e, gaps)
+	return nil
+}
+
+// noteGaps uses stderr, because scripts expect only entries on stdout.
+func noteGaps(e cmdutil.Streams, gaps []backup.LogGap) {
+	for _, line := range describe.LogGaps(gaps) {
+		e.Advise(line)
+	}
+}
+
+func logList(ctx context.Context, svc admin.API, f admin.LogFilter, listing *cmdutil.Listing) cmdutil.List[admin.LogEntry] {
+	return cmdutil.List[admin.LogEntry]{
 		One: "line", Many: "lines",
 		Heading: "ID\tAT\tOP\tBY\tSUMMARY",
 		Cells: func(l admin.LogEntry) []string {
@@ -115,7 +147,7 @@ func printLog(ctx context.Context, e cmdutil.Streams, svc admin.API, f admin.Log
 				return admin.LogPage(ctx, svc, f)
 			})
 		},
-	})
+	}
 }
 
 // logCells returns the time, kind, actor and summary of an entry. The limits fit a remote

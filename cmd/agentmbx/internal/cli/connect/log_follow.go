@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/workflow"
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
@@ -66,6 +67,7 @@ func pollLog(ctx context.Context, e cmdutil.Streams, r Relay, f admin.LogFilter,
 				return err
 			}
 		}
+		noteGaps(e, tail.takeGaps())
 		select {
 		case <-ctx.Done():
 			return nil
@@ -87,6 +89,9 @@ type logTail struct {
 	filter  admin.LogFilter
 	started bool
 	last    admin.LogEntry // newest entry at the previous call, even if filtered out
+
+	gaps    []backup.LogGap // of the log, as last read
+	newGaps []backup.LogGap // those that takeGaps has not returned
 }
 
 // nextEntries returns the matching entries since its last successful call, oldest first.
@@ -105,9 +110,34 @@ func (t *logTail) nextEntries(ctx context.Context) (entries []admin.LogEntry, er
 	if err != nil {
 		return nil, err
 	}
+	if !t.started || !newest[0].At.Equal(t.last.At) {
+		if err := t.readGaps(ctx); err != nil {
+			return nil, err
+		}
+	}
 	t.started, t.last = true, newest[0]
 	slices.Reverse(entries)
 	return entries, nil
+}
+
+func (t *logTail) readGaps(ctx context.Context) error {
+	gaps, err := admin.LogGaps(ctx, t.svc, t.filter)
+	if err != nil {
+		return err
+	}
+	for _, g := range gaps {
+		if !slices.ContainsFunc(t.gaps, func(known backup.LogGap) bool { return known.Until.Equal(g.Until) }) {
+			t.newGaps = append(t.newGaps, g)
+		}
+	}
+	t.gaps = gaps
+	return nil
+}
+
+// takeGaps returns the gaps that have appeared since its last call.
+func (t *logTail) takeGaps() (gaps []backup.LogGap) {
+	gaps, t.newGaps = t.newGaps, nil
+	return gaps
 }
 
 // firstEntries checks the filter's kind, and returns as many entries as its limit, newest first.
