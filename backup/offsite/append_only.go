@@ -2,7 +2,6 @@ package offsite
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -33,7 +32,7 @@ func writerOf(name string) (id string, ok bool) {
 // putMarker prefers to overwrite w's marker, which adds no object and which every release reads.
 func (f *Folder) putMarker(ctx context.Context, w writer, signed []byte) error {
 	err := f.client.putBytes(ctx, f.at.join(writerPrefix+w.ID), signed)
-	if rejected := errors.Is(err, ErrRejected); rejected && f.client.appendOnly {
+	if rejected := mayBeLocked(err); rejected && f.client.appendOnly {
 		name := fmt.Sprintf("%s-%015d-%s", time.Now().UTC().Format(beatTime), w.Beat, w.ID)
 		return f.client.putBytes(ctx, f.at.join(beatFolder).join(name), signed)
 	} else if rejected && w.Beat > 1 {

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/minio/minio-go/v7"
@@ -23,7 +24,34 @@ var (
 	ErrRejected = errors.New("the bucket rejected the request")
 	// ErrReadOnly is the error of every write if [Config.ReadOnly] is set.
 	ErrReadOnly = errors.New("MBX_BACKUP_READ_ONLY forbids writing to the bucket")
+	// ErrFull is an [ErrRejected] whose code says that the bucket has no space.
+	ErrFull error = &narrowerError{"the bucket is full", ErrRejected}
+
+	// errServerFailed is an ErrUnavailable for a response with a status of 500 or above.
+	errServerFailed error = &narrowerError{ErrUnavailable.Error(), ErrUnavailable}
 )
+
+// narrowerError is a kind of failure that is a special case of another.
+type narrowerError struct {
+	text   string
+	parent error
+}
+
+func (e *narrowerError) Error() string { return e.text }
+func (e *narrowerError) Unwrap() error { return e.parent }
+
+// fullCodes are the codes with which providers report a full bucket. S3 itself defines none.
+var fullCodes = []string{
+	"XMinioAdminBucketQuotaExceeded", "XMinioStorageFull", // MinIO
+	"QuotaExceeded",                        // Ceph and others
+	"cap_exceeded", "storage_cap_exceeded", // Backblaze
+}
+
+// MayBeFull reports whether the server refused a request. Some providers give a full bucket no code of its own.
+func MayBeFull(err error) bool { return errors.Is(err, ErrRejected) || errors.Is(err, errServerFailed) }
+
+// mayBeLocked reports whether a delete or an overwrite was refused for a reason other than space.
+func mayBeLocked(err error) bool { return errors.Is(err, ErrRejected) && !errors.Is(err, ErrFull) }
 
 // translateObjectError is translateError for a request about an object that may not exist. A
 // missing object is fs.ErrNotExist; a missing bucket is not.
@@ -56,7 +84,13 @@ func translateError(ctx context.Context, op string, at Location, err error) erro
 		cause = proxyErr.Error()
 	case errors.As(err, &response):
 		cause = fmt.Sprintf("HTTP %d, %.60q: %.200q", response.StatusCode, response.Code, response.Message)
-		if s := response.StatusCode; s >= 300 && s < 500 && s != http.StatusRequestTimeout && s != http.StatusTooManyRequests && response.Code != "RequestTimeout" {
+		switch s := response.StatusCode; {
+		case s == http.StatusInsufficientStorage, slices.Contains(fullCodes, response.Code):
+			kind = ErrFull
+			cause += "; raise the bucket's quota, or free space in it"
+		case s >= 500:
+			kind = errServerFailed
+		case s >= 300 && s != http.StatusRequestTimeout && s != http.StatusTooManyRequests && response.Code != "RequestTimeout":
 			kind = ErrRejected
 			cause += "; " + nextStep(response)
 		}

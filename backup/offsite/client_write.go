@@ -113,7 +113,7 @@ func (c *Client) removeVersion(ctx context.Context, at Location, id string) erro
 	err := translateObjectError(ctx, "delete", at, c.s3.RemoveObject(ctx, at.Bucket, at.Key, minio.RemoveObjectOptions{VersionID: id}))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
-	} else if errors.Is(err, ErrRejected) {
+	} else if mayBeLocked(err) {
 		return fmt.Errorf("%w; %s", err, appendOnlyHint)
 	}
 	return err

@@ -200,7 +200,7 @@ func BucketKinds() []*Kind {
 // The bucket.
 var (
 	BucketFailing = declareBucket(Kind{ID: "bucket-failing", AlertSubject: "bucket", AlertAfter: time.Minute,
-		Summary: "the bucket cannot be updated, so new revocations and backups would be lost with the volume", Next: "check the bucket and its credentials"})
+		Summary: "the bucket cannot be updated, so new revocations and backups would be lost with the volume", Next: "fix the cause that the bucket reports, or the connection to it"})
 	BucketLag = declareBucket(Kind{ID: "bucket-lag", AlertSubject: "lag", AlertAfter: time.Minute, FollowsStore: true,
 		Summary: "a revocation has waited over 10 seconds for its upload to the bucket", Next: "check the connection to the bucket"})
 	BucketAhead = declareBucket(Kind{ID: "bucket-ahead", Severity: Critical, AlertSubject: "rollback", FollowsStore: true,
@@ -219,7 +219,7 @@ var (
 	// Only the process that looks after the waiting mail knows these, so they are not shared.
 	BucketMailFailing = declare(Kind{ID: "bucket-mail-failing", Severity: Notice, FollowsStore: true, Alert: "offsite-failed", AlertSubject: "waiting mail", AlertAfter: 30 * time.Second,
 		Summary: "waiting mail is not being copied to the bucket, so it would be lost with the volume",
-		Next:    "check the bucket and its permissions, or set MBX_BACKUP_WAITING_MAIL=off", Docs: "docs/troubleshoot/bucket.md#waiting-mail"})
+		Next:    "fix the cause, or set MBX_BACKUP_WAITING_MAIL=off", Docs: "docs/troubleshoot/bucket.md#waiting-mail"})
 	BucketMailUndeleted = declare(Kind{ID: "bucket-mail-undeleted", Severity: Notice, Alert: "offsite-failed", AlertSubject: "delivered mail", AlertAfter: 30 * time.Second,
 		Summary: "delivered or purged mail cannot be removed from the bucket, so the relay stops copying waiting mail within a day",
 		Next:    "let the credentials delete objects, or add a lifecycle rule and set MBX_BACKUP_APPEND_ONLY=true and MBX_BACKUP_WAITING_MAIL=on", Docs: "docs/troubleshoot/bucket.md#waiting-mail"})
