@@ -83,7 +83,12 @@ func (c *Client) listObjects(ctx context.Context, dir Location) ([]object, error
 }
 
 // listAfter is listObjects for the names that sort after the given one.
-func (c *Client) listAfter(ctx context.Context, dir Location, after string) (list []object, err error) {
+func (c *Client) listAfter(ctx context.Context, dir Location, after string) ([]object, error) {
+	return c.list(ctx, dir, after, false)
+}
+
+// list is listAfter. If recursive is set, it returns the objects in the folders instead of the folders.
+func (c *Client) list(ctx context.Context, dir Location, after string, recursive bool) (list []object, err error) {
 	if c.err != nil {
 		return nil, c.err
 	}
@@ -91,7 +96,7 @@ func (c *Client) listAfter(ctx context.Context, dir Location, after string) (lis
 	if after != "" {
 		after = prefix + after
 	}
-	for o := range c.s3.ListObjectsIter(withListing(ctx), dir.Bucket, minio.ListObjectsOptions{Prefix: prefix, StartAfter: after, MaxKeys: pageEntries, FetchOwner: new(false)}) {
+	for o := range c.s3.ListObjectsIter(withListing(ctx), dir.Bucket, minio.ListObjectsOptions{Prefix: prefix, StartAfter: after, Recursive: recursive, MaxKeys: pageEntries, FetchOwner: new(false)}) {
 		if o.Err != nil {
 			return nil, translateError(ctx, "list", dir, o.Err)
 		}

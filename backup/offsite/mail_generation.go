@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -72,17 +73,31 @@ func (f *Folder) listMailFolder(ctx context.Context, dir Location) ([]object, er
 	return f.client.listObjects(ctx, dir)
 }
 
-// listGenerations returns the generations of all writers, oldest first, without their segments.
-func (f *Folder) listGenerations(ctx context.Context) (list []generation, err error) {
-	objects, err := f.listMailFolder(ctx, f.mailAt())
+// listGenerations returns the generations of all writers, oldest first. It lists their segments
+// instead of their folders, because some buckets keep listing a folder that has been emptied.
+//
+// An append-only bucket may have too many segments for that, so its generations are returned without them.
+func (f *Folder) listGenerations(ctx context.Context) ([]generation, error) {
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	recursive := !f.client.appendOnly
+	objects, err := f.client.list(ctx, f.mailAt(), "", recursive)
+	byName := map[string]generation{}
 	for _, o := range objects {
-		name, isFolder := strings.CutSuffix(o.name, "/")
-		if g, ok := parseGenerationName(name); ok && isFolder {
-			list = append(list, g)
+		name, rest, inFolder := strings.Cut(o.name, "/")
+		g, ok := byName[name]
+		if !ok {
+			g, ok = parseGenerationName(name)
+		}
+		o.name = rest
+		if counts := g.addSegment(o) || !recursive; ok && inFolder && counts {
+			byName[name] = g
 		}
 	}
-	slices.SortFunc(list, func(a, b generation) int { return cmp.Compare(a.name, b.name) })
-	return list, err
+	for _, g := range byName {
+		g.sortSegments()
+	}
+	return slices.SortedFunc(maps.Values(byName), func(a, b generation) int { return cmp.Compare(a.name, b.name) }), err
 }
 
 // listSegments fills in g.segments.
@@ -90,13 +105,32 @@ func (f *Folder) listSegments(ctx context.Context, g *generation) error {
 	objects, err := f.listMailFolder(ctx, f.mailAt().join(g.name))
 	g.segments = nil
 	for _, o := range objects {
-		if s, ok := parseSegmentName(o.name); ok {
-			s.listed = o
-			g.segments = append(g.segments, s)
-		}
+		g.addSegment(o)
 	}
-	slices.SortFunc(g.segments, func(a, b segment) int { return cmp.Compare(a.n, b.n) })
+	g.sortSegments()
 	return err
+}
+
+// completeListing fills in the segments of a result of listGenerations, if it has none.
+func (f *Folder) completeListing(ctx context.Context, g *generation) error {
+	if len(g.segments) > 0 {
+		return nil
+	}
+	return f.listSegments(ctx, g)
+}
+
+// addSegment adds an object of g's folder, and reports whether that is a segment.
+func (g *generation) addSegment(o object) bool {
+	s, ok := parseSegmentName(o.name)
+	if ok {
+		s.listed = o
+		g.segments = append(g.segments, s)
+	}
+	return ok
+}
+
+func (g generation) sortSegments() {
+	slices.SortFunc(g.segments, func(a, b segment) int { return cmp.Compare(a.n, b.n) })
 }
 
 // last returns the number of g's last segment, or 0.

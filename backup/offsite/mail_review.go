@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -92,7 +91,7 @@ func (r *MailReview) addFolder(ctx context.Context, f *Folder, state MailState) 
 		obsolete := state.Has[g.name] == AllSegments
 		if !obsolete {
 			s, scanErr := scan()
-			if err := cmp.Or(scanErr, f.listSegments(ctx, &g)); err != nil {
+			if err := cmp.Or(scanErr, f.completeListing(ctx, &g)); err != nil {
 				return err
 			}
 			obsolete = r.reviewGeneration(f, s, g, state)
@@ -170,12 +169,21 @@ func (f *Folder) removeGeneration(ctx context.Context, dir Location) error {
 	if err != nil {
 		return err
 	}
-	objects = slices.DeleteFunc(objects, func(o object) bool { return !segmentName().MatchString(o.name) })
-	return eachInParallel(ctx, objects, func(ctx context.Context, o object) error { return f.client.removeObject(ctx, dir.join(o.name)) })
+	var g generation
+	for _, o := range objects {
+		g.addSegment(o)
+	}
+	return f.removeSegments(ctx, dir, g.segments)
+}
+
+func (f *Folder) removeSegments(ctx context.Context, dir Location, list []segment) error {
+	return eachInParallel(ctx, list, func(ctx context.Context, s segment) error { return f.client.removeObject(ctx, dir.join(s.listed.name)) })
 }
 
 func (f *Folder) removeOldVersions(ctx context.Context, dir Location) error {
-	keys, err := f.client.listVersions(ctx, dir.join(""))
+	listing, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	keys, err := f.client.listVersions(listing, dir.join(""))
 	var deleted []history
 	for name, h := range keys {
 		if h.deleted && segmentName().MatchString(name) {

@@ -28,6 +28,7 @@ type MailWriter struct {
 	last    segment
 	pending []byte    // the object of last, until it is uploaded
 	expires time.Time // of all its mail
+	skipTo  int64     // the number of the segment that MarkGap has uploaded last
 }
 
 // NewMailWriter begins a generation that sorts after those in has. The Member must have checked in
@@ -100,7 +101,30 @@ func (w *MailWriter) Flush(ctx context.Context) error {
 		}
 	}
 	if err == nil {
-		w.pending = nil
+		w.pending, w.last.n = nil, max(w.last.n, w.skipTo)
 	}
 	return err
+}
+
+// MarkGap uploads an empty segment after the pending one, which a nearly full bucket may still accept. Until the
+// pending one arrives, a recovery then finds a gap and reports the loss. The store must record n afterwards.
+func (w *MailWriter) MarkGap(ctx context.Context) (n int64, err error) {
+	n = w.last.n + 1
+	if w.skipTo != n {
+		if err := w.folder.putEmptySegment(ctx, w.name, segment{n: n, part: partNew, expires: w.expires}); err != nil {
+			return 0, err
+		}
+	}
+	w.skipTo = n
+	return n, nil
+}
+
+func (f *Folder) putEmptySegment(ctx context.Context, generation string, s segment) error {
+	body, err := sealSegment(f.signer, segmentHeader{Name: generation + "/" + s.objectName()}, nil, nil)
+	if err != nil {
+		return fmt.Errorf("encode an empty segment: %w", err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	return f.client.putBytes(ctx, f.mailAt().join(generation).join(s.objectName()), body)
 }

@@ -121,7 +121,7 @@ func (m *Manager) Lead(ctx context.Context) {
 	var group sync.WaitGroup
 	group.Go(func() { b.keeper.run(ctx) })
 	group.Go(func() { (&hostWatcher{bucket: b, backupFolder: m.folderWorker}).run(ctx) })
-	if b.copiesMail() {
+	if b.Leader == nil { // with the copy turned off, it only frees space
 		group.Go(func() { b.uploader.run(ctx) })
 	}
 	b.keepInSync(ctx) // it also returns when the term has ended

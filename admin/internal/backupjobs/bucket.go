@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -55,6 +56,7 @@ type bucket struct {
 
 	uploader *mailUploader
 	keeper   *mailKeeper
+	syncs    atomic.Int64 // how many have begun
 
 	mu       sync.Mutex
 	list     []offsite.Backup
@@ -63,6 +65,7 @@ type bucket struct {
 	listings int64     // how many have begun
 	record   offsite.Stored
 	err      error            // the last sync's error
+	errSync  int64            // that sync's number
 	failures int              // consecutive failed syncs
 	synced   bool             // a sync has succeeded in this process
 	unsent   *backup.Manifest // the local backup whose upload failed
@@ -80,7 +83,8 @@ type bucket struct {
 
 func newBucket(e *env) *bucket {
 	b := &bucket{env: e, writing: semaphore.NewWeighted(1), wake: make(chan struct{}, 1), pollNow: make(chan struct{}, 1)}
-	b.uploader, b.keeper = &mailUploader{bucket: b}, &mailKeeper{bucket: b, wake: make(chan struct{}, 1)}
+	b.uploader = &mailUploader{bucket: b, wake: make(chan struct{}, 1), reclaimer: mailReclaimer{bucket: b}}
+	b.keeper = &mailKeeper{bucket: b, wake: make(chan struct{}, 1)}
 	return b
 }
 
@@ -224,6 +228,7 @@ func (b *bucket) checkUpload(encrypted bool) error {
 // syncRecord uploads the revocation record if it changed. An audit compares the whole record
 // with the store, checks for other relays and lists the backups.
 func (b *bucket) syncRecord(ctx context.Context, audit bool) error {
+	b.syncs.Add(1)
 	if !audit {
 		if err := b.uploadChanges(ctx); !errors.Is(err, offsite.ErrNeedsFullRecord) {
 			return err
@@ -271,7 +276,7 @@ func (b *bucket) noteSync(ctx context.Context, err error) (failures int) {
 	recovered := err == nil && b.failures > 0
 	reviewMail := err == nil && !b.synced || recovered
 	retryUpload := recovered && b.unsent != nil
-	b.err, b.failures = err, b.failures+1
+	b.err, b.errSync, b.failures = err, b.syncs.Load(), b.failures+1
 	if err == nil {
 		b.failures, b.synced = 0, true
 	}
@@ -279,6 +284,9 @@ func (b *bucket) noteSync(ctx context.Context, err error) (failures int) {
 	b.mu.Unlock()
 	if reviewMail {
 		b.keeper.requestReview()
+	}
+	if recovered || offsite.MayBeFull(err) {
+		b.uploader.requestRound()
 	}
 	switch {
 	case failures == 1:
@@ -300,6 +308,13 @@ func (b *bucket) noteSync(ctx context.Context, err error) (failures int) {
 		fault.Task(b.Log, "record the state of the bucket", noteErr)
 	}
 	return failures
+}
+
+// lastSyncError returns the number and the error of the last sync that has ended.
+func (b *bucket) lastSyncError() (number int64, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.errSync, b.err
 }
 
 // listBackups lists the bucket, unless the last listing is younger than maxAge.

@@ -32,6 +32,8 @@ type mailGeneration struct {
 	ending   bool             // the pending segment ends the base
 	complete bool             // the base is in the bucket
 
+	lacksNewMail bool // the pending segment has new mail
+
 	began    time.Time // at its first segment
 	caughtUp time.Time // see uploadProgress.through
 	recorded int64     // the last segment that the store has recorded
@@ -79,8 +81,7 @@ func (u *mailUploader) chooseGeneration(ctx context.Context, found mailFacts, ha
 	age := b.now().Sub(g.began).Abs()
 	tooOld := n > 0 && age >= offsite.GenerationLife && (g.bytes > 0 || hasNewMail)
 	mustEnd := tooOld || n >= maxSegments+found.bytes/segmentBytes
-	mostlyGone := g.bytes > 2*found.bytes+generationSlack || g.bytes > 0 && found.bytes == 0
-	savesSpace := mostlyGone && age >= minGenerationLife && !b.Bucket.Client().AppendOnly()
+	savesSpace := g.isMostlyGone(found) && age >= minGenerationLife && !b.Bucket.Client().AppendOnly()
 	if due := mustEnd || savesSpace || u.renew.Load() || u.hasWithdrawnMail(found) || u.isUnneeded(b.keeper.lastReview()); !due {
 		return nil
 	}
@@ -89,6 +90,30 @@ func (u *mailUploader) chooseGeneration(ctx context.Context, found mailFacts, ha
 		return nil
 	}
 	return err
+}
+
+// isMostlyGone reports whether less than half of g's mail still waits.
+func (g *mailGeneration) isMostlyGone(found mailFacts) bool {
+	if found.bytes == 0 {
+		return g.bytes > 0
+	}
+	return g.bytes > 2*found.bytes+generationSlack
+}
+
+// isWriting reports whether the named generation is the current one.
+func (u *mailUploader) isWriting(name string) bool {
+	_, current := u.progress.uploaded[name]
+	return current
+}
+
+// abandonGeneration gives up the current generation and its pending segment. The next one's base has that mail.
+func (u *mailUploader) abandonGeneration() {
+	keeper := u.bucket.keeper
+	keeper.listing.Lock() // a review would take the generation's removal for a loss
+	defer keeper.listing.Unlock()
+	u.generation, u.covered, u.progress.uploaded, u.progress.replaced = nil, false, nil, nil
+	u.publish()
+	keeper.requestReview()
 }
 
 // hasWithdrawnMail reports whether the generation may have mail that was purged, or whose hold the

@@ -21,7 +21,7 @@ import (
 // that were replaced or have expired, and merges those that the store lacks. It has its own goroutine,
 // so that neither delays an upload. It makes no request while there is no such generation.
 //
-// Other goroutines use only listing, published and wake.
+// Other goroutines use only listing, published, wake and warnOfOldVersions.
 type mailKeeper struct {
 	bucket *bucket
 	// listing is held while the bucket is compared with the store, so that no generation begins meanwhile.
@@ -31,8 +31,9 @@ type mailKeeper struct {
 
 	result      reviewResult
 	merger      mailMerger
+	lag         listingLag
 	renewedAt   time.Time // see noteIncomplete
-	oldVersions bool      // a warning about them has been logged
+	oldVersions sync.Once // logs a warning about them
 }
 
 // reviewResult is what the mailKeeper has found so far.
@@ -40,7 +41,7 @@ type reviewResult struct {
 	hasListed, hasRemoved bool // in any review
 	settled               bool // a review has ended
 	listErr, removeErr    error
-	incomplete            error  // see offsite.MailReview
+	incomplete            error  // see offsite.MailReview; it has lasted for maxListingLag
 	alone                 string // the current generation, if the bucket has no other
 	kept                  []keptMail
 }
@@ -111,7 +112,7 @@ func (k *mailKeeper) review(ctx context.Context) (again time.Duration, err error
 		return current || slices.Contains(found.Obsolete, name)
 	}))
 	removeErr := k.removeObsolete(ctx, found)
-	if others == 0 && removeErr == nil && state.Replaced != nil && !b.Bucket.Client().AppendOnly() {
+	if others == 0 && removeErr == nil && !k.lag.isWaiting() && state.Replaced != nil && !b.Bucket.Client().AppendOnly() {
 		for name := range state.Uploaded {
 			k.result.alone = name
 		}
@@ -124,6 +125,8 @@ func (k *mailKeeper) review(ctx context.Context) (again time.Duration, err error
 	case merged.progressed: // the mail is now in the store, and a new generation can replace its old one
 		b.uploader.renew.Store(true)
 		k.requestReview()
+	case k.lag.isWaiting() && k.result.incomplete == nil:
+		again = mailEvery
 	case found.Soon:
 		again = offsite.PollEvery
 	case merged.mayRetry, found.Incomplete != nil:
@@ -136,14 +139,20 @@ func (k *mailKeeper) review(ctx context.Context) (again time.Duration, err error
 
 // removeObsolete removes the generations that compare has found obsolete. The caller publishes the result.
 func (k *mailKeeper) removeObsolete(ctx context.Context, found offsite.MailReview) error {
-	b := k.bucket
-	oldVersions, err := b.Bucket.RemoveMail(ctx, found)
-	if oldVersions != nil && !k.oldVersions {
-		k.oldVersions = true
-		b.Log.Warn("old versions of delivered or purged mail remain in the bucket until a lifecycle rule expires them", "err", oldVersions)
-	}
+	oldVersions, err := k.bucket.Bucket.RemoveMail(ctx, found)
+	k.warnOfOldVersions(oldVersions)
 	k.result.hasRemoved, k.result.removeErr, k.result.alone = true, err, ""
 	return err
+}
+
+// warnOfOldVersions logs the first failure to remove old versions, if err is one.
+func (k *mailKeeper) warnOfOldVersions(err error) {
+	if err == nil {
+		return
+	}
+	k.oldVersions.Do(func() {
+		k.bucket.Log.Warn("old versions of delivered or purged mail remain in the bucket until a lifecycle rule expires them", "err", err)
+	})
 }
 
 // compare lists the bucket, and records in the store which generations have gone or are about to.
@@ -158,15 +167,14 @@ func (k *mailKeeper) compare(ctx context.Context) (found offsite.MailReview, sta
 		k.result.listErr = nil
 		return found, state, nil
 	}
+	k.lag.pinUploads(&state)
 	if found, err = b.Bucket.ReviewMail(ctx, state); err != nil {
 		return found, state, err
 	}
-	k.noteIncomplete(found.Incomplete)
+	k.noteIncomplete(k.lag.checkUploads(found.Incomplete, state, b.uploader.lastProgress().uploadedAt))
+	gone := k.lag.findGone(found.Listed, state)
 	edit := func(has offsite.Segments) {
-		maps.DeleteFunc(has, func(name string, _ int64) bool {
-			_, current := state.Uploaded[name]
-			return !current && !slices.Contains(found.Listed, name)
-		})
+		maps.DeleteFunc(has, func(name string, _ int64) bool { return slices.Contains(gone, name) })
 		for _, name := range found.Obsolete { // it is forgotten only by the next review, in case an upload arrives late
 			has[name] = offsite.AllSegments
 		}

@@ -46,7 +46,9 @@ type mailWorld struct {
 	identity *age.X25519Identity
 
 	appendOnly bool
+	readOnly   bool
 	refuse     atomic.Pointer[func(*http.Request) bool] // selects requests for mail
+	fault      atomic.Pointer[s3test.Fault]             // applies to all other requests
 	mu         sync.Mutex
 	requests   []string // the methods of the requests for mail
 }
@@ -65,6 +67,10 @@ func newMailWorld(t *testing.T) *mailWorld {
 				return
 			}
 		}
+		if fault := w.fault.Load(); fault != nil {
+			(*fault)(out, q, next)
+			return
+		}
 		next.ServeHTTP(out, q)
 	})
 	return w
@@ -75,6 +81,8 @@ func (w *mailWorld) refuseMethods(methods ...string) {
 	w.refuse.Store(new(func(q *http.Request) bool { return slices.Contains(methods, q.Method) }))
 }
 
+func (w *mailWorld) setFault(f s3test.Fault) { w.fault.Store(&f) }
+
 // takeRequests returns the requests for mail since its last call.
 func (w *mailWorld) takeRequests() (methods []string) {
 	w.mu.Lock()
@@ -84,7 +92,7 @@ func (w *mailWorld) takeRequests() (methods []string) {
 }
 
 func (w *mailWorld) folder() *offsite.Folder {
-	config := offsite.Config{Endpoint: w.server.URL, Region: s3test.Region, AccessKeyID: s3test.AccessKeyID, SecretAccessKey: s3test.SecretAccessKey, AppendOnly: w.appendOnly}
+	config := offsite.Config{Endpoint: w.server.URL, Region: s3test.Region, AccessKeyID: s3test.AccessKeyID, SecretAccessKey: s3test.SecretAccessKey, AppendOnly: w.appendOnly, ReadOnly: w.readOnly}
 	return offsite.NewClient(config).Folder(offsite.Location{Bucket: s3test.Bucket, Key: "relay"}, w.key.Public())
 }
 
@@ -222,13 +230,7 @@ func (r *mailRig) snapshot() (putBack func(to *mailRig)) {
 // upload is one round of the mailUploader, after its pause.
 func (r *mailRig) upload() {
 	r.clock.Advance(mailEvery)
-	if u, ctx := r.uploader, r.t.Context(); r.copiesMail() {
-		err := u.uploadNewMail(ctx, mailMinAge)
-		for err == nil && u.hasBaseLeft() {
-			err = u.continueBase(ctx)
-		}
-		u.noteResult(err)
-	}
+	r.uploader.runRound(r.t.Context(), time.Now().Add(time.Hour))
 }
 
 // review is one review of the mailKeeper, whose result has any error.

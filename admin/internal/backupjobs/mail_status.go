@@ -60,11 +60,21 @@ func (b *bucket) describeMail(progress uploadProgress, review reviewResult) (s M
 	if review.listErr == nil && review.incomplete == nil { // otherwise a recovery may not find what was uploaded
 		s.Through = progress.through
 	}
-	if progress.behind || failure != nil {
+	if progress.evicted && failure != nil {
+		failure = fmt.Errorf("%w; %w", errMailEvicted, failure)
+	} else if progress.evicted {
+		failure = errMailEvicted
+	}
+	// New mail is not read during an upload, so a slow one may be keeping some waiting.
+	isSlow := progress.uploading && b.now().Sub(progress.through) > maxLag
+	if progress.behind || isSlow || failure != nil {
 		s.Lag = max(b.now().Sub(cmp.Or(s.Through, b.Started)), time.Millisecond).Seconds()
 	}
-	if failure == nil && !s.Through.IsZero() && s.Lag > slowMailLag.Seconds() {
+	if failure == nil && s.Lag > slowMailLag.Seconds() {
 		failure = errors.New("mail arrives faster than the bucket accepts it")
+		if s.Through.IsZero() {
+			failure = errors.New("the first copy since the relay's start is still unfinished")
+		}
 	}
 	if failure != nil {
 		s.Error = failure.Error()

@@ -25,26 +25,34 @@ var errMailNotReady = errors.New("the relay has not compared its store with the 
 // mailUploader copies waiting mail to the bucket. It has its own goroutine, so that it never delays a revocation.
 //
 // The copy is a generation of segments. Its base has the mail up to the cursor at its start, and its
-// other segments have what the cursor has passed since. New mail goes first, so a large base does not delay it.
+// other segments have what the cursor has passed since. Each round uploads the new mail and then at least one
+// segment of the base, so that neither stalls the other.
 // Once the base is complete, the mailKeeper removes the earlier generations.
 //
-// Other goroutines use only published and renew.
+// Other goroutines use only published, renew and wake.
 type mailUploader struct {
 	bucket    *bucket
 	published atomic.Pointer[uploadProgress]
 	renew     atomic.Bool // asks for a new generation
+	wake      chan struct{}
 
+	reclaimer  mailReclaimer
 	cursor     mailCursor      // nil until the first read
 	generation *mailGeneration // nil until the first one can begin
-	progress   uploadProgress
-	failures   int // in a row
+	// covered is set if the bucket has all the mail up to the cursor, apart from a pending segment.
+	covered  bool
+	progress uploadProgress
+	failures int // in a row
 }
 
 // uploadProgress is what the mailUploader has done so far.
 type uploadProgress struct {
 	uploaded, replaced offsite.Segments // see offsite.MailState
+	uploadedAt         time.Time        // of the last segment
 	through            time.Time        // see MailStatus
 	behind             bool             // some mail should be in the bucket by now, and is not
+	uploading          bool             // a round has begun an upload, and has not ended
+	evicted            bool             // waiting mail has made way for a revocation, and is not back yet
 	err                error
 }
 
@@ -62,18 +70,47 @@ func (u *mailUploader) lastProgress() uploadProgress {
 func (u *mailUploader) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		next := time.Now().Add(mailEvery)
-		err := u.uploadNewMail(ctx, mailMinAge)
-		for err == nil && u.hasBaseLeft() && time.Now().Before(next) {
-			err = u.continueBase(ctx)
-		}
-		if ctx.Err() != nil {
-			return
-		}
-		if u.noteResult(err); u.generation == nil && u.failures == 0 { // the first review is about to finish
+		u.runRound(ctx, next)
+		if u.bucket.copiesMail() && u.generation == nil && u.failures == 0 { // a review is about to finish
 			next = time.Now().Add(time.Second)
 		}
-		_ = backoff.Sleep(ctx, time.Until(next)) // the loop checks ctx
+		select {
+		case <-ctx.Done():
+		case <-u.wake:
+		case <-time.After(time.Until(next)):
+		}
 	}
+}
+
+// requestRound ends the pause between two rounds. It may be called by any goroutine.
+func (u *mailUploader) requestRound() {
+	select {
+	case u.wake <- struct{}{}:
+	default:
+	}
+}
+
+// runRound uploads what is due, and frees space if the bucket refuses uploads.
+func (u *mailUploader) runRound(ctx context.Context, deadline time.Time) {
+	var err error
+	if u.bucket.copiesMail() {
+		err = u.uploadDue(ctx, deadline)
+	}
+	if ctx.Err() == nil {
+		u.noteResult(err)
+		u.reclaimer.freeSpace(ctx, err)
+	}
+}
+
+// uploadDue uploads the new mail, and continues the base at least once and then until the deadline.
+func (u *mailUploader) uploadDue(ctx context.Context, deadline time.Time) error {
+	err := u.uploadNewMail(ctx, mailMinAge)
+	for err == nil && u.hasBaseLeft() {
+		if err = u.continueBase(ctx); !time.Now().Before(deadline) {
+			break
+		}
+	}
+	return err
 }
 
 func (u *mailUploader) hasBaseLeft() bool { return u.generation != nil && !u.generation.complete }
@@ -84,7 +121,7 @@ func (u *mailUploader) noteResult(err error) {
 	if errors.Is(err, errMailNotReady) {
 		err = nil
 	}
-	u.progress.err, u.failures = err, u.failures+1
+	u.progress.err, u.progress.uploading, u.failures = err, false, u.failures+1
 	if err == nil {
 		u.failures = 0
 	}
@@ -100,10 +137,17 @@ func (u *mailUploader) noteResult(err error) {
 	}
 }
 
+// noteEvicted publishes that the bucket no longer has all the older mail.
+func (u *mailUploader) noteEvicted() {
+	u.progress.evicted, u.progress.through = true, time.Time{}
+	u.publish()
+	u.bucket.Changed()
+}
+
 // flush uploads what is left after run has ended.
 func (u *mailUploader) flush(ctx context.Context) error {
 	err := u.uploadNewMail(ctx, 0)
-	for err == nil && u.hasBaseLeft() && u.progress.through.IsZero() {
+	for err == nil && u.hasBaseLeft() && !u.covered {
 		err = u.continueBase(ctx)
 	}
 	return err
@@ -120,7 +164,7 @@ func (u *mailUploader) uploadNewMail(ctx context.Context, minAge time.Duration) 
 		u.cursor = found.heads
 	}
 	ranges := u.cursor.rangesTo(found.heads)
-	if err := u.send(ctx); err != nil {
+	if err := u.retryPending(ctx, found, len(ranges) > 0); err != nil {
 		return err
 	}
 	if err := u.chooseGeneration(ctx, found, len(ranges) > 0); err != nil {
@@ -137,12 +181,47 @@ func (u *mailUploader) uploadNewMail(ctx context.Context, minAge time.Duration) 
 	return nil
 }
 
+// retryPending uploads the segment that an earlier round could not. If the bucket refuses it and most
+// of its generation has gone, a new generation takes over, because that needs less space.
+func (u *mailUploader) retryPending(ctx context.Context, found mailFacts, hasNewMail bool) error {
+	err := u.send(ctx)
+	if !offsite.MayBeFull(err) {
+		return err
+	}
+	if u.generation.isMostlyGone(found) && !u.bucket.Bucket.Client().AppendOnly() {
+		u.abandonGeneration()
+		return err
+	}
+	if hasNewMail || u.generation.lacksNewMail {
+		return u.markGap(ctx, err)
+	}
+	return err
+}
+
+// markGap lets a recovery see that new mail is missing, if refusal says that the bucket is full. It returns refusal.
+func (u *mailUploader) markGap(ctx context.Context, refusal error) error {
+	if !errors.Is(refusal, offsite.ErrFull) || u.reclaimer.checkRecordFirst() != nil {
+		return refusal
+	}
+	n, err := u.generation.MarkGap(ctx)
+	if err == nil {
+		err = u.recordSegment(ctx, n)
+	}
+	if err != nil && !errors.Is(err, offsite.ErrFull) {
+		return fmt.Errorf("%w; %w", refusal, err)
+	}
+	return refusal
+}
+
 // noteCaughtUp records that no new mail is due.
 func (u *mailUploader) noteCaughtUp() {
-	if g := u.generation; g.complete || !u.progress.through.IsZero() {
-		u.progress.through = g.caughtUp
+	if u.generation.complete {
+		u.covered, u.progress.evicted = true, false
 	}
-	u.progress.behind = u.progress.through.IsZero()
+	if u.covered {
+		u.progress.through = u.generation.caughtUp
+	}
+	u.progress.behind = !u.covered
 }
 
 func (u *mailUploader) uploadRanges(ctx context.Context, ranges []mailRange, minAge time.Duration) error {
@@ -153,11 +232,10 @@ func (u *mailUploader) uploadRanges(ctx context.Context, ranges []mailRange, min
 		}
 		maps.Copy(u.cursor, batch.passed)
 		if len(batch.items) > 0 {
-			u.progress.behind = true
-			u.publish()
+			u.progress.behind, u.generation.lacksNewMail = true, true
 		}
 		if err := u.send(ctx); err != nil {
-			return err
+			return u.markGap(ctx, err)
 		}
 		ranges = batch.rest
 	}
@@ -190,8 +268,9 @@ func (u *mailUploader) continueBase(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		g.base = batch.rest
-		return u.send(ctx)
+		if g.base = batch.rest; g.Pending() {
+			return u.send(ctx)
+		}
 	}
 	// A release or a rotation may have moved mail out of the base since new mail was last read.
 	if err := u.uploadNewMail(ctx, mailMinAge); err != nil {
@@ -216,18 +295,21 @@ func (u *mailUploader) send(ctx context.Context) error {
 	if n == 1 {
 		g.began = b.now()
 	}
-	if g.recorded < n {
-		if err := b.editSegments(ctx, func(has offsite.Segments) { has[name] = n }); err != nil {
-			return err
-		}
-		g.recorded = n
+	if err := u.reclaimer.checkRecordFirst(); err != nil {
+		return err
 	}
+	if err := u.recordSegment(ctx, n); err != nil {
+		return err
+	}
+	u.progress.uploading = true
+	u.publish()
 	ctx, cancel := context.WithTimeout(ctx, backoff.Double(maxLag, 5*time.Minute, u.failures))
 	defer cancel()
 	if err := g.Flush(ctx); err != nil {
 		return err
 	}
-	u.progress.uploaded = offsite.Segments{name: n}
+	u.progress.uploaded, u.progress.uploadedAt = offsite.Segments{name: n}, b.now()
+	g.lacksNewMail, u.reclaimer.fruitless = false, nil
 	if g.ending {
 		g.ending, g.complete, u.progress.replaced = false, true, g.replaces
 		u.noteCaughtUp()
@@ -235,6 +317,20 @@ func (u *mailUploader) send(ctx context.Context) error {
 	}
 	u.publish()
 	return nil
+}
+
+// recordSegment records that the store has had the current generation up to its segment n.
+func (u *mailUploader) recordSegment(ctx context.Context, n int64) error {
+	g := u.generation
+	if g.recorded >= n {
+		return nil
+	}
+	name, _ := g.Last()
+	err := u.bucket.editSegments(ctx, func(has offsite.Segments) { has[name] = n })
+	if err == nil {
+		g.recorded = n
+	}
+	return err
 }
 
 // readSegments returns which of the waiting mail in the bucket the store has. It is never nil.
@@ -278,6 +374,9 @@ func (m *Manager) FlushMail(ctx context.Context) error {
 // flushMail does as much of a review as a new generation needs. The relay may have only just
 // started, and the stop may have cancelled its review.
 func (b *bucket) flushMail(ctx context.Context) error {
+	if b.uploader.reclaimer.checkRecordFirst() != nil { // the bucket may have gained space since that sync
+		b.noteSync(ctx, b.syncRecord(ctx, true))
+	}
 	needsReview := func(err error) bool { return errors.Is(err, errMailNotReady) || errors.Is(err, errMailPilesUp) }
 	if err := b.uploader.flush(ctx); !needsReview(err) {
 		return err

@@ -169,6 +169,60 @@ func TestNewMailDoesNotWaitForALargeBase(t *testing.T) {
 	r.wantRecoverable(want...) // still in order, although the new mail was uploaded in between
 }
 
+// slowDown makes each upload take the given time by the relay's clock, and then calls during.
+func (w *mailWorld) slowDown(d time.Duration, during func()) {
+	w.setFault(func(out http.ResponseWriter, q *http.Request, next http.Handler) {
+		if q.Method == http.MethodPut {
+			w.clock.Advance(d)
+			during()
+		}
+		next.ServeHTTP(out, q)
+	})
+}
+
+func TestSlowBucketGetsTheOlderMail(t *testing.T) {
+	r := newMailRig(t)
+	const segments = 8
+	var want []string
+	for i := range segments {
+		want = append(want, fmt.Sprint("older ", i))
+		r.sendItem("job", laptop, want[i], segmentBytes)
+	}
+	r.kill()
+	r.open()
+	r.checkIn()
+	r.review()
+	r.slowDown(6*time.Second, func() {})
+	for i := range segments + 1 {
+		want = append(want, fmt.Sprint("new ", i))
+		r.send(want[segments+i])
+		r.clock.Advance(mailMinAge)
+		if r.clock.Now().Sub(r.Started) > slowMailLag {
+			texts, _ := r.wantNotices("bucket-mail-failing")
+			testkit.Contains(t, "the notice", texts, "unfinished")
+		} else {
+			r.wantNotices()
+		}
+		r.uploader.runRound(t.Context(), time.Time{}) // the new mail takes all of the round's time
+	}
+	r.wantRecoverable(want...)
+	r.wantNotices()
+}
+
+func TestMailBehindASlowUploadIsLagging(t *testing.T) {
+	r := newMailRig(t)
+	r.send("older")
+	r.settle()
+	lags := make(chan float64, 2)
+	r.slowDown(2*maxLag, func() {
+		status, _ := r.describeMail(r.uploader.lastProgress(), reviewResult{})
+		lags <- status.Lag
+	})
+	r.uploader.renew.Store(true)
+	r.upload()
+	testkit.Equal(t, "the lag during the upload of the base", <-lags, (2*maxLag + mailMinAge).Seconds())
+}
+
 func TestRequestForANewGenerationIsNotLost(t *testing.T) {
 	r := newMailRig(t)
 	r.send("waiting")
@@ -356,6 +410,7 @@ func TestSegmentThatTheBucketHasLostIsUploadedAgain(t *testing.T) {
 	_, lost := r.recoverable()
 	testkit.Equal(t, "losses", len(lost), 1)
 	testkit.ErrorIs(t, "the loss", lost[0], offsite.ErrMailDamaged)
+	r.clock.Advance(maxListingLag)
 	r.review()
 	if _, status := r.wantNotices("bucket-mail-failing"); status.Lag == 0 || !status.Through.IsZero() {
 		t.Errorf("got %+v; want a lag, and no time before which all was copied", status)

@@ -36,6 +36,27 @@ func WaitingMail(r store.Reader, target wire.PublicKey, after int64, each func(s
 	return err
 }
 
+const (
+	selectFirstExpiry = "SELECT min(at) FROM (" +
+		"SELECT min(expires_at) AS at FROM items WHERE expires_at IS NOT NULL AND kind <> ?1 UNION ALL " +
+		"SELECT min(expires_at) FROM quarantine WHERE expires_at IS NOT NULL AND kind <> ?1)"
+	selectAnyWaiting = "SELECT EXISTS (SELECT 1 FROM items WHERE kind <> ?1) OR EXISTS (SELECT 1 FROM quarantine WHERE kind <> ?1)"
+)
+
+// FirstExpiry reports whether there are queued or held items other than expiry notices, and returns when
+// the first of them expires. That is the zero time if none does.
+func FirstExpiry(r store.Reader) (first time.Time, waiting bool, err error) {
+	backend, err := capability.Require[tables.BackendReader](r)
+	if err != nil {
+		return first, false, err
+	}
+	err = backend.TableReader().Conn.Query(func(row tables.Row) error {
+		first, waiting = row.Time(0), row.Int(1) == 1
+		return nil
+	}, "SELECT ("+selectFirstExpiry+"), ("+selectAnyWaiting+")", store.KindExpired)
+	return first, waiting, err
+}
+
 // MergeMail queues items from the bucket in an open store, as a restore would, and returns those that it
 // lacked. It skips mail that has expired or was purged, and holds what an operator has held or discarded.
 // It ignores the quotas and the free space. The store must already have the bucket's revocations.
