@@ -193,7 +193,7 @@ func TestSlowBucketGetsTheOlderMail(t *testing.T) {
 	r.checkIn()
 	r.review()
 	r.slowDown(6*time.Second, func() {})
-	for i := range segments + 1 {
+	for i := range segments + 2 { // the base also has the first new message, and an end
 		want = append(want, fmt.Sprint("new ", i))
 		r.send(want[segments+i])
 		r.clock.Advance(mailMinAge)
