@@ -53,6 +53,7 @@ type RestoreOptions struct {
 	// Mail reads the waiting mail in the bucket, as sqlite.RestoreOptions.OffsiteMail does. It is not
 	// called if the current store is intact, unless MailAlways is set because the relay could not
 	// merge that mail by itself. Only an error of add or ctx may be returned. May be nil.
+	// The Heartbeat of backup is [Report.TakenAt].
 	Mail       func(ctx context.Context, backup store.Info, has map[string]int64, add func([]store.Item) error) (losses []string, err error)
 	MailAlways bool
 	// Cutoff returns up to when the results of Access and Mail were complete, or zero times if that

@@ -41,7 +41,9 @@ func (job *restoreJob) offsiteMailReader(ctx context.Context) func(map[string]in
 		case m.failure != nil:
 			return []string{"the waiting mail in the bucket was not merged: " + firstLine(m.failure)}, nil
 		}
-		losses, err := job.Mail(ctx, job.report.Info, has, func(items []store.Item) error {
+		in := job.report.Info
+		in.Heartbeat = job.report.TakenAt()
+		losses, err := job.Mail(ctx, in, has, func(items []store.Item) error {
 			m.added = true
 			job.Progress("merge the waiting mail", 0, 0)
 			return add(items)

@@ -12,10 +12,10 @@ import (
 )
 
 // DrillMail reads all the waiting mail that a recovery from b could merge, and calls each for its items.
-// problem says why some could not be read. The check fails only if that is [ErrMailDamaged].
+// problem says why some could not be read, or may be missing. The check fails only if that is [ErrMailDamaged].
 func (f *Folder) DrillMail(ctx context.Context, b Backup, o drill.Options, each func(store.Item)) (check backup.Check, problem error) {
 	count := 0
-	reader := MailReader{Has: Segments{}, StoreCreated: b.StoreCreated, Identities: o.Identities, Now: o.Now(), Add: func(items []store.Item) error {
+	reader := MailReader{Has: Segments{}, StoreCreated: b.StoreCreated, TakenAt: b.Receipt.At, Identities: o.Identities, Now: o.Now(), Add: func(items []store.Item) error {
 		for _, it := range items {
 			each(it)
 		}
@@ -30,5 +30,9 @@ func (f *Folder) DrillMail(ctx context.Context, b Backup, o drill.Options, each 
 	if problem != nil {
 		check.Text += "; not all could be read: " + problem.Error()
 	}
-	return check, problem
+	unfinished := reader.Unfinished()
+	if unfinished != nil {
+		check.Text += "; a recovery would be degraded: " + unfinished.Error()
+	}
+	return check, cmp.Or(problem, unfinished)
 }

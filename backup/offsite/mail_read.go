@@ -29,6 +29,8 @@ type MailReader struct {
 	Has Segments
 	// StoreCreated excludes the mail of earlier stores, unless Has names their generations.
 	StoreCreated time.Time
+	// TakenAt is when the backup that the store comes from was taken, if there is one.
+	TakenAt time.Time
 	// Only, if not nil, excludes the generations that it does not name.
 	Only       Segments
 	Identities []age.Identity
@@ -39,7 +41,8 @@ type MailReader struct {
 	Through time.Time
 
 	done     map[string]bool // the segments that Add has taken
-	vanished bool            // a generation was removed during this pass, so its replacement may be unread
+	coverage mailCoverage
+	vanished bool // a generation was removed during this pass, so its replacement may be unread
 }
 
 // Read reads the mail in f that the store has inherited and lacks. lost describes each generation that
@@ -47,7 +50,7 @@ type MailReader struct {
 // skips the segments that this one has read.
 func (r *MailReader) Read(ctx context.Context, f *Folder) (lost []error, err error) {
 	if r.done == nil {
-		r.done = map[string]bool{}
+		r.done, r.coverage = map[string]bool{}, newMailCoverage()
 	}
 	failed := map[string]bool{}
 	for pass := range maxReadPasses {
@@ -87,6 +90,7 @@ func (r *MailReader) readPass(ctx context.Context, f *Folder, list []generation,
 		return []error{err}, ctx.Err()
 	}
 	for _, g := range slices.Backward(plan) {
+		r.coverage.noteGeneration(g)
 		problem, err := r.readGeneration(ctx, f, g)
 		if err != nil {
 			return nil, err
@@ -97,6 +101,7 @@ func (r *MailReader) readPass(ctx context.Context, f *Folder, list []generation,
 		}
 		r.Has.Add(Segments{g.name: g.last()})
 		r.Has.Add(g.replaces)
+		r.coverage.noteReplaced(g.replaces)
 	}
 	return lost, nil
 }
@@ -188,8 +193,7 @@ func (r *MailReader) readGeneration(ctx context.Context, f *Folder, g plannedGen
 	for failures := 0; len(rest) > 0 && failures < maxParallelReads; {
 		batch := rest[:batchLength(rest)]
 		rest = rest[len(batch):]
-		items, problems := make([][]store.Item, len(batch)), make([]error, len(batch))
-		headers := make([]segmentHeader, len(batch))
+		headers, items, problems := make([]segmentHeader, len(batch)), make([][]store.Item, len(batch)), make([]error, len(batch))
 		var group sync.WaitGroup
 		for i, s := range batch {
 			group.Go(func() { headers[i], items[i], problems[i] = f.readSegment(ctx, g.generation, s, r.Identities) })
@@ -209,6 +213,7 @@ func (r *MailReader) readGeneration(ctx context.Context, f *Folder, g plannedGen
 			if err := r.Add(items[i]); err != nil {
 				return nil, err
 			}
+			r.coverage.noteSegment(g.generation, s, headers[i], items[i])
 			r.done[key(s)], failures = true, 0
 			r.Through = later(r.Through, headers[i].Through)
 		}

@@ -72,6 +72,7 @@ type segmentHeader struct {
 	SHA256    []byte         `json:"sha256"`             // of the payload
 	Replaces  Segments       `json:"replaces,omitempty"` // only in partEnd
 	Through   time.Time      `json:"through,omitzero"`   // see MailWriter.Through
+	Base      []messageMark  `json:"base,omitempty"`     // only in the first segment; see mail_coverage.go
 }
 
 // segmentItem describes an item in a payload. It has no seq, because a merge assigns a new one.
@@ -87,7 +88,7 @@ type segmentItem struct {
 	Held       bool           `json:"held,omitempty"`
 }
 
-// sealSegment returns the object for items. h needs only its Name, Replaces and Through.
+// sealSegment returns the object for items. It sets V, RelayKey, Encrypted and SHA256 in h.
 func sealSegment(key wire.PrivateKey, h segmentHeader, items []store.Item, to []age.Recipient) (_ []byte, err error) {
 	var payload bytes.Buffer
 	h.V, h.RelayKey, h.Encrypted = 1, key.Public(), len(to) > 0 && len(items) > 0

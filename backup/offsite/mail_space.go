@@ -64,11 +64,11 @@ func (f *Folder) ListOwnMail(ctx context.Context, has Segments) (own []OwnGenera
 		if isOldest := g.name == list[0].name; isOldest || g.firstMissing(0, g.last()) > 0 {
 			continue
 		}
-		replaces, err := f.readReplaced(ctx, g, 0)
+		end, err := f.readEnd(ctx, g, 0)
 		if err != nil && !errors.Is(err, ErrMailDamaged) {
 			return nil, err
 		}
-		replaced.Add(replaces)
+		replaced.Add(end.Replaces)
 	}
 	slices.Reverse(own)
 	return own, nil

@@ -24,6 +24,7 @@ type MailWriter struct {
 	folder     *Folder
 	name       string
 	recipients []age.Recipient
+	expected   newestMessages // of the base, until the first segment has named them
 
 	last    segment
 	pending []byte    // the object of last, until it is uploaded
@@ -81,12 +82,13 @@ func (w *MailWriter) prepare(s segment, items []store.Item, replaced Segments) e
 		return errors.New("the previous segment of waiting mail was not uploaded")
 	}
 	s.n = w.last.n + 1
-	header := segmentHeader{Name: w.name + "/" + s.objectName(), Replaces: replaced, Through: w.Through}
+	header := segmentHeader{Name: w.name + "/" + s.objectName(), Replaces: replaced, Through: w.Through, Base: w.expected.marks()}
 	body, err := sealSegment(w.folder.signer, header, items, w.recipients)
 	if err != nil {
 		return fmt.Errorf("encode waiting mail: %w", err)
 	}
 	w.last, w.pending, w.expires = s, body, later(w.expires, s.expires)
+	w.expected = nil
 	return nil
 }
 

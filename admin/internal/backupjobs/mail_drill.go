@@ -55,16 +55,14 @@ type lackedMail struct {
 
 // findLacked checks the messages that were accepted between two times. Receipts are uploaded later.
 func findLacked(r store.Reader, inBucket map[[32]byte]bool, from, to time.Time) (l lackedMail, err error) {
-	count := func(it store.Item) bool {
+	err = eachWaitingItem(r, func(it store.Item) {
 		expired := !it.ExpiresAt.IsZero() && it.ExpiresAt.Before(to.Add(maxLag))
 		if inBucket[it.Hash] || it.Kind != store.KindEnvelope || expired || it.AcceptedAt.Before(from) || it.AcceptedAt.After(to) {
-			return true
+			return
 		}
 		if l.items++; l.oldest.IsZero() || it.AcceptedAt.Before(l.oldest) {
 			l.oldest = it.AcceptedAt
 		}
-		return true
-	}
-	err = errors.Join(r.Items(store.ItemMark{}, count), r.Quarantine(nil, func(h store.HeldItem) bool { return count(h.Item) }))
+	})
 	return l, err
 }

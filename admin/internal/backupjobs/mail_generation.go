@@ -166,6 +166,9 @@ func (u *mailUploader) beginGeneration(ctx context.Context, found mailFacts) (er
 	}
 	g := &mailGeneration{MailWriter: writer, base: mailCursor{}.rangesTo(u.cursor), replaces: has,
 		lastPurge: found.lastPurge, omittedHolds: b.lastRecord().OmittedItems, sawPurge: found.purging}
+	if err := b.Store.View(ctx, g.describeBase); err != nil {
+		return err
+	}
 	g.complete = len(g.base) == 0
 	for _, n := range has {
 		g.complete = g.complete && n == offsite.AllSegments

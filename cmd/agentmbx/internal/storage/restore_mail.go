@@ -23,7 +23,9 @@ func (r *restorer) readMail(ctx context.Context, in store.Info, has map[string]i
 	usedBucket := len(has) > 0
 	var addErr error
 	reader := offsite.MailReader{Has: has, StoreCreated: in.CreatedAt, Identities: r.o.Identities, Now: time.Now()}
-	if r.noBackup && r.newest != nil {
+	if !r.noBackup {
+		reader.TakenAt = in.Heartbeat
+	} else if r.newest != nil {
 		reader.StoreCreated = r.newest.Access.StoreCreated
 	}
 	for _, f := range slices.Concat(r.formerMailFolders(in), r.mailFolders) {
@@ -50,6 +52,9 @@ func (r *restorer) readMail(ctx context.Context, in store.Info, has map[string]i
 		}
 	}
 	r.mailThrough = reader.Through
+	if err := reader.Unfinished(); err != nil {
+		losses = append(losses, err.Error()+": senders must resend them")
+	}
 	return losses, nil
 }
 
