@@ -7,6 +7,13 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 )
 
+func TestLogNamesItsGaps(t *testing.T) {
+	t.Parallel()
+	f := newFullService()
+	f.entries = []admin.LogEntry{{ID: 1, At: clock, Op: "restore", Receipt: []byte(`{"log_gap":{"until":"2026-10-02T12:00:00Z"}}`)}}
+	newDriver(t, f).showTab(atLog).sees("The log lacks entries before 2026-10-02T12:00:00Z").fits()
+}
+
 func TestLogFilters(t *testing.T) {
 	t.Parallel()
 	r := newRealRelay(t)
