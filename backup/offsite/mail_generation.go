@@ -90,7 +90,8 @@ func (f *Folder) listGenerations(ctx context.Context) ([]generation, error) {
 			g, ok = parseGenerationName(name)
 		}
 		o.name = rest
-		if counts := g.addSegment(o) || !recursive; ok && inFolder && counts {
+		counts := g.addSegment(o) || !recursive
+		if ok && inFolder && counts {
 			byName[name] = g
 		}
 	}

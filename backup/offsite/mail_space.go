@@ -91,8 +91,13 @@ func (f *Folder) RemoveUnneeded(ctx context.Context, g OwnGeneration, deadline t
 
 // CheckEviction returns an error if the bucket would keep the old versions of g, so that its loss frees no space.
 func (f *Folder) CheckEviction(ctx context.Context, g OwnGeneration) error {
-	if !f.client.versioned.Load() {
-		return nil
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	if !f.client.versioned.Load() { // no upload may have succeeded, but such a bucket has old versions of the marker
+		marker, err := f.client.listVersions(ctx, f.at.join(writerPrefix+g.writer))
+		if err != nil || len(marker[""].old) == 0 {
+			return err
+		}
 	}
 	unused := f.mailAt().join(g.name).join(segment{part: partEnd}.objectName()) // no segment has the number 0
 	return f.client.removeVersion(ctx, unused, "null")

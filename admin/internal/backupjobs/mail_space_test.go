@@ -331,6 +331,8 @@ func TestMailThatMayBeNeededStaysInAFullBucket(t *testing.T) {
 			testkit.NoError(r.t, r.server.S3.EnableVersioning(r.t.Context(), s3test.Bucket))
 			r.checkIn()
 			r.refuse.Store(new(func(q *http.Request) bool { return q.Method == http.MethodDelete && q.URL.Query().Has("versionId") }))
+			r.kill()
+			r.open()
 			return r
 		}},
 	} {
