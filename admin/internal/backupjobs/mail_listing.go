@@ -50,7 +50,7 @@ func (l *listingLag) checkUploads(incomplete error, state offsite.MailState, upl
 }
 
 // findGone returns the generations that the store may forget. If it forgot one that is listed
-// later, it would merge that one's delivered mail.
+// later, it would seem to lack that one's mail.
 func (l *listingLag) findGone(listed []string, state offsite.MailState) (gone []string) {
 	unlisted := map[string]time.Time{}
 	for name, n := range state.Has {

@@ -71,19 +71,20 @@ func TestLaggingListingIsNoLoss(t *testing.T) {
 	testkit.Equal(t, "the generation has stayed", r.uploader.generation == current, true)
 }
 
-func TestGenerationThatIsListedLateIsNotMerged(t *testing.T) {
+func TestGenerationThatIsListedLateIsNotLacked(t *testing.T) {
 	r := newMailRig(t)
 	r.send("delivered")
 	r.settle()
 	r.collect()
 	r.listOnly(nil)
+	r.noIdentity = true
 	r.kill()
 	r.open()
 	r.checkIn()
 	r.review()
 	r.fault.Store(nil)
 	r.wait(0)
-	r.wantWaiting()
+	r.wantNotices()
 	testkit.EqualSlices(t, "segments", r.segments(), nil)
 }
 
