@@ -20,7 +20,7 @@ type Receipt struct {
 	Passed  bool           `json:"passed"`
 	TakenAt time.Time      `json:"taken_at,omitzero"` // see backup.Report.TakenAt
 	RPO     float64        `json:"rpo_seconds"`       // age of the oldest mail that a recovery could lose; see MailCovered
-	RTO     float64        `json:"rto_seconds"`       // time from the start until the restored relay responded
+	RTO     float64        `json:"rto_seconds"`       // time until the restored relay responded, plus the reading of any waiting mail
 	Took    float64        `json:"took_seconds"`
 	Items   int64          `json:"items"` // queued and held items of real hosts
 	Checks  []backup.Check `json:"checks"`
@@ -32,6 +32,12 @@ type Receipt struct {
 // CoverMail records that the bucket has all the waiting mail that is older than lag.
 func (r *Receipt) CoverMail(lag time.Duration) {
 	r.RPO, r.MailCovered = min(r.RPO, lag.Seconds()), true
+}
+
+// AddRestoreTime adds the time of a step that a recovery would take before the relay responds.
+func (r *Receipt) AddRestoreTime(d time.Duration) {
+	r.RTO += d.Seconds()
+	r.Took += d.Seconds()
 }
 
 // Values of [Options.Source], which describe the file that was drilled.

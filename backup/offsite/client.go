@@ -75,7 +75,7 @@ func newClient(c Config) (*Client, error) {
 	client.readTimeout = &timeout
 	client.transport = outbound.Transport(&http.Transport{
 		DialContext: client.dial, TLSClientConfig: tlsConfig, TLSHandshakeTimeout: 10 * time.Second,
-		IdleConnTimeout: 20 * time.Second, MaxIdleConnsPerHost: maxParallelReads, DisableCompression: true,
+		IdleConnTimeout: 20 * time.Second, MaxIdleConnsPerHost: maxSegmentReads, DisableCompression: true,
 	})
 	var transport http.RoundTripper = limitedTransport{client.transport}
 	if c.ReadOnly {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"filippo.io/age"
@@ -16,12 +15,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-const (
-	// maxReadPasses allows for a relay that replaces a generation while it is being read.
-	maxReadPasses = 3
-	// readAhead limits the bytes of the segments that are downloaded at the same time.
-	readAhead = 8 << 20
-)
+// maxReadPasses allows for a relay that replaces a generation while it is being read.
+const maxReadPasses = 3
 
 // MailReader reads the waiting mail that a store lacks. It is not safe for concurrent use.
 type MailReader struct {
@@ -162,22 +157,21 @@ func (f *Folder) readEnd(ctx context.Context, g generation, after int64) (segmen
 	if i < 0 {
 		return segmentHeader{}, nil
 	}
-	h, _, err := f.readSegment(ctx, g, g.segments[i], nil)
+	h, _, err := f.openDownload(g, f.downloadSegment(ctx, g, g.segments[i]), nil)
 	if err != nil {
 		return segmentHeader{}, err
 	}
 	return h, nil
 }
 
-func (f *Folder) readSegment(ctx context.Context, g generation, s segment, ids []age.Identity) (segmentHeader, []store.Item, error) {
-	dir := f.mailAt().join(g.name)
-	body, err := f.client.readListed(ctx, dir, s.listed, maxSegment)
-	if err != nil {
-		return segmentHeader{}, nil, err
+// openDownload returns the contents of s, or the error of its download.
+func (f *Folder) openDownload(g generation, s segmentDownload, ids []age.Identity) (segmentHeader, []store.Item, error) {
+	if s.err != nil {
+		return segmentHeader{}, nil, s.err
 	}
-	h, items, err := f.openSegment(g.name+"/"+s.listed.name, body, ids)
+	h, items, err := f.openSegment(g.name+"/"+s.listed.name, s.body, ids)
 	if err != nil {
-		return h, nil, fmt.Errorf("%s: %w", dir.join(s.listed.name), err)
+		return h, nil, fmt.Errorf("%s: %w", f.mailAt().join(g.name).join(s.listed.name), err)
 	}
 	return h, items, nil
 }
@@ -189,43 +183,29 @@ func (r *MailReader) readGeneration(ctx context.Context, f *Folder, g plannedGen
 		return s.n <= g.after || s.part == partEnd || s.expires.Before(r.Now) || r.done[key(s)]
 	})
 	slices.SortStableFunc(rest, func(a, b segment) int { return cmp.Compare(a.part, b.part) })
-	// Anything but damage may recur for thousands of segments: an outage, or the wrong identity.
-	for failures := 0; len(rest) > 0 && failures < maxParallelReads; {
-		batch := rest[:batchLength(rest)]
-		rest = rest[len(batch):]
-		headers, items, problems := make([]segmentHeader, len(batch)), make([][]store.Item, len(batch)), make([]error, len(batch))
-		var group sync.WaitGroup
-		for i, s := range batch {
-			group.Go(func() { headers[i], items[i], problems[i] = f.readSegment(ctx, g.generation, s, r.Identities) })
-		}
-		group.Wait()
+	failures := 0
+	for s := range f.downloadSegments(ctx, g.generation, rest) {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		for i, s := range batch {
-			if problems[i] != nil {
-				problem = cmp.Or(problem, problems[i])
-				if !errors.Is(problems[i], ErrMailDamaged) {
-					failures++
-				}
-				continue
+		h, items, err := f.openDownload(g.generation, s, r.Identities)
+		if err != nil {
+			problem = cmp.Or(problem, err)
+			// Anything but damage may recur for thousands of segments: an outage, or the wrong identity.
+			if !errors.Is(err, ErrMailDamaged) {
+				failures++
 			}
-			if err := r.Add(items[i]); err != nil {
-				return nil, err
+			if failures == maxParallelReads {
+				break
 			}
-			r.coverage.noteSegment(g.generation, s, headers[i], items[i])
-			r.done[key(s)], failures = true, 0
-			r.Through = later(r.Through, headers[i].Through)
+			continue
 		}
+		if err := r.Add(items); err != nil {
+			return nil, err
+		}
+		r.coverage.noteSegment(g.generation, s.segment, h, items)
+		r.done[key(s.segment)], failures = true, 0
+		r.Through = later(r.Through, h.Through)
 	}
 	return problem, nil
-}
-
-// batchLength returns how many of the first segments to download at the same time.
-func batchLength(list []segment) int {
-	n, size := 1, list[0].listed.size
-	for n < min(len(list), maxParallelReads) && size+list[n].listed.size <= readAhead {
-		n, size = n+1, size+list[n].listed.size
-	}
-	return n
 }

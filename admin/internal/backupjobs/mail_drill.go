@@ -13,8 +13,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
-// drillMail reads the waiting mail in the bucket back, and sets the RPO of r by comparing it with the
-// store's. Only damage that would cost mail fails the drill, because other failures have their own notices.
+// drillMail reads the waiting mail in the bucket back, and adds that time to the RTO of r. It sets the RPO by comparing
+// that mail with the store's. Only damage that would cost mail fails the drill, because other failures have their own notices.
 func (b *bucket) drillMail(ctx context.Context, r *drill.Receipt, of offsite.Backup, o drill.Options) error {
 	began := b.now()
 	status, failure := b.describeMail(b.uploader.lastProgress(), b.keeper.lastReview())
@@ -25,7 +25,9 @@ func (b *bucket) drillMail(ctx context.Context, r *drill.Receipt, of offsite.Bac
 		return nil
 	}
 	inBucket := map[[32]byte]bool{}
+	reading := time.Now()
 	check, problem := b.Bucket.DrillMail(ctx, of, o, func(it store.Item) { inBucket[it.Hash] = true })
+	r.AddRestoreTime(time.Since(reading))
 	lacked, err := storeio.View(ctx, b.Store, func(v store.Reader) (lackedMail, error) {
 		return findLacked(v, inBucket, r.TakenAt, began.Add(-maxLag))
 	})

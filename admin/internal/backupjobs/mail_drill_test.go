@@ -20,6 +20,7 @@ func TestDrillReportsTheMailThatWouldBeLost(t *testing.T) {
 		if got.Passed != passed || got.RPO != rpo.Seconds() {
 			t.Errorf("%s: got %+v; want passed %v with an RPO of %s", what, got, passed, rpo)
 		}
+		testkit.Equal(t, what+": the restore time includes the mail", got.RTO > 0 && got.Took >= got.RTO, source == drill.FromOffsite)
 	}
 	r.clock.Advance(time.Hour)
 	r.send("first")

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
@@ -101,7 +102,9 @@ func drillRemote(ctx context.Context, e cmdutil.Streams, s config.Settings, o dr
 		return r, err
 	}
 	// Without the store, nothing shows how far that mail lags, so the RPO stays the backup's age.
+	reading := time.Now()
 	check, _ := b.folder.DrillMail(ctx, b.Backup, o, func(store.Item) {}) // the check describes the problem
+	r.AddRestoreTime(time.Since(reading))
 	r.Checks, r.Passed = append(r.Checks, check), check.OK
 	return r, ctx.Err()
 }
