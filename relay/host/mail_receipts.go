@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -164,6 +165,11 @@ func (h *Host) Receipts(ctx context.Context, from lan.Peer, receipts [][]byte) (
 	return applyAll(ctx, h.db, receipts, func(t *tx, raw []byte) (string, error) { return h.acceptReceipt(t, raw, from.Name) })
 }
 
+// compareReceipt returns -1, 0 or 1 if r is older than, the same as or newer than a stored receipt.
+func compareReceipt(r wire.Receipt, state string, seq int64) int {
+	return cmp.Or(cmp.Compare(r.Rank(), stateRank[state]), cmp.Compare(r.Seq, seq))
+}
+
 // acceptReceipt verifies a receipt and stores it if it has a later state than the stored
 // one, or the same state and a higher sequence number. caller is the peer that sent it over
 // the LAN, or "" if it came from a relay. A receipt from either transport completes the
@@ -211,10 +217,10 @@ func (h *Host) acceptReceipt(t *tx, raw []byte, caller string) (result string, e
 		return "", err
 	}
 	if known {
-		switch rank := stateRank[state]; {
-		case r.Rank() < rank, r.Rank() == rank && r.Seq < seq:
+		switch compareReceipt(r, state, seq) {
+		case -1:
 			return resultStale, nil
-		case r.Rank() == rank && r.Seq == seq:
+		case 0:
 			return resultDuplicate, nil
 		}
 	} else { // a peer could claim any number of mailboxes

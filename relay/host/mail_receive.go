@@ -82,7 +82,7 @@ func (h *Host) receiveEnvelope(t *tx, raw []byte, caller string, overRelay bool)
 	if err != nil {
 		return e.ID, "", err
 	}
-	if !slices.ContainsFunc(keys, func(k wire.PublicKey) bool { return k.Fingerprint() == e.Sig.Key && wire.VerifyEnvelope(raw, k) == nil }) {
+	if !slices.ContainsFunc(keys, func(k wire.PublicKey) bool { return isSignedBy(e, raw, k) }) {
 		if e.Meta.Control == controlReport || e.Meta.Control == controlProbe { // as from a replaced member
 			h.relay.requestRotationLookup()
 			return e.ID, resultStale, nil
@@ -109,6 +109,11 @@ func (h *Host) receiveEnvelope(t *tx, raw []byte, caller string, overRelay bool)
 		err = h.applyLeave(t, p, e)
 	}
 	return e.ID, result, err
+}
+
+// isSignedBy reports whether key has signed e, which was parsed from raw.
+func isSignedBy(e wire.Envelope, raw []byte, key wire.PublicKey) bool {
+	return e.Sig != nil && key.Fingerprint() == e.Sig.Key && wire.VerifyEnvelope(raw, key) == nil
 }
 
 // extractID returns the ID of a malformed envelope for use in the response, or "" if it has

@@ -262,7 +262,7 @@ func (h *Host) dropPeer(t *tx, p *hostdb.Peer, event string) (mail Abandoned, er
 	if err != nil {
 		return mail, err
 	}
-	if err := hostdb.RecordDeparture(t, p); err != nil {
+	if err := errors.Join(hostdb.RecordDeparture(t, p), hostdb.RememberKeys(t, p)); err != nil {
 		return mail, err
 	}
 	err = hostdb.DeletePeer(t, p.HostID)

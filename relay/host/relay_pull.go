@@ -323,5 +323,11 @@ func (h *Host) applyItem(t *tx, relay wire.PublicKey, it relayclient.PulledItem)
 	if hostdb.IsConstraint(err) {
 		return resultUnreadable, nil
 	}
-	return result, err
+	if err != nil {
+		return "", err
+	}
+	if returned, err := hasReturned(t, it, result); err != nil || returned {
+		return resultDuplicate, err
+	}
+	return result, nil
 }

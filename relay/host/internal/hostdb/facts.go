@@ -19,6 +19,7 @@ var factKinds = []factKind{
 	{pausedFact + "*", "0.13.0", notPurged, restricts},
 	{resumedFact + "*", "0.13.0", notPurged, unchecked},
 	{departedFact + "*", "0.13.0", notPurged, unchecked},
+	{unpairedKeyFact + "*", "0.13.0", notPurged, unchecked},
 	{appliedRemovalsFact, "0.10.0", notPurged, restricts},
 	{usedLinkFact + "*", "0.9.0", notPurged, restricts},
 	{pairingsFact, "0.8.0", notPurged, isDamage},
@@ -85,6 +86,9 @@ const (
 	// departedFact is followed by a host ID and the time of its former pairing, and is a KnownHost.
 	// RecordDeparture deletes it once the host has no open mail. A malformed one is ignored.
 	departedFact = "departed "
+	// unpairedKeyFact is followed by a host ID and a key of its former pairing, and is when that ended.
+	// RememberKeys deletes the oldest. It only keeps mail that comes back out of the quarantine.
+	unpairedKeyFact = "unpaired key "
 	// appliedRemovalsFact is the ID of the last audit entry whose removal needs no more work. If it is
 	// malformed, all removals are applied again.
 	appliedRemovalsFact = "removals applied"

@@ -13,6 +13,11 @@ func SetUnknownNames(t *Tx, msg, hostID string, names []string) (int64, error) {
 	return t.ExecCount("UPDATE routes SET unknown = ? WHERE msg = ? AND fold = ? AND unknown = ''", strings.Join(names, " "), msg, hostID)
 }
 
+// HasUnknownNames reports whether a host has reported that it has no mailbox for some recipients of a message.
+func HasUnknownNames(t *Tx, msg, hostID string) (bool, error) {
+	return t.Exists("SELECT 1 FROM routes WHERE msg = ? AND fold = ? AND unknown <> ''", msg, hostID)
+}
+
 // HasOnlyRecipients reports whether a route is unconfirmed and has exactly n recipients.
 func HasOnlyRecipients(t *Tx, msg, hostID string, n int) (bool, error) {
 	return t.Exists("SELECT 1 FROM routes WHERE msg = ? AND fold = ? AND state IN ('queued', 'relay-accepted', 'handed-over') AND json_array_length(recipients) = ?", msg, hostID, n)
