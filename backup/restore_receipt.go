@@ -109,6 +109,9 @@ func (job *restoreJob) finishReceipt(c sqlite.MergeResult) ([]byte, error) {
 		job.addWarning("%s", display.PluralOf(c.HeldAgain, "item that was released or discarded after the backup is held again: release or discard it again",
 			"items that were released or discarded after the backup are held again: release or discard them again"))
 	}
+	if c.Holds != "" {
+		job.addWarning("%s", c.Holds)
+	}
 	if c.Discarded > 0 {
 		job.addWarning("%s", display.PluralOf(c.Discarded, "item that was discarded after the backup is held: discard it again, or release it",
 			"items that were discarded after the backup are held: discard them again, or release them"))
@@ -208,6 +211,9 @@ func (job *restoreJob) restoreAlert(c sqlite.MergeResult) store.Alert {
 	parts := slices.Concat([]string{text}, job.callerWarnings, job.mailWarnings(c))
 	if cutoff := job.findCutoff(c); cutoff != nil {
 		parts = append(parts, cutoff.describe())
+	}
+	if c.Holds != "" {
+		parts = append(parts, c.Holds)
 	}
 	if c.Invites != "" {
 		parts = append(parts, c.Invites)

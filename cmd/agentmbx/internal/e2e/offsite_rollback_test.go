@@ -89,6 +89,24 @@ func TestLostVolumeKeepsHoldsOfMailPushedAgain(t *testing.T) {
 	r.run("admin", "quarantine").want(t, 0, "held before the store")
 }
 
+// A recovery keeps every hold, so it must name the mail that the operator may have to release again.
+func TestLostVolumeNamesTheMailThatIsHeldAgain(t *testing.T) {
+	r := newBucketRelay(t)
+	r.serveHosts()
+	seqs := r.pushItems(r.alpha.item(r.beta), r.alpha.item(r.beta), r.alpha.item(r.beta), r.alpha.item(r.beta), r.alpha.item(r.beta))
+	r.change("items", "hold", "beta", seqs[0], seqs[1], seqs[2], seqs[3])
+	r.backup()
+	r.change("quarantine", "release", "beta", seqs[0], seqs[1])
+	r.change("quarantine", "discard", "beta", seqs[2])
+	r.awaitRecord()
+	r.loseVolume()
+	r.serve()
+	for _, want := range []string{"4 items are held again", "quarantine release TARGET SEQ", `held: 2 for "beta" (reason `, ", since released), 1 for", ", since discarded)"} {
+		r.run("log", "--op", "restore").want(t, 0, want)
+	}
+	r.awaitHealthy()
+}
+
 // Without its bucket, a relay serves only a store that shows no sign of having gone back in time.
 func TestSuspectStoreWaitsForItsBucket(t *testing.T) {
 	r := newBucketRelay(t, "MBX_RELAY_RESTORE_IF_EMPTY=false")

@@ -96,6 +96,34 @@ func (m *Merger) readWithheld() (map[wire.PublicKey]withheldItems, error) {
 	return byTarget, nil
 }
 
+// LastAction is what an operator last did with a held item, as far as the merged policies show.
+type LastAction int
+
+// Values of LastAction.
+const (
+	Held LastAction = iota // or nothing is recorded
+	Released
+	Discarded
+)
+
+// LastActions returns a function that finds the LastAction of a held item.
+func (m *Merger) LastActions() (func(store.Item) (LastAction, error), error) {
+	byTarget, err := m.readWithheld()
+	return func(it store.Item) (LastAction, error) {
+		sender, senderErr := m.Tx.CurrentKey(it.Sender)
+		// A release changes or removes the item's policy, and a removed policy keeps its row.
+		recorded, rowErr := m.Tx.Conn.Exists("SELECT 1 FROM policies WHERE subject = ? AND kind = ?", store.WithheldPrefix+it.ID, store.PolicyWithheld)
+		c, listed := byTarget[it.Target][sentItem{sender, it.ID}]
+		last := Held
+		if c.Discarded {
+			last = Discarded
+		} else if recorded && !listed {
+			last = Released
+		}
+		return last, errors.Join(senderErr, rowErr)
+	}, err
+}
+
 // holdQueued holds the withheld items in one queue. It reads the whole queue, because hosts
 // that used two keys before their rotation arrived can have several copies of an item in it.
 func (m *Merger) holdQueued(target wire.PublicKey, withheld withheldItems) error {

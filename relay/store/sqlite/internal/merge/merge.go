@@ -77,6 +77,7 @@ type Result struct {
 	LostHosts []string     `json:"-"` // sorted names of the hosts that must enrol again, as far as they are known
 	Invites   string       `json:"-"` // for an alert: names the open invites that were kept or closed
 	Warnings  []string     `json:"-"`
+	Holds     string       `json:"-"` // a warning that names the held items, if the replaced store cannot confirm their holds
 	Losses    []string     `json:"-"` // the warnings about data that was not merged
 
 	// LostApprovals are those of the LostHosts that only their approvals show, the latest first.
@@ -221,6 +222,7 @@ func (m *merger) steps() []revrecord.Step {
 		[]revrecord.Step{{What: "the waiting mail in the bucket", Merge: m.mergeOffsiteMail}},
 		m.record.HoldSteps(),
 		m.record.RemovalSteps(),
+		[]revrecord.Step{{What: "the items that are held again", Merge: m.describeHeldAgain}},
 		m.stepSince(5, "alerts", m.mergeAlerts),
 		m.stepSince(5, "deliveries", m.mergeDeliveries),
 		m.stepSince(6, "evidence", m.mergeEvidence),
