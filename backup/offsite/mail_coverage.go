@@ -64,6 +64,13 @@ type mailCoverage struct {
 	// firstRead has the number of the earliest generation with each message, by shortHash.
 	firstRead map[uint64]int64
 	unended   map[string]*unendedGeneration // by name
+	gaps      map[string]*mailGap           // by the generation's name
+}
+
+// mailGap is the part of a generation that a full bucket lacks.
+type mailGap struct {
+	last  int64     // the generation's last segment
+	after time.Time // the generation has the messages from before this time
 }
 
 // unendedGeneration has no end segment. It is complete only if its base was empty.
@@ -74,11 +81,14 @@ type unendedGeneration struct {
 }
 
 func newMailCoverage() mailCoverage {
-	return mailCoverage{firstRead: map[uint64]int64{}, unended: map[string]*unendedGeneration{}}
+	return mailCoverage{firstRead: map[uint64]int64{}, unended: map[string]*unendedGeneration{}, gaps: map[string]*mailGap{}}
 }
 
 // noteGeneration precedes the segments of g. A store that has any of them has had the whole base.
 func (c *mailCoverage) noteGeneration(g plannedGeneration) {
+	if g.hasGap && c.gaps[g.name] == nil {
+		c.gaps[g.name] = &mailGap{last: g.last()}
+	}
 	switch {
 	case g.hasPart(partEnd):
 		delete(c.unended, g.name)
@@ -99,6 +109,9 @@ func (c *mailCoverage) noteSegment(g generation, s segment, h segmentHeader, ite
 			c.firstRead[shortHash(it)] = g.number
 		}
 	}
+	if gap := c.gaps[g.name]; gap != nil {
+		gap.after = later(gap.after, h.Through)
+	}
 	u := c.unended[g.name]
 	switch {
 	case u == nil, u.described:
@@ -112,6 +125,7 @@ func (c *mailCoverage) noteSegment(g generation, s segment, h segmentHeader, ite
 // noteReplaced follows the segments of a complete generation.
 func (c *mailCoverage) noteReplaced(replaced Segments) {
 	maps.DeleteFunc(c.unended, func(name string, u *unendedGeneration) bool { return u.last() <= replaced[name] })
+	maps.DeleteFunc(c.gaps, func(name string, gap *mailGap) bool { return gap.last <= replaced[name] })
 }
 
 // lastUncovered returns when the last message that u may lack was accepted, or the zero time.
@@ -145,6 +159,20 @@ func (r *MailReader) hasEarlier(g generation) bool {
 	return false
 }
 
+// Gap returns what the store may lack because the bucket was full, or nil.
+func (r *MailReader) Gap() error {
+	gaps := slices.Collect(maps.Values(r.coverage.gaps))
+	if len(gaps) == 0 {
+		return nil
+	}
+	first := slices.MinFunc(gaps, func(a, b *mailGap) int { return a.after.Compare(b.after) })
+	period := ""
+	if after := later(first.after, r.TakenAt); !after.IsZero() {
+		period = " that the relay accepted after " + wire.FormatTime(after)
+	}
+	return fmt.Errorf("the bucket was too full for all the waiting mail, so messages%s may be missing", period)
+}
+
 // Unfinished returns what a recovery may lack because the relay did not finish a copy of its waiting
 // mail, or nil. Call it after reading all folders, because a later key's mail replaces a former key's.
 func (r *MailReader) Unfinished() error {
@@ -152,8 +180,11 @@ func (r *MailReader) Unfinished() error {
 	for _, u := range r.coverage.unended {
 		last = later(last, r.lastUncovered(u))
 	}
-	if last.IsZero() {
-		return nil
+	switch gap := r.Gap(); {
+	case last.IsZero():
+		return gap
+	case gap != nil: // the gap has no end, and the unfinished base no start
+		last = r.Now
 	}
 	period := "up to " + wire.FormatTime(last)
 	if !r.TakenAt.IsZero() {

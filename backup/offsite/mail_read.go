@@ -75,6 +75,9 @@ type plannedGeneration struct {
 	after    int64    // the last segment that is not needed
 	replaces Segments // nil if its base is unfinished
 	problem  error
+	// hasGap means that a full bucket lacks some of its segments. They will never be readable, so
+	// the rest counts as the whole generation, which can then be replaced and removed.
+	hasGap bool
 }
 
 // readPass adds to failed the generations that it could not read. Those replace nothing in the next
@@ -138,7 +141,8 @@ func (r *MailReader) plan(ctx context.Context, f *Folder, list []generation, fai
 		end, g.problem = f.readEnd(ctx, g.generation, g.after)
 		g.replaces, r.Through = end.Replaces, later(r.Through, end.Through)
 		if n := g.firstMissing(g.after, g.last()); n > 0 && g.problem == nil {
-			g.problem = f.missingError(g.generation, n)
+			g.problem = f.checkGap(ctx, g.generation, n)
+			g.hasGap = g.problem == nil && !g.expires().Before(r.Now)
 		}
 		if g.expires().Before(r.Now) && errors.Is(g.problem, ErrMailDamaged) { // a lifecycle rule may be removing it
 			g.problem = nil
@@ -162,6 +166,18 @@ func (f *Folder) readEnd(ctx context.Context, g generation, after int64) (segmen
 		return segmentHeader{}, err
 	}
 	return h, nil
+}
+
+// checkGap returns an error unless the last segment of g says that a full bucket lacks the one with the given number.
+func (f *Folder) checkGap(ctx context.Context, g generation, missing int64) error {
+	h, _, err := f.openDownload(g, f.downloadSegment(ctx, g, g.segments[len(g.segments)-1]), nil)
+	switch {
+	case errors.Is(err, ErrUnavailable):
+		return err
+	case err != nil, h.Gap == 0, h.Gap > missing:
+		return f.missingError(g, missing)
+	}
+	return nil
 }
 
 // openDownload returns the contents of s, or the error of its download.

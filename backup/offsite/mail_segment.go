@@ -73,6 +73,8 @@ type segmentHeader struct {
 	Replaces  Segments       `json:"replaces,omitempty"` // only in partEnd
 	Through   time.Time      `json:"through,omitzero"`   // see MailWriter.Through
 	Base      []messageMark  `json:"base,omitempty"`     // only in the first segment; see mail_coverage.go
+	// Gap is set in an empty segment that marks a full bucket. The segments from this number up to the marker may be absent.
+	Gap int64 `json:"gap,omitempty"`
 }
 
 // segmentItem describes an item in a payload. It has no seq, because a merge assigns a new one.

@@ -117,9 +117,9 @@ func (f *Folder) Evict(ctx context.Context, g OwnGeneration, n int64) error {
 	if err := remove(g.segments[:last]); err != nil { // until the end is uploaded, the last segment shows the gap
 		return err
 	}
-	refused := f.putEmptySegment(ctx, g.name, end)
+	refused := f.putGapMarker(ctx, g.name, end, 1)
 	if err := remove(g.segments[last:]); err != nil || refused == nil {
 		return err
 	}
-	return f.putEmptySegment(ctx, g.name, end)
+	return f.putGapMarker(ctx, g.name, end, 1)
 }

@@ -113,7 +113,7 @@ func (w *MailWriter) Flush(ctx context.Context) error {
 func (w *MailWriter) MarkGap(ctx context.Context) (n int64, err error) {
 	n = w.last.n + 1
 	if w.skipTo != n {
-		if err := w.folder.putEmptySegment(ctx, w.name, segment{n: n, part: partNew, expires: w.expires}); err != nil {
+		if err := w.folder.putGapMarker(ctx, w.name, segment{n: n, part: partNew, expires: w.expires}, w.last.n); err != nil {
 			return 0, err
 		}
 	}
@@ -121,8 +121,9 @@ func (w *MailWriter) MarkGap(ctx context.Context) (n int64, err error) {
 	return n, nil
 }
 
-func (f *Folder) putEmptySegment(ctx context.Context, generation string, s segment) error {
-	body, err := sealSegment(f.signer, segmentHeader{Name: generation + "/" + s.objectName()}, nil, nil)
+// putGapMarker uploads s without mail, and with the given value of segmentHeader.Gap.
+func (f *Folder) putGapMarker(ctx context.Context, generation string, s segment, gap int64) error {
+	body, err := sealSegment(f.signer, segmentHeader{Name: generation + "/" + s.objectName(), Gap: gap}, nil, nil)
 	if err != nil {
 		return fmt.Errorf("encode an empty segment: %w", err)
 	}

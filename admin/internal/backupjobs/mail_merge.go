@@ -36,6 +36,7 @@ type mailMerger struct {
 	bucket  *bucket
 	reader  offsite.MailReader // remembers the segments of a generation that was merged only in part
 	rotated bool               // a merge has given the store a new epoch
+	sawGap  bool               // it has logged that a full bucket lacks some mail
 }
 
 // mergeResult is the result of mergeLacked.
@@ -106,6 +107,10 @@ func (m *mailMerger) mergeGenerations(ctx context.Context, wanted, has offsite.S
 	lost, err := m.reader.Read(ctx, b.Bucket)
 	if total > 0 {
 		b.Log.Warn("the store had gone back in time; merged the waiting mail in the bucket", "items", total)
+	}
+	if gap := m.reader.Gap(); gap != nil && !m.sawGap {
+		m.sawGap = true
+		b.Log.Warn("the store had gone back in time; senders must resend the mail that the bucket lacks", "err", gap)
 	}
 	if err = cmp.Or(err, cmp.Or(lost...)); errors.Is(err, backup.ErrEncrypted) {
 		return errNoIdentity

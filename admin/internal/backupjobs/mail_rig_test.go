@@ -121,6 +121,9 @@ func (w *mailWorld) recoverable() (ids []string, lost []error) {
 	}}
 	lost, err := reader.Read(w.t.Context(), w.folder())
 	testkit.NoError(w.t, err)
+	if gap := reader.Gap(); gap != nil {
+		lost = append(lost, gap)
+	}
 	return ids, lost
 }
 

@@ -108,9 +108,8 @@ func (r *mailRig) wantRevocationUploaded() {
 
 func (w *mailWorld) wantLoss() {
 	w.t.Helper()
-	if ids, lost := w.recoverable(); len(lost) == 0 {
-		w.t.Errorf("a recovery would read %v, and report no loss", ids)
-	}
+	_, lost := w.recoverable()
+	testkit.Contains(w.t, "the losses of a recovery", fmt.Sprint(lost), "the bucket was too full")
 }
 
 func TestDeliveredMailLeavesAFullBucket(t *testing.T) {
@@ -222,6 +221,27 @@ func TestRecoveryReportsMailThatAFullBucketRefused(t *testing.T) {
 	r.wait(maxListingLag)
 	r.wantRecoverable("first", "second", "third", "refused", "later")
 	r.wantNotices()
+}
+
+// A damaged generation stays until it expires, which would keep this bucket full.
+func TestGenerationWithAGapIsMergedAndRemoved(t *testing.T) {
+	r := newMailRig(t)
+	putBack := r.snapshot()
+	r.copyThree()
+	r.limitSpace(5000, quotaExceeded)
+	r.sendLarge(laptop, "refused")
+	r.settle()
+	r.wantLoss()
+	r.kill()
+	putBack(r)
+
+	r.fault.Store(nil)
+	r.start()
+	r.wait(rivalTime)
+	r.wantWaiting(threeMessages...)
+	r.wantNotices()
+	r.wantRecoverable(threeMessages...)
+	testkit.Equal(t, "generations", r.generations(), 1)
 }
 
 func TestWaitingMailMakesWayForARevocation(t *testing.T) {
