@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -178,8 +180,20 @@ func (l *lossScenario) noteStoreCopied() {
 // noteCopied takes the relay's word for which mail is in the bucket.
 func (l *lossScenario) noteCopied() {
 	through := l.relay.status().Offsite.Mail.Through
+	l.copyIncomplete = l.copyIncomplete && through.IsZero()
 	for _, m := range l.presentMail() {
 		m.copied = m.copied || m.accepted.Before(through)
+	}
+}
+
+// forgetCopies follows the removal of the running store's mail from the bucket.
+func (l *lossScenario) forgetCopies() {
+	l.copyIncomplete = true
+	for _, m := range l.presentMail() {
+		m.copied, m.awaited = false, false
+	}
+	for _, s := range l.sleepers {
+		s.copied = false
 	}
 }
 
@@ -212,22 +226,26 @@ func (l *lossScenario) noteFlushed() {
 
 // sendAndVanish has a new host send mail, like a CI job. It may then rotate its key.
 func (l *lossScenario) sendAndVanish() bool {
-	h := newModelHost(fmt.Sprint("host", len(l.hosts)), l.accountOr(pick(l.scenario, l.accounts)))
-	h.gone, l.hosts = true, append(l.hosts, h)
-	k := h.current()
-	testkit.Succeeds(l.t, "enrol", l.enrolKey(k, ""))
+	k := l.addVanishingHost()
 	for range 1 + l.rand.IntN(3) {
-		m := l.newMail(k)
-		if results, err := l.push(k, m); err != nil || results[0].Status != "accepted" {
-			l.t.Fatalf("push: got %+v, %v", results, err)
-		}
-		l.logf("%s of account %q sends message %d", k, h.account, len(l.tracked))
-		l.tracked = append(l.tracked, &trackedMail{modelMail: m, number: len(l.tracked), accepted: time.Now(), place: inQueue})
+		l.send(k, "body")
 	}
 	if l.chance(20) && !l.relay.bucketDown {
 		testkit.Succeeds(l.t, "rotate", l.rotateFrom(k))
 	}
 	return true
+}
+
+// send has the relay accept a message for the recipient.
+func (l *lossScenario) send(from *hostKey, body string) *trackedMail {
+	id, sealed := from.Envelope(l.recipient.current().Host, "subject", body)
+	m := &trackedMail{modelMail: &modelMail{id, sealed, from}, number: len(l.tracked), place: inQueue}
+	if results, err := l.push(from, m.modelMail); err != nil || results[0].Status != "accepted" {
+		l.t.Fatalf("push: got %+v, %v", results, err)
+	}
+	l.logf("%s of account %q sends message %d", from, from.host.account, m.number)
+	m.accepted, l.tracked = time.Now(), append(l.tracked, m)
+	return m
 }
 
 func (l *lossScenario) rotateRecipient() bool {
@@ -245,9 +263,14 @@ func (l *lossScenario) pickMail(places ...mailPlace) *trackedMail {
 // receive acks the recipient's queue up to one message.
 func (l *lossScenario) receive() bool {
 	last := l.pickMail(inQueue)
-	if last == nil {
-		return false
+	if last != nil {
+		l.receiveThrough(last)
 	}
+	return last != nil
+}
+
+func (l *lossScenario) receiveThrough(last *trackedMail) {
+	testkit.NoError(l.t, l.checkMail()) // finds the seqs of new messages
 	l.logf("receive the mail up to message %d", last.number)
 	for {
 		epoch := l.relay.status().Epoch
@@ -264,7 +287,6 @@ func (l *lossScenario) receive() bool {
 			m.place, m.received = nowhere, true
 		}
 	}
-	return true
 }
 
 // moveMail applies an admin action to a message in one place, and returns the message or nil.
@@ -286,6 +308,26 @@ func (l *lossScenario) holdMail() bool {
 
 func (l *lossScenario) releaseMail() bool {
 	return l.moveMail(inQuarantine, inQueue, "quarantine", "release") != nil
+}
+
+// loseRelease releases a message that the newest backup has as held, and then loses the volume.
+func (l *lossScenario) loseRelease() bool {
+	if !l.holdMail() {
+		return false
+	}
+	return l.addBackup() && l.releaseMail() && l.loseOnce()
+}
+
+// checkHeldAgain requires that a recovery reports the released messages that it holds again.
+func (l *lossScenario) checkHeldAgain(receipt backup.RestoreReceipt) {
+	held := l.heldItems()
+	again := matching(l.tracked, func(m *trackedMail) bool {
+		return m.place == inQueue && m.released && slices.ContainsFunc(held, func(it admin.Item) bool { return it.ID == m.id })
+	})
+	if len(again) > 0 {
+		l.wantReport("released mail is held again", strings.Join(receipt.Warnings, "\n"), "held again")
+		l.ifArrived = append(l.ifArrived, lostReleaseReported)
+	}
 }
 
 func (l *lossScenario) discardMail() bool {

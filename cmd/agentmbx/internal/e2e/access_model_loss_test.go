@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
-var quickLossSeeds = []int{31, 32, 59}
+var quickLossSeeds = []int{1, 3, 4, 7, 15}
 
 // The quick seeds must reach these situations between them.
 const (
@@ -23,6 +23,15 @@ const (
 	heldAfterLoss      = "held mail is still held after a loss"
 	purgedBeforeLoss   = "purged mail stays out after a loss"
 	pileUpStopped      = "uploads stop because the bucket refuses deletes"
+
+	revocationFitted       = "a full bucket gets a revocation"
+	copiedBesideNewMail    = "a slow bucket gets the older mail beside new mail"
+	unfinishedCopyReported = "a recovery from an unfinished copy is degraded"
+	lostMailReported       = "older mail is reported as lagging, and then as missing"
+	lostRevocationReported = "a revocation is reported as lagging, and then as missing"
+	lostReleaseReported    = "a recovery reports that released mail is held again"
+	lostHostNamed          = "a recovery names an approved host that its backup lacks"
+	lostHostGotMail        = "a sleeping host enrols again, and gets its mail"
 )
 
 // TestAccessModelAfterALoss loses volumes and goes back to snapshots, with a faulty bucket and
@@ -31,7 +40,10 @@ const (
 //   - mail that had reached the bucket is queued once, and in its sender's order, until it is received;
 //   - if the relay cannot read that mail, it says so, and merges it once it can;
 //   - held, discarded and purged mail, and that of a stolen host, is not delivered;
-//   - a recovery from a readable bucket is not degraded;
+//   - a recovery from a readable bucket with a complete copy is not degraded, and one from an unfinished copy is;
+//   - with a full or slow bucket, mail and revocations that are older than ten seconds survive, or else
+//     were reported as lagging before the loss, and are reported as missing after it;
+//   - a recovery names the approved hosts that it lacks, and reports the released mail that it holds again;
 //   - copies do not pile up in a bucket that refuses deletes, and any other ends up with only the waiting mail.
 //
 //test:gate
@@ -43,7 +55,8 @@ func TestAccessModelAfterALoss(t *testing.T) {
 		return
 	}
 	wantReached(t, runSeedsWith(t, t.Name(), quickLossSeeds, run), recoveredAfterKill, recoveredAfterStop, lostTwice,
-		mergedIntoOldStore, keptForIdentity, heldAfterLoss, purgedBeforeLoss, pileUpStopped)
+		mergedIntoOldStore, keptForIdentity, heldAfterLoss, purgedBeforeLoss, pileUpStopped, revocationFitted, copiedBesideNewMail,
+		unfinishedCopyReported, lostMailReported, lostRevocationReported, lostReleaseReported, lostHostNamed, lostHostGotMail)
 }
 
 //test:gate
@@ -55,18 +68,22 @@ func TestAccessModelFailsWithoutUploads(t *testing.T) {
 }
 
 // lossScenario is a scenario on SQLite with a bucket, in which no sender pushes its mail again. Each
-// revocation record reaches the bucket before a loss, so the access model forgets no fact.
+// revocation reaches the bucket before a loss, or is repeated after it, so the access model forgets no fact.
 type lossScenario struct {
 	*scenario
 	env      []string
 	accounts []string // that are not purged
 	tracked  []*trackedMail
 	copies   []volumeCopy
+	sleepers []*sleeper
+	approved []*modelHost // whose approval reaches the bucket
 
 	newFolders bool // a new volume has another inode, so the relay cannot know at once that its predecessor has stopped
 	noIdentity bool
 	fault      *bucketFault
 	faulted    *process // the last one that met a fault
+
+	copyIncomplete bool // the bucket may have no complete copy of the waiting mail
 
 	lastLoss  time.Time
 	wentBack  bool     // in this step
@@ -88,6 +105,7 @@ var lossSteps = []func(*lossScenario) bool{
 	(*lossScenario).loseOnce, (*lossScenario).loseOnce, (*lossScenario).loseTwice, (*lossScenario).goBack, (*lossScenario).goBack,
 	(*lossScenario).giveIdentity, (*lossScenario).giveIdentity,
 	(*lossScenario).changeFault, (*lossScenario).changeFault, (*lossScenario).restartOften, (*lossScenario).restartOften,
+	(*lossScenario).loseWithFullBucket, (*lossScenario).loseWithSlowBucket, (*lossScenario).loseRelease, (*lossScenario).addSleeper,
 }
 
 // runLosses returns the first difference between the relay's mail and the model's. Any other fault ends the test.
@@ -95,7 +113,7 @@ func runLosses(s *scenario, env ...string) error {
 	l := &lossScenario{scenario: s, env: append(env, "MBX_RELAY_LIMIT_MAX_OWNER_ITEMS=10000"), accounts: []string{"acme", "zeta"},
 		newFolders: s.seed%10 == 0, fault: noFault}
 	s.relay = newModelRelay(s.t, false, true)
-	s.prepare(pick(s, []string{openAuthority, accountAuthority, accountAuthority}))
+	s.prepare(pick(s, []string{openAuthority, approvalAuthority, accountAuthority, accountAuthority}))
 	s.authority = s.private
 	l.startRelay()
 	s.check()
@@ -103,7 +121,7 @@ func runLosses(s *scenario, env ...string) error {
 	for range 14 {
 		steps = append(steps, func() bool { return pick(s, lossSteps)(l) })
 	}
-	for i, step := range append(steps, l.endFaults, l.awaitSmallBucket) {
+	for i, step := range append(steps, l.endFaults, l.wakeSleepers, l.awaitSmallBucket) {
 		s.events = append(s.events, fmt.Sprint("step ", i+1))
 		for !step() {
 		}
@@ -219,14 +237,16 @@ func (l *lossScenario) recoverOnNewVolume() {
 	l.noteWentBack()
 	l.noIdentity, l.merging = false, l.fault == mailRefused
 	l.startRelay()
-	if !l.relay.hasCondition(recoveryDegraded) {
-		return
+	receipt := restoresOf(l.t, l.relay.dir)[0]
+	if mayBeDegraded := l.fault == mailRefused || l.copyIncomplete; len(receipt.Degraded) > 0 && !mayBeDegraded {
+		l.t.Fatalf("the recovery is degraded: %q", receipt.Degraded)
 	}
+	l.checkLostHosts(receipt)
+	l.checkHeldAgain(receipt)
 	// The mark may be that of an earlier recovery, whose backup was taken before it was acknowledged.
-	if losses := restoresOf(l.t, l.relay.dir)[0].Degraded; len(losses) > 0 && l.fault != mailRefused {
-		l.t.Fatalf("the recovery is degraded: %q", losses)
+	if l.relay.hasCondition(recoveryDegraded) {
+		l.act(true, "conditions", "acknowledge", recoveryDegraded)
 	}
-	l.act(true, "conditions", "acknowledge", recoveryDegraded)
 }
 
 func (l *lossScenario) loseOnce() bool {
