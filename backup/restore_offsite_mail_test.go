@@ -58,6 +58,25 @@ func TestRecoveryMergesOnlyTheOffsiteMailThatItLacks(t *testing.T) {
 	testkit.Equal(t, "segments", segmentsIn(t, dir), `{"g":1}`)
 }
 
+func TestRecoveryAlertNamesTheHeldMail(t *testing.T) {
+	t.Parallel()
+	_, file := storeWithNewerChanges(t)
+	held := offsiteItem("beta", "held", 0)
+	held.Held = true
+	dir := t.TempDir()
+	r := testkit.Must(restoreInto(t, dir, file, withOffsiteMail(held)))
+	s := openStore(t, dir)
+	var alerts []store.Alert
+	testkit.NoError(t, s.Update(t.Context(), func(tx store.Tx) (err error) {
+		alerts, err = tx.Alerts(9)
+		return err
+	}), s.Close())
+	const want = `1 for "beta" (reason "held before the store was restored")`
+	testkit.Contains(t, "the warnings", fmt.Sprint(r.Warnings), want)
+	testkit.Contains(t, "the alert", alerts[len(alerts)-1].Text, want)
+	testkit.EqualSlices(t, "losses", r.Degraded, nil)
+}
+
 // Times have whole milliseconds, so a host's last message and its rotation may have the same one.
 func TestRecoveryHoldsOnlyTheMailThatFollowedARotation(t *testing.T) {
 	t.Parallel()

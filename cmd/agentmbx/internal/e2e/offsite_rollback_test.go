@@ -94,15 +94,17 @@ func TestLostVolumeNamesTheMailThatIsHeldAgain(t *testing.T) {
 	r := newBucketRelay(t)
 	r.serveHosts()
 	seqs := r.pushItems(r.alpha.item(r.beta), r.alpha.item(r.beta), r.alpha.item(r.beta), r.alpha.item(r.beta), r.alpha.item(r.beta))
-	r.change("items", "hold", "beta", seqs[0], seqs[1], seqs[2], seqs[3])
+	for _, seq := range seqs[:4] {
+		r.change("items", "hold", "beta", seq)
+	}
 	r.backup()
-	r.change("quarantine", "release", "beta", seqs[0], seqs[1])
+	r.change("quarantine", "release", "beta", seqs[0], "beta", seqs[1])
 	r.change("quarantine", "discard", "beta", seqs[2])
 	r.awaitRecord()
 	r.loseVolume()
 	r.serve()
-	for _, want := range []string{"4 items are held again", "quarantine release TARGET SEQ", `held: 2 for "beta" (reason `, ", since released), 1 for", ", since discarded)"} {
-		r.run("log", "--op", "restore").want(t, 0, want)
+	for _, want := range []string{"4 items are held again", "quarantine release TARGET SEQ", `held: 2 for \"beta\" (reason `, ", since released), 1 for", ", since discarded)"} {
+		r.run("log", "--op", "restore", "--json").want(t, 0, want)
 	}
 	r.awaitHealthy()
 }
