@@ -63,13 +63,13 @@ func TestRestoreMergesAccessRecords(t *testing.T) {
 		if err != nil || calls != 1 || r.Source != url || r.Carried.Revocations != 1 {
 			t.Fatalf("got %+v, %v after %d calls; want the revocation merged after one", r, err, calls)
 		}
-		if len(r.Warnings) != 2 || r.Warnings[0] != skipped || !strings.Contains(r.Warnings[1], "merged from the revocation record") {
+		if len(r.Warnings) != 3 || r.Warnings[2] != heldAgain || r.Warnings[0] != skipped || !strings.Contains(r.Warnings[1], "merged from the revocation record") {
 			t.Errorf("warnings: got %q", r.Warnings)
 		}
 		if paths, err := sqlite.RestoredPaths(dir); err != nil || paths[url].IsZero() {
 			t.Errorf("consumed: got %v, %v; want the source", paths, err)
 		}
-		if _, alert := restoredStore(t, dir); !strings.Contains(alert, "1 revocation,") || !strings.HasSuffix(alert, skipped) {
+		if _, alert := restoredStore(t, dir); !strings.Contains(alert, "1 revocation,") || !strings.HasSuffix(alert, skipped+"; "+heldAgain) {
 			t.Errorf("alert: got %q", alert)
 		}
 	}

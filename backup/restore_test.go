@@ -37,8 +37,8 @@ func TestRestoreIntoANewFolder(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if r.From != "" || r.Before != nil || r.Undo != "" || len(r.Warnings) != 1 || !strings.Contains(r.Warnings[0], "no current store to merge") {
-				t.Errorf("got %+v; want a receipt without an old store, and a warning", r)
+			if r.From != "" || r.Before != nil || r.Undo != "" || len(r.Warnings) != 2 || !strings.Contains(r.Warnings[0], "no current store to merge") {
+				t.Errorf("got %+v; want a receipt without an old store, and warnings about that and the held item", r)
 			}
 			if now := readState(t, dir); now.epoch != r.To {
 				t.Errorf("got %+v; want the receipt's epoch", now)
@@ -396,7 +396,7 @@ func TestRestoreRaisesAlert(t *testing.T) {
 		}{
 			{dir, fmt.Sprintf("merged from the replaced store: 0 revocations, 0 denials, %s, 1 alert and %d alert deliveries",
 				map[bool]string{false: "0 held items", true: "1 held item"}[redact], map[bool]int{false: 3, true: 6}[redact]), 6},
-			{t.TempDir(), "the volume was empty; nothing was merged", map[bool]int64{false: 3}[redact]},
+			{t.TempDir(), "the volume was empty; nothing was merged" + map[bool]string{false: "; " + heldAgain}[redact], map[bool]int64{false: 3}[redact]},
 		} {
 			r, err := restoreInto(t, c.into, file, nil)
 			if err != nil {
