@@ -26,7 +26,7 @@ func (r *rig) record(id int64, revoked string, wantMissing int) {
 		access.Revoked = append(access.Revoked, revocation.Enrolment{Key: wire.PublicKey{host}})
 	}
 	o := PutOptions{Key: r.key, Recipients: []age.Recipient{identity.Recipient()}, Now: created, NewStore: r.init}
-	if got, err := r.PutRecord(r.Context(), Record{access, []byte("port: 1")}, o); err != nil || got.Missing != wantMissing {
+	if got, err := r.PutRecord(r.Context(), Record{Access: access, Config: []byte("port: 1")}, o); err != nil || got.Missing != wantMissing {
 		r.Fatalf("record %d: got %d missing, %v; want %d", id, got.Missing, err, wantMissing)
 	}
 }
@@ -105,7 +105,7 @@ func TestRecordsOfALaterStore(t *testing.T) {
 
 func TestUnencryptedRecordOmitsTheConfiguration(t *testing.T) {
 	r := newRig(t)
-	testkit.Must(r.PutRecord(t.Context(), Record{Access{StoreCreated: created}, []byte("secret")}, PutOptions{Key: r.key}))
+	testkit.Must(r.PutRecord(t.Context(), Record{Access: Access{StoreCreated: created}, Config: []byte("secret")}, PutOptions{Key: r.key}))
 	r.record(2, "", 0)
 	for i, key := range r.server.Keys() {
 		e := testkit.Must(parseSigned[envelope](r.Folder, recordContext, r.server.Get(key)))
