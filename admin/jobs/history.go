@@ -141,10 +141,10 @@ func (j *job) applyHistory(rows []store.Run, holder string, wall time.Time, mono
 		if row.Outcome == "" {
 			orphaned = append(orphaned, row)
 		}
-		if row.Outcome == store.OutcomeOK {
-			j.successTimes, counting = append(j.successTimes, row.StartedAt), false
+		if advancesSchedule(row) {
+			j.successTimes = append(j.successTimes, row.StartedAt)
 		}
-		if wasStopped(row.Outcome, row.Detail) { // any delay had passed when it began
+		if row.Outcome == store.OutcomeOK || wasStopped(row.Outcome, row.Detail) { // any delay had passed when it began
 			counting = false
 		}
 		if !counting {

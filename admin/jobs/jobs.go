@@ -62,6 +62,8 @@ type Task struct {
 	ReadOnly bool
 
 	Result any // set by the job, and encoded as JSON
+	// Extra is set by the job if this run must not postpone the next scheduled one, as under @every.
+	Extra bool
 
 	progress   func(Progress)
 	renewClaim func(context.Context) error // nil unless the run has a claim

@@ -20,6 +20,9 @@ func (l *localRun) storedDetail() string {
 	if l.refused {
 		return truncateDetail(refusedDetail + l.run.Detail)
 	}
+	if l.task.Extra && l.run.Outcome == store.OutcomeOK {
+		return truncateDetail(extraDetail + l.run.Detail)
+	}
 	return l.run.Detail
 }
 

@@ -234,6 +234,9 @@ func (j *job) noteEnd(l *localRun, mono time.Duration) {
 		return
 	}
 	j.failures, j.lastOK = 0, &run
+	if l.task.Extra {
+		return
+	}
 	j.successTimes = slices.Insert(j.successTimes, 0, l.run.StartedAt)
 	j.successTimes = j.successTimes[:min(len(j.successTimes), j.rowsToKeep())]
 }

@@ -52,6 +52,7 @@ func (m *Manager) Backup(ctx context.Context, t *jobs.Task, a BackupArgs) (o Out
 	if p.newHosts, err = m.beginForNewHosts(ctx, t, p); err != nil {
 		return Outcome{}, err
 	}
+	t.Extra = p.newHosts
 	olderInBucket := false
 	take := func(ctx context.Context) (Outcome, error) { return m.backupToFolder(ctx, t, a, p, olderInBucket) }
 	if m.bucketWorker == nil {

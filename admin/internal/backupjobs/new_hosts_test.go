@@ -223,6 +223,27 @@ func TestBackupForNewHostsLeavesTheScheduledOneDue(t *testing.T) {
 	r.wantBackups("scheduled")
 }
 
+// An interval counts from the last run, so new hosts could otherwise prevent every scheduled backup.
+func TestBackupForNewHostsDoesNotPostponeAnInterval(t *testing.T) {
+	r := newHostsRig(t)
+	r.manager.SetPolicy("@every 6h", "", 2, 0)
+	testkit.NoError(t, r.runner.SetSchedules(map[string]string{JobBackup: "@every 6h"}))
+	due := r.clock.Now().Add(6 * time.Hour)
+	r.backUp("operator")
+	r.clock.Advance(time.Second)
+	r.enrol("new")
+	testkit.Equal(t, "the backup for the host", r.after(5*time.Hour), store.OutcomeOK)
+	testkit.Equal(t, "the next run is on time", testkit.Must(r.manager.BackupState(t.Context())).Next.Equal(due), true)
+
+	r.start()
+	r.manager.SetPolicy("@every 6h", "", 2, 0)
+	testkit.NoError(t, r.runner.SetSchedules(map[string]string{JobBackup: "@every 6h"}))
+	testkit.Equal(t, "also after a restart", testkit.Must(r.manager.BackupState(t.Context())).Next.Equal(due), true)
+	r.clock.Advance(time.Hour)
+	r.backUp(jobs.BySchedule)
+	r.wantBackups("scheduled manual manual scheduled")
+}
+
 func TestWhichHostsCauseABackup(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

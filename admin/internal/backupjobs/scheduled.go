@@ -62,10 +62,10 @@ func (m *Manager) periodOf(ctx context.Context, t *jobs.Task) period {
 	return p
 }
 
-// readLastSuccess returns the last successful run of JobBackup. Before the first, the
-// schedule counts from the store's creation.
+// readLastSuccess returns the run of JobBackup from which the schedule counts. Before the first, it
+// counts from the store's creation.
 func readLastSuccess(r store.Reader) (store.Run, error) {
-	last, err := r.LastRun(JobBackup, store.OutcomeOK)
+	last, err := jobs.LastRegularSuccess(r, JobBackup)
 	if !errors.Is(err, store.ErrNotFound) {
 		return last, err
 	}

@@ -1,0 +1,33 @@
+package jobs
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// extraDetail starts the stored detail of a successful run that has set Task.Extra. It is stored data.
+const extraDetail = "outside the schedule: "
+
+// advancesSchedule reports whether the job's next scheduled time counts from row.
+func advancesSchedule(row store.Run) bool {
+	return row.Outcome == store.OutcomeOK && !strings.HasPrefix(row.Detail, extraDetail)
+}
+
+// LastRegularSuccess returns the run from which a job's next scheduled time counts, or store.ErrNotFound.
+func LastRegularSuccess(r store.Reader, job string) (store.Run, error) {
+	last, err := r.LastRun(job, store.OutcomeOK)
+	if err != nil || advancesSchedule(last) {
+		return last, err
+	}
+	earlier, err := r.Runs(job, last.ID, keepRuns)
+	if err != nil {
+		return store.Run{}, err
+	}
+	i := slices.IndexFunc(earlier, advancesSchedule)
+	if i < 0 {
+		return store.Run{}, store.ErrNotFound
+	}
+	return earlier[i], nil
+}
