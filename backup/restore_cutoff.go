@@ -16,7 +16,7 @@ type Cutoff struct {
 }
 
 func (c Cutoff) describe() string {
-	return fmt.Sprintf("any mail that was accepted after %s is missing until its sender resends it, and any revocation or block after %s must be repeated",
+	return fmt.Sprintf("mail that was accepted after %s may be missing, and so may revocations and blocks after %s",
 		wire.FormatTime(c.Mail), wire.FormatTime(c.Revocations))
 }
 

@@ -175,4 +175,4 @@ func stateAfterRestore(t testing.TB, dir, file string) storeState {
 
 // heldAgain is what a recovery says about the held item in the backup of storeWithNewerChanges.
 const heldAgain = "1 item is held again, because a release may have been lost; to see held mail, run agentmbx relay admin quarantine list --kind held; " +
-	`to release it, run agentmbx relay admin quarantine release TARGET SEQ --reason TEXT; held: 1 for "beta" (reason "to look at")`
+	`if you had released it, run agentmbx relay admin quarantine release TARGET SEQ --reason TEXT; held: 1 for "beta" (reason "to look at")`

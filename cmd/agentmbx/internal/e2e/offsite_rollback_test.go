@@ -109,6 +109,21 @@ func TestLostVolumeNamesTheMailThatIsHeldAgain(t *testing.T) {
 	r.awaitHealthy()
 }
 
+func TestLostVolumeDoesNotSuggestReleasingAThiefsMail(t *testing.T) {
+	r := newBucketRelay(t)
+	r.serveHosts()
+	r.pushItems(r.alpha.item(r.beta))
+	r.backup()
+	r.change("hosts", "revoke", "alpha", "--stolen")
+	r.awaitRecord()
+	r.loseVolume()
+	r.serve()
+	r.run("admin", "quarantine").want(t, 0, "held before the store")
+	if got := r.run("log", "--op", "restore", "--json"); strings.Contains(got.out, "quarantine release") {
+		t.Errorf("the recovery suggests a release:\n%s", got.out)
+	}
+}
+
 // Without its bucket, a relay serves only a store that shows no sign of having gone back in time.
 func TestSuspectStoreWaitsForItsBucket(t *testing.T) {
 	r := newBucketRelay(t, "MBX_RELAY_RESTORE_IF_EMPTY=false")

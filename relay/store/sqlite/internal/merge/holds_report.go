@@ -58,13 +58,13 @@ func (m *merger) describeHeldAgain() error {
 	m.result.HeldAgain = 0 // Holds says more
 	// The advice precedes the list, because a channel may shorten an alert.
 	m.result.Holds = fmt.Sprintf("%s held again, because a release may have been lost; to see held mail, run agentmbx relay admin quarantine list --kind held; "+
-		"to release it, run agentmbx relay admin quarantine release TARGET SEQ --reason TEXT; held: %s",
+		"if you had released it, run agentmbx relay admin quarantine release TARGET SEQ --reason TEXT; held: %s",
 		display.PluralOf(total, "item is", "items are"), strings.Join(listed, ", "))
 	return nil
 }
 
-// countHeldAgain leaves out damaged items, those that the replaced store still held, and those that
-// Result.Discarded counts.
+// countHeldAgain leaves out damaged items, those that the replaced store still held, those that
+// Result.Discarded counts, and a thief's, unless they are known to have been released.
 func (m *merger) countHeldAgain() (map[holdGroup]int, error) {
 	stillHeld := map[[32]byte]bool{}
 	if m.replacedSchema >= 2 {
@@ -81,6 +81,7 @@ func (m *merger) countHeldAgain() (map[holdGroup]int, error) {
 		return nil, err
 	}
 	counts := map[holdGroup]int{}
+	isStolen := tables.Memoize(m.isFromThief)
 	var failed error
 	err = m.tx.Quarantine(nil, func(h store.HeldItem) bool {
 		discarded := h.Reason == store.WithheldCopy{Discarded: true}.Reason() || strings.HasPrefix(h.Reason, discardedReasonPrefix)
@@ -88,11 +89,24 @@ func (m *merger) countHeldAgain() (map[holdGroup]int, error) {
 			return true
 		}
 		g := holdGroup{target: h.Target, reason: h.Reason}
+		stolen, stolenErr := isStolen(h.Sender)
 		g.last, failed = lastAction(h.Item)
-		counts[g]++
+		if !stolen || g.last == revrecord.Released {
+			counts[g]++
+		}
+		failed = errors.Join(failed, stolenErr)
 		return failed == nil
 	})
 	return counts, errors.Join(err, failed)
+}
+
+// isFromThief is readStolen for any of a host's keys.
+func (m *merger) isFromThief(sender wire.PublicKey) (bool, error) {
+	host, err := m.readMailHost(sender)
+	if err != nil {
+		return false, err
+	}
+	return m.readStolen(host.currentKey)
 }
 
 func (m *merger) describeHoldGroup(g holdGroup, count int) (string, error) {
