@@ -114,8 +114,10 @@ func (l *lossScenario) restartOften() bool {
 	if l.fault != deletesRefused || l.noIdentity || l.newFolders { // it would not yet try to delete
 		return false
 	}
-	limit := max(l.countGenerations()+1, maxGenerations) // the current one may still be empty
 	l.sendAndVanish()
+	l.stopRelay() // a merge may have just asked for another generation
+	limit := max(l.countGenerations()+1, maxGenerations)
+	l.startRelay()
 	for range limit + 1 {
 		l.stopRelay()
 		l.startRelay()

@@ -185,7 +185,7 @@ func (g *laggingLoss) loseVolume() {
 		g.wantReport("mail may be missing", strings.Join(receipt.Degraded, "\n"), "mail")
 		g.reach(unfinishedCopyReported)
 	}
-	g.checkLostMail(present, receipt.Cutoff.Mail)
+	g.checkLostMail(present, receipt.Cutoff.Mail, receipt.TakenAt)
 	g.checkThief(before.Lag > 0, receipt.Cutoff.Revocations)
 }
 
@@ -196,7 +196,7 @@ func (g *laggingLoss) hasOnlyUnfinishedCopy() bool {
 }
 
 // checkLostMail requires that the recovery has every message from before its cutoff.
-func (g *laggingLoss) checkLostMail(present []*trackedMail, cutoff time.Time) {
+func (g *laggingLoss) checkLostMail(present []*trackedMail, cutoff, takenAt time.Time) {
 	slots, err := g.compareMail()
 	testkit.NoError(g.t, err)
 	for _, m := range present {
@@ -204,7 +204,9 @@ func (g *laggingLoss) checkLostMail(present []*trackedMail, cutoff time.Time) {
 		if slots[m.number].place != nowhere || mayBeDropped {
 			continue
 		}
-		if m.accepted.Before(cutoff) {
+		// If the copies were removed without a trace, the cutoff is the backup's time. No recovery can know what that store had lost.
+		untraceable := m.wasAbsent && cutoff.Equal(takenAt)
+		if m.accepted.Before(cutoff) && !untraceable {
 			g.t.Fatalf("message %d of %v is lost, but the recovery reports that it has the mail until %v", m.number, m.accepted, cutoff)
 		}
 		if m.accepted.Before(g.revokedAt) && m.sender == g.sender {

@@ -34,6 +34,7 @@ type trackedMail struct {
 
 	copied    bool // the relay has said that it is in the bucket
 	mayArrive bool // the store has gone back in time, and has not had it since
+	wasAbsent bool // a store has lacked it, so even a later backup may
 	// Steps choose only messages whose place does not depend on timing, so that a seed repeats its steps.
 	awaited, unsure bool
 
@@ -119,6 +120,7 @@ func (l *lossScenario) checkMail() error {
 	for i, m := range l.tracked {
 		m.place, m.seq = slots[i].place, slots[i].seq
 		m.mayArrive = m.mayArrive && m.place == nowhere
+		m.wasAbsent = m.wasAbsent || m.place == nowhere
 		if l.wentBack && m.withheld && m.mustSurvive() && m.place == inQuarantine {
 			l.ifArrived = append(l.ifArrived, heldAfterLoss)
 		}
@@ -180,10 +182,11 @@ func (l *lossScenario) noteStoreCopied() {
 // noteCopied takes the relay's word for which mail is in the bucket.
 func (l *lossScenario) noteCopied() {
 	through := l.relay.status().Offsite.Mail.Through
-	l.copyIncomplete = l.copyIncomplete && through.IsZero()
 	for _, m := range l.presentMail() {
 		m.copied = m.copied || m.accepted.Before(through)
+		l.copyIncomplete = l.copyIncomplete || !m.copied
 	}
+	l.copyIncomplete = l.copyIncomplete && through.IsZero()
 }
 
 // forgetCopies follows the removal of the running store's mail from the bucket.
@@ -219,6 +222,7 @@ func (l *lossScenario) noteFlushed() {
 		}
 		return
 	}
+	l.copyIncomplete = false
 	for _, m := range l.presentMail() {
 		m.copied, m.awaited = true, m.awaited || !faulted
 	}
