@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
@@ -17,7 +18,12 @@ import (
 type AccessChange struct {
 	Count int64     `json:"count"`
 	Since time.Time `json:"since"` // time of the oldest change
+	// Routine counts those that take no access away, such as a rotation or a new invite.
+	Routine int64 `json:"routine,omitempty"`
 }
+
+// HasRevocation reports whether any of the changes takes access away.
+func (c AccessChange) HasRevocation() bool { return c.Count > c.Routine }
 
 // maxListedChanges is how many pending changes have their subjects listed.
 const maxListedChanges = 64
@@ -69,7 +75,7 @@ func (r *Relay) AccessCopied(ctx context.Context, copied AccessChange, at time.T
 		if a.Count <= copied.Count {
 			return tx.SetState(staterow.AccessChange, nil)
 		}
-		a.Count, a.Since = a.Count-copied.Count, at
+		a.Count, a.Routine, a.Since = a.Count-copied.Count, max(a.Routine-copied.Routine, 0), at
 		return a.save(tx)
 	})
 }
@@ -86,17 +92,47 @@ func (tx *txn) countAccessChange(subjects ...string) error {
 	if err != nil {
 		return err
 	}
-	if a.Count == 0 {
-		a.Since = tx.r.now()
+	a.add(tx.r.now(), subjects)
+	return a.save(tx)
+}
+
+// countRoutineChange is countAccessChange for changes that take no access away.
+func (tx *txn) countRoutineChange(subjects ...string) error {
+	a, err := readPendingAccess(tx)
+	if err != nil {
+		return err
+	}
+	a.Routine += a.add(tx.r.now(), subjects)
+	return a.save(tx)
+}
+
+// add returns how many changes it has counted.
+func (p *pendingAccess) add(now time.Time, subjects []string) int64 {
+	if p.Count == 0 {
+		p.Since = now
 	}
 	if len(subjects) == 0 {
-		a.Count++
-		a.Subjects = nil
+		p.Subjects = nil
 	} else {
-		a.Count += int64(len(subjects))
-		a.Subjects = append(a.Subjects, subjects...)
+		p.Subjects = append(p.Subjects, subjects...)
 	}
-	return a.save(tx)
+	n := int64(max(len(subjects), 1))
+	p.Count += n
+	return n
+}
+
+// takesAccessAway reports whether p blocks, rejects or revokes something, or sets who may enrol.
+func takesAccessAway(p store.Policy) bool {
+	var value struct{ State, Ended string }
+	switch {
+	case p.Value == nil:
+		return false
+	case p.Kind == staterow.PolicyAdmission:
+		return json.Unmarshal(p.Value, &value) != nil || value.State == store.AdmissionRejected
+	case p.Kind == staterow.PolicyInvite:
+		return json.Unmarshal(p.Value, &value) != nil || value.Ended == store.InviteRevoked
+	}
+	return slices.Contains([]string{staterow.PolicyAccount, staterow.PolicyAuthority, staterow.PolicyStolen, staterow.PolicyTokenRevoked}, p.Kind)
 }
 
 // The methods below shadow those of capability.Tx, so that every access change is counted.
@@ -137,21 +173,24 @@ func (tx *txn) RotateInto(current wire.PublicKey, r store.Rotation) (moved int64
 	if err := errors.Join(errIndex, errSignIns, errPolicies); err != nil {
 		return moved, err
 	}
-	return moved, tx.countAccessChange(r.Old.String())
+	return moved, tx.countRoutineChange(r.Old.String())
 }
 
 func (tx *txn) PublishRotations(host wire.PublicKey, links []store.Rotation) error {
 	if err := tx.Tx.PublishRotations(host, links); err != nil {
 		return err
 	}
-	return tx.countAccessChange(host.String())
+	return tx.countRoutineChange(host.String())
 }
 
 func (tx *txn) SetPolicy(p store.Policy) error {
 	if err := tx.Tx.SetPolicy(p); err != nil {
 		return err
 	}
-	return tx.countAccessChange(p.Subject)
+	if takesAccessAway(p) {
+		return tx.countAccessChange(p.Subject)
+	}
+	return tx.countRoutineChange(p.Subject)
 }
 
 func (tx *txn) MarkPurging(key wire.PublicKey, account string, at time.Time) error {
@@ -165,7 +204,7 @@ func (tx *txn) FinishPurge(key wire.PublicKey) error {
 	if err := tx.Tx.FinishPurge(key); err != nil {
 		return err
 	}
-	return tx.countAccessChange()
+	return tx.countRoutineChange()
 }
 
 // denialSubject is the subject of a change to the deny list. Every copy of changes includes
@@ -183,5 +222,5 @@ func (tx *txn) RemoveDenial(id int64) error {
 	if err := tx.Tx.RemoveDenial(id); err != nil {
 		return err
 	}
-	return tx.countAccessChange(denialSubject)
+	return tx.countRoutineChange(denialSubject)
 }

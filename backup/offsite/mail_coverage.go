@@ -170,7 +170,7 @@ func (r *MailReader) Gap() error {
 	if after := later(first.after, r.TakenAt); !after.IsZero() {
 		period = " that the relay accepted after " + wire.FormatTime(after)
 	}
-	return fmt.Errorf("the bucket was too full for all the waiting mail, so messages%s may be missing", period)
+	return fmt.Errorf("the bucket was probably too full for all the waiting mail, so messages%s may be missing", period)
 }
 
 // Unfinished returns what a recovery may lack because the relay did not finish a copy of its waiting

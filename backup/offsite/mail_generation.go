@@ -134,6 +134,11 @@ func (g generation) sortSegments() {
 	slices.SortFunc(g.segments, func(a, b segment) int { return cmp.Compare(a.n, b.n) })
 }
 
+// HasMail reports whether g has more than end segments.
+func (g generation) HasMail() bool {
+	return slices.ContainsFunc(g.segments, func(s segment) bool { return s.part != partEnd })
+}
+
 // last returns the number of g's last segment, or 0.
 func (g generation) last() int64 {
 	if len(g.segments) == 0 {

@@ -135,6 +135,10 @@ func (r *MailReader) plan(ctx context.Context, f *Folder, list []generation, fai
 			return nil, err
 		}
 		if r.vanished = r.vanished || g.last() == 0; g.last() <= g.after {
+			// If only an end is left, a full bucket may have lost later segments than the store has.
+			if g.hasGap = g.last() > 1 && !g.HasMail() && !g.expires().Before(r.Now); g.hasGap {
+				plan = append(plan, g)
+			}
 			continue
 		}
 		var end segmentHeader
@@ -168,12 +172,13 @@ func (f *Folder) readEnd(ctx context.Context, g generation, after int64) (segmen
 	return h, nil
 }
 
-// checkGap returns an error unless the last segment of g says that a full bucket lacks the one with the given number.
+// checkGap returns an error unless a full bucket explains the missing segment: the last one says so, or only an end is left.
 func (f *Folder) checkGap(ctx context.Context, g generation, missing int64) error {
 	h, _, err := f.openDownload(g, f.downloadSegment(ctx, g, g.segments[len(g.segments)-1]), nil)
 	switch {
 	case errors.Is(err, ErrUnavailable):
 		return err
+	case err == nil && !g.HasMail():
 	case err != nil, h.Gap == 0, h.Gap > missing:
 		return f.missingError(g, missing)
 	}

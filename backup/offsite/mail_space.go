@@ -30,11 +30,6 @@ func (g OwnGeneration) MayHave(expires time.Time) bool {
 	return expires.UnixMilli() <= g.expires().UnixMilli()
 }
 
-// HasMail reports whether g has more than an end segment.
-func (g OwnGeneration) HasMail() bool {
-	return slices.ContainsFunc(g.segments, func(s segment) bool { return s.part != partEnd })
-}
-
 // ListOwnMail returns the store's own generations, oldest first. It returns none unless the markers show
 // that the store is still their writer, and none of an append-only bucket.
 func (f *Folder) ListOwnMail(ctx context.Context, has Segments) (own []OwnGeneration, err error) {
@@ -104,22 +99,33 @@ func (f *Folder) CheckEviction(ctx context.Context, g OwnGeneration) error {
 }
 
 // Evict removes a generation whose mail still waits. It leaves an end segment with the number n, which the
-// store must have recorded, so that a recovery finds a gap and reports the loss.
+// store must have recorded, so that a recovery finds a gap and reports the loss. If the bucket refuses
+// even that, the generation's own end segment stays instead.
 func (f *Folder) Evict(ctx context.Context, g OwnGeneration, n int64) error {
-	dir, last := f.mailAt().join(g.name), len(g.segments)-1
-	remove := func(list []segment) error {
+	dir := f.mailAt().join(g.name)
+	remove := func(list ...segment) error {
 		if err := f.removeSegments(ctx, dir, list); err != nil {
 			return err
 		}
 		return f.removeOldVersions(ctx, dir)
 	}
-	end := segment{n: n, part: partEnd, expires: g.expires()}
-	if err := remove(g.segments[:last]); err != nil { // until the end is uploaded, the last segment shows the gap
+	kept := g.segments[len(g.segments)-1] // until the new end is uploaded, it shows the gap
+	if i := slices.IndexFunc(g.segments, segment.endsMail); i >= 0 {
+		kept = g.segments[i]
+	}
+	if err := remove(slices.DeleteFunc(slices.Clone(g.segments), func(s segment) bool { return s.n == kept.n })...); err != nil {
 		return err
 	}
+	end := segment{n: n, part: partEnd, expires: g.expires()}
 	refused := f.putGapMarker(ctx, g.name, end, 1)
-	if err := remove(g.segments[last:]); err != nil || refused == nil {
+	if refused != nil && kept.endsMail() {
+		return nil
+	}
+	if err := remove(kept); err != nil || refused == nil {
 		return err
 	}
 	return f.putGapMarker(ctx, g.name, end, 1)
 }
+
+// endsMail reports whether s is an end segment that follows others, so that their removal would leave a gap.
+func (s segment) endsMail() bool { return s.part == partEnd && s.n > 1 }

@@ -31,6 +31,7 @@ type mailGeneration struct {
 	replaces offsite.Segments // what the store had when it began
 	ending   bool             // the pending segment ends the base
 	complete bool             // the base is in the bucket
+	endsMail bool             // an end segment follows some of its mail
 
 	lacksNewMail bool // the pending segment has new mail
 
@@ -90,6 +91,12 @@ func (u *mailUploader) chooseGeneration(ctx context.Context, found mailFacts, ha
 		return nil
 	}
 	return err
+}
+
+// addEnd makes an end segment the pending one.
+func (g *mailGeneration) addEnd() error {
+	g.Through, g.endsMail = g.caughtUp, g.bytes > 0
+	return g.EndBase(g.replaces)
 }
 
 // isMostlyGone reports whether less than half of g's mail still waits.

@@ -82,7 +82,7 @@ func TestMailThatCannotBeMergedStaysInTheBucket(t *testing.T) {
 	}{
 		"no identity": {func(r *mailRig) { r.noIdentity = true }, func(r *mailRig) { r.noIdentity = false; r.restart() }, "MBX_BACKUP_AGE_IDENTITY"},
 		"no space":    {func(r *mailRig) { r.full.Store(true) }, func(r *mailRig) { r.full.Store(false); r.wait(0) }, "enlarge the volume"},
-		"damage":      {(*mailRig).flipSecondSegment, func(r *mailRig) { r.flipSecondSegment(); r.wait(0) }, "damaged"},
+		"damage":      {(*mailRig).flipNewerSegment, func(r *mailRig) { r.flipNewerSegment(); r.wait(0) }, "damaged"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newMailRig(t)
@@ -104,7 +104,7 @@ func TestMailThatCannotBeMergedStaysInTheBucket(t *testing.T) {
 	}
 }
 
-func (r *mailRig) flipSecondSegment() { r.flipBit(r.segments()[1]) }
+func (r *mailRig) flipNewerSegment() { r.flipBit(r.segments()[2]) }
 
 func TestEmptyStartKeepsTheMailUntilItExpires(t *testing.T) {
 	lost := newMailRig(t)

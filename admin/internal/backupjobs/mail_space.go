@@ -74,7 +74,7 @@ func (m *mailReclaimer) readDemand(r store.Reader) (d spaceDemand, err error) {
 	change, changeErr := relay.PendingAccessChange(r)
 	// Only a known code justifies the loss of waiting mail, and only from a sync that could use the space freed so far.
 	number, syncErr := m.bucket.lastSyncError()
-	d.revocation = change.Count > 0 && errors.Is(syncErr, offsite.ErrFull) && number > m.freedSync
+	d.revocation = change.HasRevocation() && errors.Is(syncErr, offsite.ErrFull) && number > m.freedSync
 	d.firstExpiry, d.waiting, err = sqlite.FirstExpiry(r)
 	return d, errors.Join(changeErr, err)
 }

@@ -109,7 +109,7 @@ func (r *mailRig) wantRevocationUploaded() {
 func (w *mailWorld) wantLoss() {
 	w.t.Helper()
 	_, lost := w.recoverable()
-	testkit.Contains(w.t, "the losses of a recovery", fmt.Sprint(lost), "the bucket was too full")
+	testkit.Contains(w.t, "the losses of a recovery", fmt.Sprint(lost), "too full")
 }
 
 func TestDeliveredMailLeavesAFullBucket(t *testing.T) {
@@ -177,7 +177,7 @@ func TestHalfRemovedDeliveredMailIsNoLoss(t *testing.T) {
 	r.limitSpace(0, quotaExceeded)
 	r.collect()
 	r.refuse.Store(new(func(q *http.Request) bool {
-		return q.Method == http.MethodDelete && strings.Contains(q.URL.Path, "000000002-new")
+		return q.Method == http.MethodDelete && strings.Contains(q.URL.Path, "000000003-new")
 	}))
 	r.noteSync(t.Context(), r.syncRecord(t.Context(), true))
 	r.upload()
@@ -242,6 +242,55 @@ func TestGenerationWithAGapIsMergedAndRemoved(t *testing.T) {
 	r.wantNotices()
 	r.wantRecoverable(threeMessages...)
 	testkit.Equal(t, "generations", r.generations(), 1)
+}
+
+// Others may have used up a shared quota, and MinIO counts deleted objects for a while.
+func TestRemovedMailIsReportedEvenIfTheBucketAcceptsNothing(t *testing.T) {
+	r := newMailRig(t)
+	r.enrol("thief", "acme")
+	r.send("only")
+	r.settle()
+	r.limitSpace(-r.usedBytes(), quotaExceeded)
+	r.revokeThief()
+	for range 3 {
+		testkit.ErrorIs(t, "the sync", r.syncAndSettle(), offsite.ErrFull)
+		r.wantLoss()
+	}
+
+	r.fault.Store(nil)
+	testkit.NoError(t, r.syncAndSettle())
+	r.wantRecoverable("only")
+	testkit.Equal(t, "generations", r.generations(), 1)
+}
+
+// The store had the generation's end at its backup, so the gap before that end says nothing.
+func TestRemovedMailIsReportedAfterALaterBackup(t *testing.T) {
+	r := newMailRig(t)
+	r.copyThree()
+	inBackup := testkit.Must(storeio.View(t.Context(), r.store, readSegments))
+	r.send("later")
+	r.settle()
+	r.limitSpace(-r.usedBytes(), quotaExceeded)
+	r.revokeThief()
+	testkit.ErrorIs(t, "the sync", r.syncAndSettle(), offsite.ErrFull)
+
+	reader := offsite.MailReader{Has: inBackup, Now: r.clock.Now(), Add: func([]store.Item) error { return nil }}
+	testkit.NoError(t, testkit.Must(reader.Read(t.Context(), r.folder()))...)
+	testkit.Contains(t, "the loss", fmt.Sprint(reader.Unfinished()), "too full")
+}
+
+func TestWaitingMailMakesWayOnlyIfAccessIsTakenAway(t *testing.T) {
+	r := newMailRig(t)
+	r.copyThree()
+	r.limitSpace(0, quotaExceeded)
+	invite, _, err := r.Relay.CreateInvite(t.Context(), 1, time.Hour, testAction)
+	testkit.NoError(t, err)
+	r.wantRefusedSyncs()
+
+	_, _, err = r.Relay.RevokeInvite(t.Context(), invite.ID, testAction)
+	testkit.NoError(t, err)
+	r.wantRevocationUploaded()
+	r.wantLoss()
 }
 
 func TestWaitingMailMakesWayForARevocation(t *testing.T) {

@@ -178,7 +178,20 @@ func (u *mailUploader) uploadNewMail(ctx context.Context, minAge time.Duration) 
 	}
 	u.generation.caughtUp = now.Add(-minAge)
 	u.noteCaughtUp()
-	return nil
+	return u.ensureEnd(ctx)
+}
+
+// ensureEnd follows a complete generation's first mail with an end segment, even if its base needed none. If the mail
+// must later leave a bucket that accepts nothing, that small segment remains to show the loss.
+func (u *mailUploader) ensureEnd(ctx context.Context) error {
+	g := u.generation
+	if !g.complete || g.bytes == 0 || g.endsMail {
+		return nil
+	}
+	if err := g.addEnd(); err != nil {
+		return err
+	}
+	return u.send(ctx)
 }
 
 // retryPending uploads the segment that an earlier round could not. If the bucket refuses it and most
@@ -276,8 +289,7 @@ func (u *mailUploader) continueBase(ctx context.Context) error {
 	if err := u.uploadNewMail(ctx, mailMinAge); err != nil {
 		return err
 	}
-	g.Through = g.caughtUp
-	if err := g.EndBase(g.replaces); err != nil {
+	if err := g.addEnd(); err != nil {
 		return err
 	}
 	g.ending = true

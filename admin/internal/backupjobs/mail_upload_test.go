@@ -31,7 +31,7 @@ func TestOnlyMailThatWaitsIsUploaded(t *testing.T) {
 	r.send("first", "second")
 	r.settle()
 	r.settle()
-	testkit.EqualSlices(t, "the requests for mail that waits", r.takeRequests(), []string{http.MethodPut})
+	testkit.EqualSlices(t, "the requests for mail that waits, and for its generation's end", r.takeRequests(), []string{http.MethodPut, http.MethodPut})
 	r.wantRecoverable("first", "second")
 	sender := hostKey("job").String()
 	if body := r.server.Get(r.segments()[0]); !bytes.Contains(body, []byte("age-encryption.org")) || bytes.Contains(body, []byte(sender)) {
@@ -141,7 +141,7 @@ func TestReleasedMailIsUploadedAgain(t *testing.T) {
 	r.wantRecoverable("held", "later")
 	testkit.Must(r.Relay.Release(t.Context(), held, testAction))
 	r.settle()
-	testkit.Equal(t, "segments", len(r.segments()), 2)
+	testkit.Equal(t, "segments, with the end", len(r.segments()), 3)
 }
 
 func TestNewMailDoesNotWaitForALargeBase(t *testing.T) {
@@ -392,7 +392,7 @@ func TestHalfRemovedGenerationIsNoLoss(t *testing.T) {
 		r.settle()
 	}
 	r.refuse.Store(new(func(q *http.Request) bool {
-		return q.Method == http.MethodDelete && strings.Contains(q.URL.Path, "000000002-new")
+		return q.Method == http.MethodDelete && strings.Contains(q.URL.Path, "000000003-new")
 	}))
 	r.server.Delete(r.segments()[0])
 	r.restart()
