@@ -134,22 +134,13 @@ func (r *MailReader) plan(ctx context.Context, f *Folder, list []generation, fai
 		if err := f.listSegments(ctx, &g.generation); err != nil {
 			return nil, err
 		}
-		if r.vanished = r.vanished || g.last() == 0; g.last() <= g.after {
-			// If only an end is left, a full bucket may have lost later segments than the store has.
-			if g.hasGap = g.last() > 1 && !g.HasMail() && !g.expires().Before(r.Now); g.hasGap {
-				plan = append(plan, g)
-			}
+		r.vanished = r.vanished || g.last() == 0
+		// If only an end is left, a full bucket may have lost later segments than the store has.
+		g.hasGap = g.last() > 1 && !g.HasMail() && !g.expires().Before(r.Now)
+		if g.last() > g.after {
+			r.inspect(ctx, f, &g)
+		} else if !g.hasGap {
 			continue
-		}
-		var end segmentHeader
-		end, g.problem = f.readEnd(ctx, g.generation, g.after)
-		g.replaces, r.Through = end.Replaces, later(r.Through, end.Through)
-		if n := g.firstMissing(g.after, g.last()); n > 0 && g.problem == nil {
-			g.problem = f.checkGap(ctx, g.generation, n)
-			g.hasGap = g.problem == nil && !g.expires().Before(r.Now)
-		}
-		if g.expires().Before(r.Now) && errors.Is(g.problem, ErrMailDamaged) { // a lifecycle rule may be removing it
-			g.problem = nil
 		}
 		if g.problem == nil && !failed[g.name] {
 			unneeded.Add(g.replaces)
@@ -157,6 +148,24 @@ func (r *MailReader) plan(ctx context.Context, f *Folder, list []generation, fai
 		plan = append(plan, g)
 	}
 	return plan, nil
+}
+
+// inspect finds what g replaces, and whether any of its segments is missing.
+func (r *MailReader) inspect(ctx context.Context, f *Folder, g *plannedGeneration) {
+	var end segmentHeader
+	end, g.problem = f.readEnd(ctx, g.generation, g.after)
+	g.replaces, r.Through = end.Replaces, later(r.Through, end.Through)
+	expired := g.expires().Before(r.Now)
+	if n := g.firstMissing(g.after, g.last()); n > 0 && g.problem == nil {
+		g.problem = f.checkGap(ctx, g.generation, n)
+		g.hasGap = g.problem == nil && !expired
+	}
+	if g.hasGap && !g.HasMail() { // an earlier generation may still have some of its mail
+		g.replaces = nil
+	}
+	if expired && errors.Is(g.problem, ErrMailDamaged) { // a lifecycle rule may be removing it
+		g.problem = nil
+	}
 }
 
 // readEnd returns the header of the segment that ends the base of g, if it follows the given one.

@@ -279,6 +279,21 @@ func TestRemovedMailIsReportedAfterALaterBackup(t *testing.T) {
 	testkit.Contains(t, "the loss", fmt.Sprint(reader.Unfinished()), "too full")
 }
 
+func TestGenerationWhoseMailWasRemovedReplacesNothing(t *testing.T) {
+	r := newMailRig(t)
+	r.copyThree()
+	r.refuseMethods(http.MethodDelete)
+	r.restart()
+	for _, key := range r.segments() {
+		if strings.Contains(key, "-base-") {
+			r.server.Delete(key)
+		}
+	}
+	ids, _ := r.recoverable()
+	testkit.EqualSlices(t, "the mail of the earlier generation", ids, threeMessages)
+	r.wantLoss()
+}
+
 func TestWaitingMailMakesWayOnlyIfAccessIsTakenAway(t *testing.T) {
 	r := newMailRig(t)
 	r.copyThree()
