@@ -109,7 +109,7 @@ func (l *Local) uploadForCommand(ctx context.Context) error {
 	return l.checkBucketUnused(ctx)
 }
 
-// awaitBucketReports waits until this process can tell whether the replicas have a bucket. One
+// awaitBucketReports waits until this process knows whether the replicas have a bucket. One
 // that has just started reports that only after its first health check.
 func (l *Local) awaitBucketReports(ctx context.Context) error {
 	for l.o.Offsite == nil {

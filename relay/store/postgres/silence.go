@@ -85,7 +85,7 @@ const (
 	sessionWorking                       // it runs a statement, or waits for a lock, a disk or a standby
 )
 
-// silenceMonitor ends the round trips of dead connections. A timeout cannot tell those from slow
+// silenceMonitor ends the round trips of dead connections. A timeout cannot distinguish those from slow
 // statements, so it asks the server on a new connection. A connection is dead if it receives
 // nothing although the server is doing nothing for it. It is safe for concurrent use.
 type silenceMonitor struct {

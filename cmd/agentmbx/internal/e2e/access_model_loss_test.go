@@ -238,7 +238,8 @@ func (l *lossScenario) recoverOnNewVolume() {
 	l.noIdentity, l.merging = false, l.fault == mailRefused
 	l.startRelay()
 	receipt := restoresOf(l.t, l.relay.dir)[0]
-	if mayBeDegraded := l.fault == mailRefused || l.copyIncomplete; len(receipt.Degraded) > 0 && !mayBeDegraded {
+	mayBeDegraded := l.fault == mailRefused || l.copyIncomplete
+	if len(receipt.Degraded) > 0 && !mayBeDegraded {
 		l.t.Fatalf("the recovery is degraded: %q", receipt.Degraded)
 	}
 	l.checkLostHosts(receipt)
