@@ -40,8 +40,13 @@ type CountingStore struct {
 // OpenCounting is like [Open] for a CountingStore.
 func OpenCounting(t testing.TB, o postgres.Options) *CountingStore {
 	t.Helper()
+	if o.URL == "" {
+		o.URL = URL(t)
+	}
 	s := new(CountingStore)
 	s.Store = open(trips.With(t.Context(), &s.trips), t, o)
+	// The stamp starts at random. A carry out of the heartbeat's bits would empty the cache of hosts, and so add round trips.
+	postgrestest.Shared(t).Exec(t, o.URL, "UPDATE agentmbx_relay.writer SET hosts_stamp = (hosts_stamp | 255) + 1")
 	return s
 }
 
