@@ -85,24 +85,43 @@ func (l *lossScenario) loseWithSlowBucket() bool {
 	}
 	isFirstCopy := l.chance(50) && !l.newFolders // a new folder's relay would not yet remove the earlier copies
 	if isFirstCopy {
-		g.removeCopies()
+		g.copyFirstTimeSlowly()
+	} else {
+		slow := &bucketFault{name: "takes over five seconds for an upload of mail", handle: faultIf(isMailUpload, uploadSlowly)}
+		if l.chance(50) {
+			slow = &bucketFault{name: "takes over five seconds for any upload", handle: faultIf(isUpload, uploadSlowly)}
+		}
+		l.setFault(slow)
+		g.revokeThief()
 	}
-	matches, name := isMailUpload, "takes over five seconds for an upload of mail"
-	if !isFirstCopy && l.chance(50) {
-		matches, name = isUpload, "takes over five seconds for any upload"
-	}
-	l.setFault(&bucketFault{name: name, handle: faultIf(matches, uploadSlowly)})
-	if isFirstCopy {
-		l.startRelay()
-	}
-	g.revokeThief()
 	g.sendEachSecondUntil("the revocation is ten seconds old", func() bool { return time.Since(g.revokedAt) > promisedLag })
-	if isFirstCopy && l.chance(40) {
-		g.sendEachSecondUntil("the older mail is copied", func() bool { return !l.relay.status().Offsite.Mail.Through.IsZero() })
-		l.reach(copiedBesideNewMail)
-	}
 	g.loseVolume()
 	return true
+}
+
+// copyFirstTimeSlowly starts a relay with mail that was never copied. That copy either finishes beside new mail, or never gets its end.
+func (g *laggingLoss) copyFirstTimeSlowly() {
+	g.removeCopies()
+	slow := &bucketFault{name: "takes over five seconds for an upload of mail", handle: faultIf(isMailUpload, uploadSlowly)}
+	finishes := g.chance(40)
+	if !finishes {
+		slow.name += ", and fails that of an end"
+		slow.handle = faultIf(isMailUpload, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+			if strings.Contains(r.URL.Path, "-end-") {
+				s3test.Down(w, r, next)
+			} else {
+				uploadSlowly(w, r, next)
+			}
+		})
+	}
+	g.setFault(slow)
+	g.startRelay()
+	g.revokeThief()
+	g.sendEachSecondUntil("the base has begun", func() bool { return strings.Contains(strings.Join(g.listSegments(), "\n"), "-base-") })
+	if finishes {
+		g.sendEachSecondUntil("the older mail is copied", func() bool { return !g.relay.status().Offsite.Mail.Through.IsZero() })
+		g.reach(copiedBesideNewMail)
+	}
 }
 
 func isUpload(r *http.Request) bool { return r.Method == http.MethodPut }

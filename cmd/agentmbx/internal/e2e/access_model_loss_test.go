@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
-var quickLossSeeds = []int{1, 3, 4, 7, 15}
+var quickLossSeeds = []int{32, 38, 45}
 
 // The quick seeds must reach these situations between them.
 const (
