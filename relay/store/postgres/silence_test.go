@@ -89,7 +89,7 @@ func commitText() string {
 	return (&conn{statements: map[string]*statement{}}).statementFor(request{sql: "COMMIT"}).name
 }
 
-// The server gives the lock to a session whose client never hears of it.
+// The server gives the lock to a session whose client never receives the response.
 func TestConnectionDiesWhileTakingTheLock(t *testing.T) {
 	t.Parallel()
 	s, network, _ := openBehindNetwork(t)
@@ -147,6 +147,7 @@ func TestStalledDialsMakeWayForANewOne(t *testing.T) {
 	t.Parallel()
 	s, network, _ := openBehindNetwork(t)
 	s.pool.endpoint.config.ConnectTimeout = time.Hour
+	earlier := network.Begun()
 	network.SetDelay(time.Hour)
 	s.pool.reset()
 	var callers sync.WaitGroup
@@ -166,6 +167,6 @@ func TestStalledDialsMakeWayForANewOne(t *testing.T) {
 		defer s.pool.mu.Unlock()
 		return !s.pool.canDial()
 	})
-	time.Sleep(poolTick) // until the forwarder has held back their first packets
+	testkit.WaitUntil(t, "the forwarder holds back their first packets", func() bool { return network.Begun()-earlier >= int64(s.pool.limit) })
 	network.SetDelay(0)
 }

@@ -72,7 +72,7 @@ func (l *lossScenario) loseWithFullBucket() bool {
 		l.relay.WaitUntil("the revocation is in the full bucket", func() bool { return l.relay.status().Offsite.Lag == 0 })
 		l.reach(revocationFitted)
 	}
-	time.Sleep(time.Until(g.revokedAt.Add(promisedLag)))
+	time.Sleep(time.Until(g.revokedAt.Add(promisedLag))) // the relay is another process, on the real clock
 	g.loseVolume()
 	return true
 }
@@ -149,7 +149,6 @@ func (g *laggingLoss) removeCopies() {
 	g.startRelay()
 	g.env = env
 	g.relay.WaitUntil("the copies of mail are removed", func() bool {
-		time.Sleep(100 * time.Millisecond)
 		return len(slices.DeleteFunc(g.listSegments(), g.mayBeUnknown)) == 0
 	})
 	g.relay.awaitIdle()

@@ -28,6 +28,7 @@ type Forwarder struct {
 	cutAfter   atomic.Pointer[string]
 	silenceAt  atomic.Pointer[silencePoint]
 	silences   atomic.Int64 // calls of Silence
+	begun      atomic.Int64 // connections whose first packet has arrived
 
 	mu     sync.Mutex
 	socket string
@@ -133,7 +134,7 @@ func (f *Forwarder) Cut() {
 // A prepared statement's text is sent only once, but its name is sent each time.
 func (f *Forwarder) LoseResponse(text string) { f.cutAfter.Store(&text) }
 
-// Silence makes the open connections carry nothing more, and notifies neither end, as a firewall
+// Silence drops all further data of the open connections, and notifies neither end, as a firewall
 // does that has forgotten them. New connections work.
 func (f *Forwarder) Silence() { f.silences.Add(1) }
 
@@ -149,6 +150,9 @@ type silencePoint struct {
 // SetDelay holds back what clients send from now on, which adds d to each round trip. A
 // very long delay imitates a network that drops packets, until [Forwarder.Cut].
 func (f *Forwarder) SetDelay(d time.Duration) { f.delay.Store(int64(d)) }
+
+// Begun returns how many connections have sent their first packet, even if that is still held back.
+func (f *Forwarder) Begun() int64 { return f.begun.Load() }
 
 // RoundTrips returns how many requests clients have begun, in total. A request lasts until
 // the server is ready for the next, however many packets it takes.
@@ -200,9 +204,11 @@ func (f *Forwarder) forwardConn(client net.Conn) {
 	defer progress.close()
 	go func() {
 		defer close(requests)
+		countBegun := sync.OnceFunc(func() { f.begun.Add(1) })
 		_, _ = io.Copy(writer(func(b []byte) error {
 			select {
 			case requests <- request{bytes.Clone(b), time.Now().Add(time.Duration(f.delay.Load()))}:
+				countBegun()
 			case <-ctx.Done():
 			}
 			return ctx.Err()
