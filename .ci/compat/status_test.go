@@ -9,7 +9,8 @@ import (
 
 // passingFields are present only while a job, an alert delivery or an evidence export is in progress, or
 // until the public URL first responds. The test's proxy learns a relay's address only after its first probe has begun.
-var passingFields = regexp.MustCompile(`\.jobs\[\]\.(running|wanted)|\.delivery_waiting|\.evidence\.oldest_(waiting|claim)|\.public_url_unreached`)
+// lock_share is omitted while it rounds to zero, which depends on the machine's load. TestJSONFields checks that it exists.
+var passingFields = regexp.MustCompile(`\.jobs\[\]\.(running|wanted)|\.delivery_waiting|\.evidence\.oldest_(waiting|claim)|\.public_url_unreached|\.lock_share`)
 
 // steadyValues are the paths in a relay's status whose values depend only on its store and settings.
 var steadyValues = []string{
