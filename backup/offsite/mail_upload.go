@@ -29,7 +29,8 @@ type MailWriter struct {
 	last    segment
 	pending []byte    // the object of last, until it is uploaded
 	expires time.Time // of all its mail
-	skipTo  int64     // the number of the segment that MarkGap has uploaded last
+
+	gapReserved, gapMarked int64 // the number of the last gap marker that was reserved, and that was uploaded
 }
 
 // NewMailWriter begins a generation that sorts after those in has. The Member must have checked in
@@ -95,30 +96,33 @@ func (w *MailWriter) prepare(s segment, items []store.Item, replaced Segments) e
 // Flush uploads the pending segment. After an error, call it again: it sends the same bytes under the
 // same name, so the numbers have no gap, and an upload that arrives late changes nothing.
 func (w *MailWriter) Flush(ctx context.Context) error {
-	client, at := w.folder.client, w.folder.mailAt().join(w.name).join(w.last.objectName())
-	err := client.putBytes(ctx, at, w.pending)
-	if errors.Is(err, ErrRejected) { // an earlier attempt may have arrived, and the bucket may refuse to overwrite it
-		if stored, readErr := client.getSmall(ctx, at, int64(len(w.pending))); readErr == nil && bytes.Equal(stored, w.pending) {
-			err = nil
-		}
+	err := w.folder.putSegment(ctx, w.name, w.last, w.pending)
+	if err == nil { // no other segment can take a reserved number
+		err = w.MarkGap(ctx)
 	}
 	if err == nil {
-		w.pending, w.last.n = nil, max(w.last.n, w.skipTo)
+		w.pending, w.last.n = nil, max(w.last.n, w.gapMarked)
 	}
 	return err
 }
 
-// MarkGap uploads an empty segment after the pending one, which a nearly full bucket may still accept. Until the
-// pending one arrives, a recovery then finds a gap and reports the loss. The store must record n afterwards.
-func (w *MailWriter) MarkGap(ctx context.Context) (n int64, err error) {
-	n = w.last.n + 1
-	if w.skipTo != n {
-		if err := w.folder.putGapMarker(ctx, w.name, segment{n: n, part: partNew, expires: w.expires}, w.last.n); err != nil {
-			return 0, err
-		}
+// ReserveGap reserves the number after the pending segment for [MailWriter.MarkGap]. The store must record it first.
+func (w *MailWriter) ReserveGap() (n int64) {
+	w.gapReserved = w.last.n + 1
+	return w.gapReserved
+}
+
+// MarkGap uploads an empty segment with the reserved number, which a nearly full bucket may still accept. Until the
+// pending one arrives, a recovery then finds a gap and reports the loss.
+func (w *MailWriter) MarkGap(ctx context.Context) error {
+	if w.gapMarked == w.gapReserved {
+		return nil
 	}
-	w.skipTo = n
-	return n, nil
+	if err := w.folder.putGapMarker(ctx, w.name, segment{n: w.gapReserved, part: partNew, expires: w.expires}, w.last.n); err != nil {
+		return err
+	}
+	w.gapMarked = w.gapReserved
+	return nil
 }
 
 // putGapMarker uploads s without mail, and with the given value of segmentHeader.Gap.
@@ -129,5 +133,17 @@ func (f *Folder) putGapMarker(ctx context.Context, generation string, s segment,
 	}
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	return f.client.putBytes(ctx, f.mailAt().join(generation).join(s.objectName()), body)
+	return f.putSegment(ctx, generation, s, body)
+}
+
+// putSegment also succeeds if an earlier attempt has arrived, and the bucket refuses to overwrite it.
+func (f *Folder) putSegment(ctx context.Context, generation string, s segment, body []byte) error {
+	at := f.mailAt().join(generation).join(s.objectName())
+	err := f.client.putBytes(ctx, at, body)
+	if errors.Is(err, ErrRejected) {
+		if stored, readErr := f.client.getSmall(ctx, at, int64(len(body))); readErr == nil && bytes.Equal(stored, body) {
+			return nil
+		}
+	}
+	return err
 }

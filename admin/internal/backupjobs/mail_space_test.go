@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -221,6 +222,46 @@ func TestRecoveryReportsMailThatAFullBucketRefused(t *testing.T) {
 	r.wait(maxListingLag)
 	r.wantRecoverable("first", "second", "third", "refused", "later")
 	r.wantNotices()
+}
+
+// The marker of a gap arrives, and the relay never learns that.
+func TestGapMarkerWithoutAResponse(t *testing.T) {
+	loseResponse := func(t *testing.T) *mailRig {
+		r := newMailRig(t)
+		r.copyThree()
+		r.setFault(func(out http.ResponseWriter, q *http.Request, next http.Handler) {
+			switch {
+			case q.Method != http.MethodPut:
+				next.ServeHTTP(out, q)
+			case q.ContentLength > 5000:
+				s3test.Fail(out, quotaExceeded.status, quotaExceeded.code)
+			default:
+				next.ServeHTTP(httptest.NewRecorder(), q)
+				s3test.Fail(out, http.StatusBadRequest, "BadDigest")
+			}
+		})
+		r.sendLarge(laptop, "refused")
+		r.upload()
+		r.wantLoss()
+		return r
+	}
+	t.Run("the generation can still leave the full bucket", func(t *testing.T) {
+		r := loseResponse(t)
+		r.limitSpace(0, quotaExceeded)
+		r.collect()
+		r.revokeThief()
+		r.kill()
+		r.open()
+		r.wantRevocationUploaded()
+	})
+	t.Run("the generation continues after it", func(t *testing.T) {
+		r := loseResponse(t)
+		r.fault.Store(nil)
+		r.send("later")
+		r.wait(maxListingLag)
+		r.wantRecoverable("first", "second", "third", "refused", "later")
+		r.wantNotices()
+	})
 }
 
 // A damaged generation stays until it expires, which would keep this bucket full.

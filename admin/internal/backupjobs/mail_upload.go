@@ -216,9 +216,9 @@ func (u *mailUploader) markGap(ctx context.Context, refusal error) error {
 	if !errors.Is(refusal, offsite.ErrFull) || u.reclaimer.checkRecordFirst() != nil {
 		return refusal
 	}
-	n, err := u.generation.MarkGap(ctx)
+	err := u.recordSegment(ctx, u.generation.ReserveGap())
 	if err == nil {
-		err = u.recordSegment(ctx, n)
+		err = u.generation.MarkGap(ctx)
 	}
 	if err != nil && !errors.Is(err, offsite.ErrFull) {
 		return fmt.Errorf("%w; %w", refusal, err)
