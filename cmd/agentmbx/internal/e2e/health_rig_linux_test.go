@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -144,8 +145,16 @@ func (r *watchedRelay) serveCommand(env ...string) *exec.Cmd {
 	return cmd
 }
 
+// firstStarts limits how many cases start their relay at once. Together, they would starve a
+// small machine until the relays' requests time out, which those rightly report.
+var firstStarts = make(chan struct{}, runtime.NumCPU())
+
 func (r *watchedRelay) serve(env ...string) {
 	r.t.Helper()
+	if r.process == nil {
+		firstStarts <- struct{}{}
+		defer func() { <-firstStarts }()
+	}
 	p, _ := spawn(r.t, r.serveCommand(env...), startupLines)
 	p.url, r.process = "http://127.0.0.1:"+r.port, p
 	r.t.Cleanup(func() {
