@@ -57,7 +57,7 @@ type AccountResult struct {
 
 const listAccounts = "accounts"
 
-// Accounts implements AccountReader.
+// Accounts implements [API].
 func (l *Local) Accounts(ctx context.Context, f AccountFilter) (page Page[Account], err error) {
 	if err := checkText("text", f.Text); err != nil {
 		return page, err
@@ -145,7 +145,7 @@ func (l *Local) readAccount(ctx context.Context, name string) (a Account, err er
 	return a, err
 }
 
-// Account implements AccountReader.
+// Account implements [API].
 func (l *Local) Account(ctx context.Context, name string) (Account, error) {
 	a, err := l.readAccount(ctx, name)
 	switch {
@@ -157,12 +157,12 @@ func (l *Local) Account(ctx context.Context, name string) (Account, error) {
 	return a, err
 }
 
-// BlockAccount implements AccountWriter.
+// BlockAccount implements [API].
 func (l *Local) BlockAccount(ctx context.Context, a AccountAction) (AccountResult, error) {
 	return l.changeAccount(ctx, a, reasonRequired, l.o.Relay.BlockAccount)
 }
 
-// UnblockAccount implements AccountWriter.
+// UnblockAccount implements [API].
 func (l *Local) UnblockAccount(ctx context.Context, a AccountAction) (AccountResult, error) {
 	return l.changeAccount(ctx, a, reasonOptional, l.o.Relay.UnblockAccount)
 }

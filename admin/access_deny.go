@@ -34,7 +34,7 @@ type DenialFilter struct {
 
 const listDenials = "denials"
 
-// Denials implements [Service].
+// Denials implements [API].
 func (l *Local) Denials(ctx context.Context, f DenialFilter) (page Page[Denial], err error) {
 	if f.HostFP, err = parseDenialSubject(f.HostFP, f.ClientID); err != nil {
 		return page, err
@@ -133,7 +133,7 @@ type UnblockAction struct {
 	DryRun  bool      `json:"dry_run,omitempty"`
 }
 
-// Block implements [Service].
+// Block implements [API].
 func (l *Local) Block(ctx context.Context, a BlockAction) (r HostResult, err error) {
 	if err := a.validateWithKey(reasonRequired); err != nil {
 		return r, err
@@ -148,7 +148,7 @@ func (l *Local) Block(ctx context.Context, a BlockAction) (r HostResult, err err
 	return l.hostResult(ctx, a.HostAction, changed)
 }
 
-// Deny implements [Service].
+// Deny implements [API].
 func (l *Local) Deny(ctx context.Context, a DenyAction) (r DenyResult, err error) {
 	if err := a.validate(reasonRequired); err != nil {
 		return r, err
@@ -169,7 +169,7 @@ func (l *Local) Deny(ctx context.Context, a DenyAction) (r DenyResult, err error
 	return DenyResult{Denial: newDenial(d, true), Changed: changed, DryRun: a.DryRun}, nil
 }
 
-// Unblock implements [Service].
+// Unblock implements [API].
 func (l *Local) Unblock(ctx context.Context, a UnblockAction) (d Denial, err error) {
 	if err := a.validate(reasonOptional); err != nil {
 		return d, err

@@ -37,7 +37,7 @@ func (r *HostsResult) Add(outcomes ...relay.HostOutcome) {
 	}
 }
 
-// Forget implements Forgetter.
+// Forget implements [API].
 func (l *Local) Forget(ctx context.Context, a ForgetAction) (r HostsResult, err error) {
 	if err := a.validate(reasonRequired); err != nil {
 		return r, err

@@ -52,7 +52,7 @@ func (b RemainingBackup) Expiry() string {
 	return "until about " + b.Until.UTC().Format(time.DateOnly)
 }
 
-// PurgeAccount implements AccountWriter.
+// PurgeAccount implements [API].
 func (l *Local) PurgeAccount(ctx context.Context, a AccountAction) (r AccountResult, err error) {
 	if err := a.validate(reasonRequired); err != nil {
 		return r, err

@@ -65,7 +65,7 @@ func (e Enrolment) CredentialAdvice() string {
 		e.Account, e.ClientID)
 }
 
-// Revoke implements [Service].
+// Revoke implements [API].
 func (l *Local) Revoke(ctx context.Context, a HostAction) (r HostResult, err error) {
 	if err := a.validateWithKey(reasonRequired); err != nil {
 		return r, err
@@ -83,7 +83,7 @@ func (l *Local) revocationResult(ctx context.Context, a HostAction, changed bool
 	return r, err
 }
 
-// RevokeStolen implements StolenRevoker.
+// RevokeStolen implements [API].
 func (l *Local) RevokeStolen(ctx context.Context, a HostAction) (r StolenResult, err error) {
 	if err := a.validateWithKey(reasonRequired); err != nil {
 		return r, err

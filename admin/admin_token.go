@@ -88,7 +88,7 @@ type TokenResult struct {
 	Incomplete string `json:"incomplete,omitempty"`
 }
 
-// Tokens implements TokenLister.
+// Tokens implements [API].
 func (l *Local) Tokens(ctx context.Context, paging Paging) (Page[relay.AdminToken], error) {
 	type token = relay.AdminToken
 	return readList(ctx, l, paging, listTokens, func(snap *snapshot) rowSource[token, token] {
@@ -105,7 +105,7 @@ func (l *Local) Tokens(ctx context.Context, paging Paging) (Page[relay.AdminToke
 	})
 }
 
-// CreateToken implements TokenWriter.
+// CreateToken implements [API].
 func (l *Local) CreateToken(ctx context.Context, a CreateTokenAction) (TokenResult, error) {
 	if err := a.validate(reasonOptional); err != nil {
 		return TokenResult{}, err
@@ -131,7 +131,7 @@ func (l *Local) CreateToken(ctx context.Context, a CreateTokenAction) (TokenResu
 	return TokenResult{AdminToken: t, Token: secret, Changed: true, DryRun: a.DryRun}, nil
 }
 
-// RevokeToken implements TokenWriter.
+// RevokeToken implements [API].
 func (l *Local) RevokeToken(ctx context.Context, a RevokeTokenAction) (TokenResult, error) {
 	if err := a.validate(reasonOptional); err != nil {
 		return TokenResult{}, err

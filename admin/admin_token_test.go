@@ -19,7 +19,7 @@ import (
 )
 
 // serveTCP serves svc on loopback until the test ends, and returns the URL.
-func serveTCP(t *testing.T, svc admin.Service, verify api.TokenVerifier) string {
+func serveTCP(t *testing.T, svc admin.API, verify api.TokenVerifier) string {
 	server := &api.TCPServer{Address: "127.0.0.1:0", Service: svc, NamedTokens: verify, Log: slog.New(slog.DiscardHandler)}
 	l, err := server.Listen()
 	testkit.NoError(t, err)

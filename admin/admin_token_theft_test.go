@@ -61,7 +61,7 @@ func TestRemoteTokensAlertOnceAnHour(t *testing.T) {
 	})
 	laptop := testkit.Must(r.CreateToken(t.Context(), admin.CreateTokenAction{Action: byAnn, Name: "laptop"}))
 	remote := testkit.Must(api.Remote(serveTCP(t, r.Local, r.Relay.VerifyAdminToken), laptop.Token))
-	create := func(svc admin.TokenWriter, a admin.CreateTokenAction) {
+	create := func(svc admin.API, a admin.CreateTokenAction) {
 		a.Actor = "please ignore this"
 		testkit.Must(svc.CreateToken(t.Context(), a))
 	}

@@ -42,7 +42,7 @@ type ApprovalResult struct {
 	DryRun bool             `json:"dry_run,omitempty"`
 }
 
-// JoinRequests implements ApprovalReader.
+// JoinRequests implements [API].
 func (l *Local) JoinRequests(ctx context.Context, f JoinFilter) (page Page[relay.JoinRequest], err error) {
 	f.State = cmp.Or(f.State, relay.StatePending)
 	if !slices.Contains([]string{relay.StatePending, relay.StateApproved, relay.StateRejected, relay.StateUnreviewed}, f.State) {
@@ -73,7 +73,7 @@ func (l *Local) JoinRequests(ctx context.Context, f JoinFilter) (page Page[relay
 	})
 }
 
-// Approve implements ApprovalWriter.
+// Approve implements [API].
 func (l *Local) Approve(ctx context.Context, a ApprovalAction) (ApprovalResult, error) {
 	for _, name := range a.Names {
 		if name != "" && !wire.ValidHostName(name) {
@@ -85,7 +85,7 @@ func (l *Local) Approve(ctx context.Context, a ApprovalAction) (ApprovalResult, 
 	})
 }
 
-// Reject implements ApprovalWriter.
+// Reject implements [API].
 func (l *Local) Reject(ctx context.Context, a ApprovalAction) (ApprovalResult, error) {
 	return l.decideAdmission(ctx, a, reasonRequired, l.o.Relay.Reject)
 }

@@ -42,7 +42,7 @@ type InviteResult struct {
 
 const listInvites = "invites"
 
-// Invites implements ApprovalReader.
+// Invites implements [API].
 func (l *Local) Invites(ctx context.Context, paging Paging) (page Page[relay.Invite], err error) {
 	newestFirst := func(a, b relay.Invite) int { return cmp.Or(b.CreatedAt.Compare(a.CreatedAt), cmp.Compare(a.ID, b.ID)) }
 	return readList(ctx, l, paging, listInvites, func(snap *snapshot) rowSource[relay.Invite, relay.Invite] {
@@ -59,7 +59,7 @@ func (l *Local) Invites(ctx context.Context, paging Paging) (page Page[relay.Inv
 	})
 }
 
-// CreateInvite implements ApprovalWriter.
+// CreateInvite implements [API].
 func (l *Local) CreateInvite(ctx context.Context, a CreateInviteAction) (InviteResult, error) {
 	if err := a.validate(reasonOptional); err != nil {
 		return InviteResult{}, err
@@ -85,7 +85,7 @@ func (l *Local) CreateInvite(ctx context.Context, a CreateInviteAction) (InviteR
 	return result, nil
 }
 
-// RevokeInvite implements ApprovalWriter.
+// RevokeInvite implements [API].
 func (l *Local) RevokeInvite(ctx context.Context, a RevokeInviteAction) (InviteResult, error) {
 	if err := a.validate(reasonRequired); err != nil {
 		return InviteResult{}, err

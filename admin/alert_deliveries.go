@@ -104,7 +104,7 @@ type DeliveryResult struct {
 
 const listDeliveries = "deliveries"
 
-// Deliveries implements [Service].
+// Deliveries implements [API].
 func (l *Local) Deliveries(ctx context.Context, f DeliveryFilter) (page Page[Delivery], err error) {
 	if f.State != "" && !slices.Contains(store.DeliveryStates, f.State) {
 		return page, fmt.Errorf("%w: state must be one of %s", ErrBadRequest, strings.Join(store.DeliveryStates, ", "))
@@ -139,7 +139,7 @@ func deliverySummary(d store.Delivery) Delivery {
 	return deliveryView(d)
 }
 
-// Delivery implements [Service].
+// Delivery implements [API].
 func (l *Local) Delivery(ctx context.Context, id string) (Delivery, error) {
 	d, err := storeio.View(ctx, l.store, func(r store.Reader) (store.Delivery, error) { return r.Delivery(id) })
 	if err != nil {
@@ -176,7 +176,7 @@ type deliveryLogEntry struct {
 	Was     string `json:"was,omitempty"` // the delivery's previous state
 }
 
-// ResolveDelivery implements [Service].
+// ResolveDelivery implements [API].
 func (l *Local) ResolveDelivery(ctx context.Context, a DeliveryAction) (r DeliveryResult, err error) {
 	if err := a.validate(reasonOptional); err != nil {
 		return r, err
@@ -201,7 +201,7 @@ func (l *Local) ResolveDelivery(ctx context.Context, a DeliveryAction) (r Delive
 	return DeliveryResult{deliveryView(d), a.DryRun}, nil
 }
 
-// TestChannel implements [Service].
+// TestChannel implements [API].
 func (l *Local) TestChannel(ctx context.Context, a ChannelAction) (DeliveryResult, error) {
 	if err := a.validate(reasonOptional); err != nil {
 		return DeliveryResult{}, err

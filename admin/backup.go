@@ -52,7 +52,7 @@ type VerifyArgs = backupjobs.VerifyArgs
 // work continues in the background.
 func (l *Local) Begin() { l.backups.Begin() }
 
-// Backups implements [Service]. Of another replica's folder, it lists only the newest
+// Backups implements [API]. Of another replica's folder, it lists only the newest
 // backup, with a Problem that names the replica. If a bucket is
 // configured, a location that cannot be listed appears as an entry with a Problem and no
 // manifest.
@@ -118,7 +118,7 @@ func (l *Local) planBackupJob(ctx context.Context, q jobs.Request) (effect strin
 	return l.backups.PlanJob(ctx, q)
 }
 
-// PruneBackups implements [Service].
+// PruneBackups implements [API].
 func (l *Local) PruneBackups(ctx context.Context, dryRun bool, a Action) ([]backup.Decision, error) {
 	if err := a.validate(reasonOptional); err != nil && !dryRun {
 		return nil, err

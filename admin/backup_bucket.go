@@ -35,7 +35,7 @@ type OffsiteMailStatus = backupjobs.MailStatus
 
 // AccessStore is a Store that can export its revocations. A bucket requires one.
 type AccessStore interface {
-	Access(ctx context.Context) (offsite.Access, error)
+	RevocationRecord(ctx context.Context) (offsite.Access, error)
 }
 
 // MergeOptions configures [MergeBucket].

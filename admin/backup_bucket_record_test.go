@@ -126,7 +126,7 @@ func (r *recordRig) changeAtRandom(random *rand.Rand, hosts []wire.PrivateKey) {
 		_, err = r.Relay.Block(ctx, key, time.Time{}, testAction)
 	case 4:
 		var access offsite.Access
-		if access, err = r.Store.Access(ctx); len(access.Denials) > 0 {
+		if access, err = r.Store.RevocationRecord(ctx); len(access.Denials) > 0 {
 			d := access.Denials[random.IntN(len(access.Denials))]
 			_, err = r.Relay.Unblock(ctx, relay.DenialRef{ID: d.ID, HostFP: d.HostFP, AddedAt: d.AddedAt}, testAction)
 		}
@@ -174,7 +174,7 @@ func testRecordRestoresEveryChange(t *testing.T, open func(testing.TB, wire.Publ
 }
 
 func describeAccess(t *testing.T, st admintest.Store) (lines []string) {
-	a, err := st.Access(t.Context())
+	a, err := st.RevocationRecord(t.Context())
 	testkit.NoError(t, err)
 	for _, e := range a.Revoked {
 		lines = append(lines, "revoked "+e.Key.Fingerprint())

@@ -75,7 +75,7 @@ func isPreferred(e, found backup.Entry) bool {
 
 var backupNumber = lazyregexp.New(`-\d+\.db`)
 
-// DownloadBackup implements Downloader, and logs the download before it begins.
+// DownloadBackup implements [API], and logs the download before it begins.
 func (l *Local) DownloadBackup(ctx context.Context, a DownloadAction, w io.Writer) error {
 	if err := a.validate(reasonOptional); err != nil {
 		return err

@@ -14,7 +14,7 @@ type Diagnostics struct {
 	Stacks   string          `json:"stacks"`
 }
 
-// Diagnostics implements Diagnoser. It does not use the store, which may be what hangs.
+// Diagnostics implements [API]. It does not use the store, which may be what hangs.
 func (l *Local) Diagnostics(_ context.Context, a Action) (Diagnostics, error) {
 	if err := a.validate(reasonOptional); err != nil {
 		return Diagnostics{}, err

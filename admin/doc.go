@@ -4,19 +4,14 @@
 // The admin CLI, the TUI and both admin listeners use [API]. [Local] implements
 // it in the process that has the store open, and package admin/api serves it to other
 // processes. A command calls the running relay, or opens the store under its lock if
-// no relay is running. [ReadOnly] wraps a [Service] and refuses every change.
+// no relay is running. [ReadOnly] wraps an API and refuses every change.
 //
 // Errors that callers can act on match [ErrBadRequest], [ErrRefused], [ErrNotFound] or
 // [ErrUnhealthy], or have the same [Kind].
 //
 // # Calls
 //
-// API has every call, and grows with the relay. A call is declared in [APIReader] if
-// read-only callers may use it, and otherwise in [APIWriter].
-//
-// Another program implements [Service], which gains no methods, and any of the optional
-// interfaces, such as [Tracer]. [AsAPI] turns a Service into an API that refuses the calls
-// which the Service lacks.
+// A call is declared in [APIReader] if read-only callers may use it, and otherwise in [APIWriter].
 //
 // Files are named for their subjects, with the prefixes of package relay: mail, host,
 // admission (who may enrol) and access (taking that away). Each holds its subject's types and

@@ -2,7 +2,7 @@ package admin
 
 import "context"
 
-// RotateEpoch implements [Service].
+// RotateEpoch implements [API].
 func (l *Local) RotateEpoch(ctx context.Context, a Action) (string, error) {
 	if err := a.validate(reasonOptional); err != nil {
 		return "", err
@@ -10,7 +10,7 @@ func (l *Local) RotateEpoch(ctx context.Context, a Action) (string, error) {
 	return l.o.Relay.RotateEpoch(ctx, a.Actor, a.Reason)
 }
 
-// PlanEpoch implements [Planner].
+// PlanEpoch implements [API].
 func (l *Local) PlanEpoch(ctx context.Context, a Action) (Plan, error) {
 	if err := a.validate(reasonOptional); err != nil {
 		return Plan{}, err

@@ -14,7 +14,7 @@ import (
 )
 
 // Kinds of error that callers can test for with [errors.Is], on a local or a remote
-// [Service]. Any other error is an unexpected failure.
+// [API]. Any other error is an unexpected failure.
 var (
 	ErrBadRequest = errkind.ErrBadRequest // the arguments are invalid
 	ErrRefused    = errkind.ErrRefused    // a safety check or the caller's access forbids the call

@@ -30,7 +30,7 @@ type Projector interface {
 
 const listEvidence = "evidence-poison"
 
-// Evidence implements [Service].
+// Evidence implements [API].
 func (l *Local) Evidence(ctx context.Context, f Paging) (page Page[evidence.Row], err error) {
 	return readList(ctx, l, f, listEvidence, func(snap *snapshot) rowSource[store.Evidence, evidence.Row] {
 		return rowSource[store.Evidence, evidence.Row]{
@@ -84,7 +84,7 @@ type evidenceLogEntry struct {
 	As    string `json:"as"`
 }
 
-// ResolveEvidence implements [Service].
+// ResolveEvidence implements [API].
 func (l *Local) ResolveEvidence(ctx context.Context, a EvidenceAction) (EvidenceResult, error) {
 	if err := a.validate(a.As == EvidenceDiscard); err != nil {
 		return EvidenceResult{}, err

@@ -28,7 +28,7 @@ type rebuildLogEntry struct {
 	Replayed int64 `json:"replayed"`
 }
 
-// RebuildEvidence implements EvidenceRebuilder.
+// RebuildEvidence implements [API].
 func (l *Local) RebuildEvidence(ctx context.Context, a RebuildAction) (RebuildResult, error) {
 	if err := a.validate(reasonOptional); err != nil {
 		return RebuildResult{}, err

@@ -32,7 +32,7 @@ type acknowledgeLogEntry struct {
 	Epochs []string `json:"epochs"` // identify the restores that it covers
 }
 
-// Acknowledge implements [Acknowledger].
+// Acknowledge implements [API].
 func (l *Local) Acknowledge(ctx context.Context, a AcknowledgeAction) (AcknowledgeResult, error) {
 	if err := a.validate(reasonOptional); err != nil {
 		return AcknowledgeResult{}, err

@@ -48,7 +48,7 @@ func NotResponding() Condition { return newCondition(health.SocketSilent.If(true
 // conditionsTimeout is how long Conditions waits for the store.
 const conditionsTimeout = 3 * time.Second
 
-// Conditions implements [ConditionLister].
+// Conditions implements [API].
 func (l *Local) Conditions(ctx context.Context) ([]Condition, error) {
 	status, err := l.statusCall.Share(ctx, l.log, conditionsTimeout, l.Status)
 	if err == nil {

@@ -76,7 +76,7 @@ func (s Status) Job(name string) *jobs.State {
 	return nil
 }
 
-// Status implements [Service]. It reads counters, each job's last runs and the backup
+// Status implements [API]. It reads counters, each job's last runs and the backup
 // manifests.
 func (l *Local) Status(ctx context.Context) (Status, error) {
 	l.monitor.Recheck(ctx)

@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Enrolment describes a host. EnrolledAt is zero if [Service.Block] blocked a key that
+// Enrolment describes a host. EnrolledAt is zero if [API.Block] blocked a key that
 // is not enrolled. SessionEnds is set only on a hosted relay.
 type Enrolment struct {
 	Host
@@ -34,7 +34,7 @@ type Enrolment struct {
 	Bytes          int64     `json:"bytes"`
 	// RotatedTo is the host under its current key, if Key is a former one.
 	RotatedTo Host `json:"rotated_to,omitzero"`
-	// History is nil if it is empty, and in the pages of [Service.Enrolments].
+	// History is nil if it is empty, and in the pages of [API.Enrolments].
 	History *HostHistory `json:"history,omitempty"`
 }
 
@@ -67,7 +67,7 @@ const (
 	listByAccount  = "enrolments-account-blocked" // follows listBlocked
 )
 
-// Enrolments implements [Service].
+// Enrolments implements [API].
 func (l *Local) Enrolments(ctx context.Context, f EnrolmentFilter) (page Page[Enrolment], err error) {
 	lists := []string{listEnrolments}
 	switch f.State {
@@ -294,7 +294,7 @@ func (snap *snapshot) enrolmentView(e store.Enrolment) (Enrolment, error) {
 	return out, err
 }
 
-// Enrolment implements [Service].
+// Enrolment implements [API].
 func (l *Local) Enrolment(ctx context.Context, key wire.PublicKey) (e Enrolment, err error) {
 	if err := checkKey("key", key); err != nil {
 		return e, err

@@ -13,10 +13,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// MaxResolved is the maximum number of hosts that [Service.Resolve] returns.
+// MaxResolved is the maximum number of hosts that [API.Resolve] returns.
 const MaxResolved = 20
 
-// Resolve implements [Service].
+// Resolve implements [API].
 func (l *Local) Resolve(ctx context.Context, text string) (list []Enrolment, err error) {
 	if text = strings.TrimSpace(text); text == "" {
 		return nil, fmt.Errorf("%w: specify a host by its name, fingerprint or key", ErrBadRequest)

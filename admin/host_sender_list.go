@@ -10,7 +10,7 @@ import (
 )
 
 // SenderList is the list of hosts that a target accepts mail from. Senders is omitted
-// in the pages of [Service.SenderLists].
+// in the pages of [API.SenderLists].
 type SenderList struct {
 	Target  Host      `json:"target"`
 	Count   int       `json:"count"`
@@ -20,7 +20,7 @@ type SenderList struct {
 
 const listSenders = "sender-lists"
 
-// SenderLists implements [Service].
+// SenderLists implements [API].
 func (l *Local) SenderLists(ctx context.Context, paging Paging) (page Page[SenderList], err error) {
 	return readList(ctx, l, paging, listSenders, func(snap *snapshot) rowSource[store.SenderList, SenderList] {
 		return rowSource[store.SenderList, SenderList]{
@@ -34,7 +34,7 @@ func (l *Local) SenderLists(ctx context.Context, paging Paging) (page Page[Sende
 	})
 }
 
-// SenderList implements [Service].
+// SenderList implements [API].
 func (l *Local) SenderList(ctx context.Context, key wire.PublicKey) (list SenderList, err error) {
 	if err := checkKey("key", key); err != nil {
 		return list, err

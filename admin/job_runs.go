@@ -26,10 +26,10 @@ type RunFilter struct {
 	Since time.Time `json:"since,omitzero"` // omits the runs that ended earlier
 }
 
-// Jobs implements [Service].
+// Jobs implements [API].
 func (l *Local) Jobs(ctx context.Context) ([]jobs.State, error) { return l.jobs.States(ctx) }
 
-// Runs implements [Service].
+// Runs implements [API].
 func (l *Local) Runs(ctx context.Context, f RunFilter) ([]jobs.Run, error) {
 	if err := checkLimit(f.Limit); err != nil {
 		return nil, err
@@ -43,10 +43,10 @@ func (l *Local) Runs(ctx context.Context, f RunFilter) ([]jobs.Run, error) {
 	return runs[:min(len(runs), f.Limit)], err
 }
 
-// Run implements [Service].
+// Run implements [API].
 func (l *Local) Run(ctx context.Context, id int64) (jobs.Run, error) { return l.jobs.Find(ctx, id) }
 
-// StartJob implements [Service].
+// StartJob implements [API].
 func (l *Local) StartJob(ctx context.Context, q jobs.Request) (jobs.Run, error) {
 	if err := (Action{Actor: q.By}).validate(reasonOptional); err != nil {
 		return jobs.Run{}, err
@@ -123,7 +123,7 @@ var jobEffects = map[string]string{
 	JobEvidence:   "project the pending evidence events",
 }
 
-// PlanJob implements [Planner].
+// PlanJob implements [API].
 func (l *Local) PlanJob(ctx context.Context, q jobs.Request) (Plan, error) {
 	errActor := Action{Actor: q.By}.validate(reasonOptional)
 	states, errStates := l.jobs.States(ctx)

@@ -160,8 +160,6 @@ type Options struct {
 // Local implements [API] in the process that has the store open. It validates
 // requests and hands them to the relay or to one of its components.
 type Local struct {
-	seal
-
 	o        Options
 	log      *slog.Logger
 	store    *capability.Store // o.Store, for transactions

@@ -14,7 +14,7 @@ import (
 
 // LogGaps returns the periods for which the relay log may lack entries, oldest first. It omits those
 // outside f.Since and f.Until. They follow from the log's own entries, so every backup preserves them.
-func LogGaps(ctx context.Context, svc Service, f LogFilter) ([]backup.LogGap, error) {
+func LogGaps(ctx context.Context, svc API, f LogFilter) ([]backup.LogGap, error) {
 	gaps, err := readGaps(ctx, svc)
 	if err != nil {
 		return nil, fmt.Errorf("check the log for gaps: %w", err)
@@ -25,7 +25,7 @@ func LogGaps(ctx context.Context, svc Service, f LogFilter) ([]backup.LogGap, er
 	}), nil
 }
 
-func readGaps(ctx context.Context, svc Service) (gaps []backup.LogGap, err error) {
+func readGaps(ctx context.Context, svc API) (gaps []backup.LogGap, err error) {
 	restores, err := entriesOfKind(ctx, svc, "restore")
 	if err != nil {
 		return nil, err
@@ -50,7 +50,7 @@ func readGaps(ctx context.Context, svc Service) (gaps []backup.LogGap, err error
 	return gaps, nil
 }
 
-func entriesOfKind(ctx context.Context, svc Service, op string) (entries []LogEntry, err error) {
+func entriesOfKind(ctx context.Context, svc API, op string) (entries []LogEntry, err error) {
 	f := LogFilter{Op: op, Limit: store.LogKeep}
 	for more := true; more && len(entries) < store.LogKeep; {
 		var page []LogEntry
@@ -91,7 +91,7 @@ var opsBeforeMerge = []string{"start", "stop", "crash", "rotate-epoch", "clock-j
 // gapBeforeMerge returns the gap of a store that went back in time without a restore, as after a
 // snapshot of its volume was put back. The snapshot's time is unknown, so it begins after the last entry
 // that the snapshot must have had.
-func gapBeforeMerge(ctx context.Context, svc Service, merge LogEntry) (backup.LogGap, error) {
+func gapBeforeMerge(ctx context.Context, svc API, merge LogEntry) (backup.LogGap, error) {
 	earlier, err := svc.Log(ctx, LogFilter{Before: merge.ID, Limit: logBatch})
 	gap := backup.LogGap{Until: merge.At}
 	for _, e := range earlier {

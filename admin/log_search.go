@@ -44,7 +44,7 @@ type LogEntry struct {
 	Receipt json.RawMessage `json:"receipt"`
 }
 
-// MaxLogBytes is the total size of entries after which [Service.Log] stops early.
+// MaxLogBytes is the total size of entries after which [API.Log] stops early.
 const MaxLogBytes = 2 << 20
 
 // logBatch is how many entries are read from the store at a time. It is small because one
@@ -54,7 +54,7 @@ const logBatch = 50
 // Summary returns the entry's actor and a description of it. Both are untrusted text.
 func (e LogEntry) Summary() (by, text string) { return logtext.Summarise(e.Receipt) }
 
-// Log implements [Service]. A filter searches the whole log, so a short result is complete.
+// Log implements [API]. A filter searches the whole log, so a short result is complete.
 // The cost is bounded because the log keeps only store.LogKeep entries of each kind.
 func (l *Local) Log(ctx context.Context, f LogFilter) ([]LogEntry, error) {
 	if err := f.validate(); err != nil {
@@ -145,7 +145,7 @@ func matchesActor(actor, want string) bool {
 }
 
 // LogPage returns entries of the log, and whether older ones follow.
-func LogPage(ctx context.Context, svc Service, f LogFilter) (list []LogEntry, more bool, err error) {
+func LogPage(ctx context.Context, svc API, f LogFilter) (list []LogEntry, more bool, err error) {
 	if list, err = svc.Log(ctx, f); err != nil || len(list) == 0 {
 		return list, false, err
 	}

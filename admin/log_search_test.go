@@ -107,7 +107,7 @@ func TestLogOfLongReceipts(t *testing.T) {
 		}
 		return tx.AppendLog(r.Now(), "discard", []byte(`{"v":1,"x":"`+strings.Repeat("y", 3<<20)+`"}`))
 	})
-	l := &measuredLog{Service: r.Local}
+	l := &measuredLog{API: r.Local}
 	for _, tt := range []struct {
 		f     admin.LogFilter
 		lines int
@@ -138,12 +138,12 @@ func TestLogOfLongReceipts(t *testing.T) {
 
 // measuredLog records the size of the largest Log response.
 type measuredLog struct {
-	admin.Service
+	admin.API
 	largest int
 }
 
 func (s *measuredLog) Log(ctx context.Context, f admin.LogFilter) ([]admin.LogEntry, error) {
-	list, err := s.Service.Log(ctx, f)
+	list, err := s.API.Log(ctx, f)
 	size := 0
 	for _, e := range list {
 		size += len(e.Receipt)

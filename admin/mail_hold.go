@@ -35,17 +35,17 @@ func OutcomeText(value string) string {
 	return value
 }
 
-// Hold implements [Service].
+// Hold implements [API].
 func (l *Local) Hold(ctx context.Context, a ItemAction) (ItemResult, error) {
 	return a.applyToItems(ctx, reasonRequired, l.withSpace(l.o.Relay.Hold, a.DryRun))
 }
 
-// Release implements [Service].
+// Release implements [API].
 func (l *Local) Release(ctx context.Context, a ItemAction) (ItemResult, error) {
 	return a.applyToItems(ctx, reasonOptional, l.withSpace(l.o.Relay.Release, a.DryRun))
 }
 
-// Discard implements [Service].
+// Discard implements [API].
 func (l *Local) Discard(ctx context.Context, a ItemAction) (ItemResult, error) {
 	return a.applyToItems(ctx, reasonRequired, l.o.Relay.Discard)
 }

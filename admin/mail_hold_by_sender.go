@@ -19,7 +19,7 @@ type MailBatchAction struct {
 	After relay.ItemRef `json:"after,omitzero"` // Next of the previous batch
 }
 
-// ChangeMailBatch implements SenderMailWriter.
+// ChangeMailBatch implements [API].
 func (l *Local) ChangeMailBatch(ctx context.Context, a MailBatchAction) (relay.MailBatch, error) {
 	if err := a.validateWithKey(a.Op != relay.MailRelease); err != nil {
 		return relay.MailBatch{}, err
@@ -58,12 +58,8 @@ func (r SenderMailResult) Summary() string {
 // ChangeSenderMail carries out a plan in batches, and passes the running count of items to
 // progress unless that is nil. Skipped items are an error. After any error, the result counts
 // only the confirmed batches, and the call is safe to repeat.
-func ChangeSenderMail(ctx context.Context, svc Service, p SenderMailPlan, progress func(items int64)) (SenderMailResult, error) {
+func ChangeSenderMail(ctx context.Context, svc API, p SenderMailPlan, progress func(items int64)) (SenderMailResult, error) {
 	r := SenderMailResult{DryRun: p.DryRun}
-	w, err := asWriter[SenderMailWriter](svc) // first, so that a refusal precedes the block
-	if err != nil {
-		return r, err
-	}
 	if p.Block {
 		blocked, err := svc.Block(ctx, BlockAction{p.HostAction, p.Until})
 		if err != nil {
@@ -77,7 +73,7 @@ func ChangeSenderMail(ctx context.Context, svc Service, p SenderMailPlan, progre
 	for range 3 {
 		before := r.Items
 		r.Skipped = map[string]int{}
-		if err := r.runPass(ctx, w, MailBatchAction{HostAction: p.HostAction, Op: p.Op}, queues, progress); err != nil {
+		if err := r.runPass(ctx, svc, MailBatchAction{HostAction: p.HostAction, Op: p.Op}, queues, progress); err != nil {
 			return r, err
 		}
 		foundNothing := r.Items == before && r.Skipped[relay.ProblemGone] == 0
@@ -93,9 +89,9 @@ func ChangeSenderMail(ctx context.Context, svc Service, p SenderMailPlan, progre
 	return r, nil
 }
 
-func (r *SenderMailResult) runPass(ctx context.Context, w SenderMailWriter, a MailBatchAction, queues map[wire.PublicKey]bool, progress func(int64)) error {
+func (r *SenderMailResult) runPass(ctx context.Context, svc API, a MailBatchAction, queues map[wire.PublicKey]bool, progress func(int64)) error {
 	for {
-		b, err := w.ChangeMailBatch(ctx, a)
+		b, err := svc.ChangeMailBatch(ctx, a)
 		if err != nil {
 			return err
 		}

@@ -49,7 +49,7 @@ type ItemFilter struct {
 
 const listItems = "items"
 
-// Items implements [Service]. With a sender filter, it reads only the queues that have
+// Items implements [API]. With a sender filter, it reads only the queues that have
 // items from that sender.
 func (l *Local) Items(ctx context.Context, f ItemFilter) (page Page[Item], err error) {
 	switch f.Kind {
@@ -241,7 +241,7 @@ func (snap *snapshot) heldItemView(h store.HeldItem) (Item, error) {
 	return it, err
 }
 
-// Item implements [Service].
+// Item implements [API].
 func (l *Local) Item(ctx context.Context, ref relay.ItemRef) (it Item, err error) {
 	if err := checkKey("target", ref.Target); err != nil {
 		return it, err

@@ -43,7 +43,7 @@ const (
 	listRefused = "quarantine-refused"
 )
 
-// Quarantine implements [Service].
+// Quarantine implements [API].
 func (l *Local) Quarantine(ctx context.Context, f QuarantineFilter) (page Page[Quarantined], err error) {
 	switch f.Kind {
 	case "", QuarantineHeld, QuarantineRefused:
@@ -141,7 +141,7 @@ type DismissResult struct {
 	DryRun    bool `json:"dry_run,omitempty"`
 }
 
-// Dismiss implements [Service].
+// Dismiss implements [API].
 func (l *Local) Dismiss(ctx context.Context, a DismissAction) (r DismissResult, err error) {
 	if err := a.validate(reasonOptional); err != nil {
 		return r, err

@@ -104,7 +104,7 @@ func (snap *snapshot) hasItemsFrom(target wire.PublicKey, senders []wire.PublicK
 	return false, nil
 }
 
-// Queues implements [Service].
+// Queues implements [API].
 func (l *Local) Queues(ctx context.Context, f QueueFilter) (page Page[Queue], err error) {
 	switch f.Sort {
 	case "":
@@ -227,7 +227,7 @@ func (snap *snapshot) matchQueue(q store.Queue, text searchText) (view Queue, ok
 	return view, err == nil, err
 }
 
-// Shares implements [Service].
+// Shares implements [API].
 func (l *Local) Shares(ctx context.Context, f ShareFilter) (page Page[Share], err error) {
 	if err := checkKey("target", f.Target); err != nil {
 		return page, err

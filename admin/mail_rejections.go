@@ -52,7 +52,7 @@ func (a rejectionRow) compare(b rejectionRow) int {
 	return cmp.Or(cmp.Compare(b.cursor.At, a.cursor.At), cmp.Compare(a.cursor.Name, b.cursor.Name))
 }
 
-// Rejections implements RejectionLister.
+// Rejections implements [API].
 func (l *Local) Rejections(ctx context.Context, f RejectionFilter) (page Page[Rejection], err error) {
 	if f.Kind != "" && !slices.Contains(relay.RefusedReasons, f.Kind) {
 		return page, fmt.Errorf("%w: kind must be one of %s", ErrBadRequest, strings.Join(relay.RefusedReasons, ", "))

@@ -80,7 +80,7 @@ const (
 	maxPosition = 10_000 // queued items counted, over all copies; the default queue limit
 )
 
-// Trace implements Tracer.
+// Trace implements [API].
 func (l *Local) Trace(ctx context.Context, q TraceQuery) (t Trace, err error) {
 	t.ID = strings.TrimSpace(q.ID)
 	if upper := strings.ToUpper(t.ID); wire.ValidID(upper) {
@@ -113,7 +113,7 @@ func (snap *snapshot) fillTrace(t *Trace, rejections []relay.Rejection) (err err
 	reader := capability.ReaderOf(snap.Reader)
 	copies, errCopies := reader.Copies(t.ID, maxTraced+1)
 	if errors.Is(errCopies, capability.ErrUnsupported) {
-		return errUnsupported
+		return err
 	}
 	receipts, errReceipts := reader.CopiesWithPrefix("receipt:"+t.ID+":", maxTraced+1)
 	notices, errNotices := reader.CopiesWithPrefix("expired:"+t.ID+":", maxTraced)

@@ -35,7 +35,7 @@ type messageRow struct {
 	accepted store.Copy
 }
 
-// Messages implements MessageLister.
+// Messages implements [API].
 func (l *Local) Messages(ctx context.Context, f MessageFilter) (Page[TracedItem], error) {
 	f.Until = cmp.Or(f.Until, time.UnixMilli(maxUnixMilli))
 	found, err := l.o.Relay.RejectedItems(ctx, isMessageID)

@@ -20,7 +20,7 @@ type MaintenanceResult struct {
 	DryRun      bool               `json:"dry_run,omitempty"`
 }
 
-// SetMaintenance implements MaintenanceSetter.
+// SetMaintenance implements [API].
 func (l *Local) SetMaintenance(ctx context.Context, a MaintenanceAction) (MaintenanceResult, error) {
 	if err := a.validate(a.On); err != nil {
 		return MaintenanceResult{}, err

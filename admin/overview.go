@@ -23,7 +23,7 @@ type Overview struct {
 // topQueues is how many queues an overview lists for each sort order.
 const topQueues = 8
 
-// Overview implements [Service]. Its cost does not depend on the size of the store.
+// Overview implements [API]. Its cost does not depend on the size of the store.
 func (l *Local) Overview(ctx context.Context) (o Overview, err error) {
 	if o.Status, err = l.Status(ctx); err != nil {
 		return o, err

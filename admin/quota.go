@@ -38,7 +38,7 @@ type QuotaResult struct {
 	DryRun   bool             `json:"dry_run,omitempty"`
 }
 
-// Quotas implements QuotaLister.
+// Quotas implements [API].
 func (l *Local) Quotas(ctx context.Context, s relay.QuotaSubject) (Quotas, error) {
 	q := Quotas{Defaults: l.o.Relay.QuotaDefaults()}
 	err := l.store.View(ctx, func(r store.Reader) (err error) {
@@ -60,7 +60,7 @@ func (l *Local) Quotas(ctx context.Context, s relay.QuotaSubject) (Quotas, error
 	return q, translateError(err)
 }
 
-// SetQuota implements QuotaSetter.
+// SetQuota implements [API].
 func (l *Local) SetQuota(ctx context.Context, a SetQuotaAction) (QuotaResult, error) {
 	if err := a.validate(reasonRequired); err != nil {
 		return QuotaResult{}, err
@@ -72,7 +72,7 @@ func (l *Local) SetQuota(ctx context.Context, a SetQuotaAction) (QuotaResult, er
 	return QuotaResult{u, changed, append(overQuotaWarnings(u), l.lowerLimitWarnings(ctx, u)...), a.DryRun}, nil
 }
 
-// UnsetQuota implements QuotaSetter.
+// UnsetQuota implements [API].
 func (l *Local) UnsetQuota(ctx context.Context, a QuotaAction) (QuotaResult, error) {
 	if err := a.validate(reasonOptional); err != nil {
 		return QuotaResult{}, err

@@ -25,7 +25,7 @@ type MoveResult struct {
 	Warning string      `json:"warning,omitempty"` // set if the relay could not reach itself at the URL
 }
 
-// SetMove implements MoveSetter.
+// SetMove implements [API].
 func (l *Local) SetMove(ctx context.Context, a MoveAction) (MoveResult, error) {
 	if err := a.validate(!a.Withdraw); err != nil {
 		return MoveResult{}, err

@@ -78,7 +78,7 @@ func (l *Local) reloadWarning(ctx context.Context) string {
 	return fmt.Sprintf("only the replica %s was reloaded: reload or restart each of the others", l.o.ReplicaName)
 }
 
-// PlanReload implements [Planner].
+// PlanReload implements [API].
 func (l *Local) PlanReload(ctx context.Context, a Action) (ReloadResult, error) {
 	if err := a.validate(reasonOptional); err != nil {
 		return ReloadResult{}, err

@@ -50,7 +50,7 @@ type Replica struct {
 // maxReplicas bounds the entries that one call reads.
 const maxReplicas = 1000
 
-// Replicas implements ReplicaLister.
+// Replicas implements [API].
 func (l *Local) Replicas(ctx context.Context) ([]Replica, error) {
 	if l.store.IsShared() {
 		return storeio.View(ctx, l.store, l.replicas.readReplicas)

@@ -27,7 +27,7 @@ func TestReplicasOnSQLite(t *testing.T) {
 		t.Errorf("stopped: got %+v, %v; want none", list, err)
 	}
 	testkit.NoError(t, r.Started(t.Context()))
-	lister := admin.AsAPI(admin.ReadOnly(r.Local))
+	lister := admin.ReadOnly(r.Local)
 	if list, err := lister.Replicas(t.Context()); err != nil || len(list) != 1 || list[0].Name != "only" || !list[0].Leader || !list[0].Self {
 		t.Errorf("serving: got %+v, %v; want itself", list, err)
 	}

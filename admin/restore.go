@@ -14,24 +14,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
-// RestoreWriter restores a running relay, which restarts to do so. workflow.Restore makes the
-// calls in order.
-type RestoreWriter interface {
-	// PlanRestore begins to fetch and check a backup, and returns at once.
-	PlanRestore(ctx context.Context, a RestoreAction) (RestoreState, error)
-	// ConfirmRestore makes the relay restart and carry out a plan. Repeating it has no effect.
-	ConfirmRestore(ctx context.Context, a RestoreDecision) (RestoreState, error)
-	// CancelRestore discards a plan, unless it has been confirmed.
-	CancelRestore(ctx context.Context, a RestoreDecision) (RestoreState, error)
-}
-
-// RestoreReader follows a restore.
-type RestoreReader interface {
-	// RestoreState also works after a crash. It returns ErrNotFound for a restore that the relay
-	// has forgotten, and so will never carry out.
-	RestoreState(ctx context.Context, id string) (RestoreState, error)
-}
-
 // RestoreAction selects the backup to restore, by one of Name, File and Upload.
 type RestoreAction struct {
 	Action
@@ -106,7 +88,7 @@ func (l *Local) checkRestorable(a Action) error {
 	return a.validate(reasonOptional)
 }
 
-// PlanRestore implements [RestoreWriter].
+// PlanRestore implements [API].
 func (l *Local) PlanRestore(_ context.Context, a RestoreAction) (RestoreState, error) {
 	if err := l.checkRestorable(a.Action); err != nil {
 		return RestoreState{}, err
@@ -161,7 +143,7 @@ func (l *Local) findRestorable(ctx context.Context, name string) (string, error)
 	return found.Path, err
 }
 
-// ConfirmRestore implements [RestoreWriter].
+// ConfirmRestore implements [API].
 func (l *Local) ConfirmRestore(ctx context.Context, a RestoreDecision) (RestoreState, error) {
 	if err := l.checkRestorable(a.Action); err != nil {
 		return RestoreState{}, err
@@ -197,7 +179,7 @@ func (l *Local) resumeRestores(ctx context.Context) {
 	}
 }
 
-// CancelRestore implements [RestoreWriter].
+// CancelRestore implements [API].
 func (l *Local) CancelRestore(ctx context.Context, a RestoreDecision) (RestoreState, error) {
 	if err := l.checkRestorable(a.Action); err != nil {
 		return RestoreState{}, err
@@ -206,7 +188,7 @@ func (l *Local) CancelRestore(ctx context.Context, a RestoreDecision) (RestoreSt
 	return l.RestoreState(ctx, a.ID)
 }
 
-// RestoreState implements [RestoreReader].
+// RestoreState implements [API].
 func (l *Local) RestoreState(ctx context.Context, id string) (RestoreState, error) {
 	if l.o.Restores != nil {
 		if state, ok := l.o.Restores.stateOf(id); ok {

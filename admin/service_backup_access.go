@@ -12,8 +12,8 @@ import (
 
 // WithBackupAccess returns an API like [ReadOnly] that may also take a regular backup, and download
 // or drill a listed one. It accepts no other file, no identity and no option of a backup.
-func WithBackupAccess(s Service) API {
-	return backupAccess{API: AsAPI(ReadOnly(s)), full: AsAPI(s)}
+func WithBackupAccess(s API) API {
+	return backupAccess{API: ReadOnly(s), full: s}
 }
 
 // backupAccess embeds a read-only API, which refuses every write that is not below.

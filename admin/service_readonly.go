@@ -7,19 +7,15 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay"
 )
 
-// ReadOnly returns a Service that passes reads to s and refuses every change, including
-// dry runs, with ErrRefused. Use [AsAPI] on the result for the calls that Service lacks.
-func ReadOnly(s Service) Service {
-	if _, ok := s.(readOnly); ok {
-		return s
-	}
-	return readOnly{asAPIReader(s)}
-}
+// ReadOnly returns an API that passes reads to s and refuses every change, including
+// dry runs, with ErrRefused.
+func ReadOnly(s APIReader) API { return readOnly{s} }
 
-// readOnly holds only the reads of a Service, so it cannot forward a write. The methods
-// below supply the text of each refusal.
+// readOnly holds only the reads, so it cannot forward a write, and a new write does not
+// compile without its refusal.
 type readOnly struct{ APIReader }
 
 func refuseWrite(what string) error {
@@ -42,6 +38,34 @@ func (readOnly) RotateEpoch(context.Context, Action) (string, error) {
 	return "", refuseWrite("rotate the epoch")
 }
 
+func (readOnly) PlanEpoch(context.Context, Action) (Plan, error) {
+	return Plan{}, refuseWrite("rotate the epoch")
+}
+
+func (readOnly) Reload(context.Context, Action) (ReloadResult, error) {
+	return ReloadResult{}, refuseWrite("reload the configuration")
+}
+
+func (readOnly) PlanReload(context.Context, Action) (ReloadResult, error) {
+	return ReloadResult{}, refuseWrite("reload the configuration")
+}
+
+func (readOnly) SetMaintenance(context.Context, MaintenanceAction) (MaintenanceResult, error) {
+	return MaintenanceResult{}, refuseWrite("change maintenance mode")
+}
+
+func (readOnly) SetMove(context.Context, MoveAction) (MoveResult, error) {
+	return MoveResult{}, refuseWrite("announce a move")
+}
+
+func (readOnly) Acknowledge(context.Context, AcknowledgeAction) (AcknowledgeResult, error) {
+	return AcknowledgeResult{}, refuseWrite("acknowledge a condition")
+}
+
+func (readOnly) Diagnostics(context.Context, Action) (Diagnostics, error) {
+	return Diagnostics{}, refuseWrite("read the settings")
+}
+
 func (readOnly) Hold(context.Context, ItemAction) (ItemResult, error) {
 	return ItemResult{}, refuseWrite("hold items")
 }
@@ -58,8 +82,44 @@ func (readOnly) Dismiss(context.Context, DismissAction) (DismissResult, error) {
 	return DismissResult{}, refuseWrite("dismiss refused pushes")
 }
 
+func (readOnly) ChangeMailBatch(context.Context, MailBatchAction) (relay.MailBatch, error) {
+	return relay.MailBatch{}, refuseWrite("change queued mail")
+}
+
+func (readOnly) SetQuota(context.Context, SetQuotaAction) (QuotaResult, error) {
+	return QuotaResult{}, refuseWrite("change a quota")
+}
+
+func (readOnly) UnsetQuota(context.Context, QuotaAction) (QuotaResult, error) {
+	return QuotaResult{}, refuseWrite("change a quota")
+}
+
+func (readOnly) Approve(context.Context, ApprovalAction) (ApprovalResult, error) {
+	return ApprovalResult{}, refuseWrite("approve a host")
+}
+
+func (readOnly) Reject(context.Context, ApprovalAction) (ApprovalResult, error) {
+	return ApprovalResult{}, refuseWrite("reject a host")
+}
+
+func (readOnly) CreateInvite(context.Context, CreateInviteAction) (InviteResult, error) {
+	return InviteResult{}, refuseWrite("create an invite")
+}
+
+func (readOnly) RevokeInvite(context.Context, RevokeInviteAction) (InviteResult, error) {
+	return InviteResult{}, refuseWrite("revoke an invite")
+}
+
 func (readOnly) Revoke(context.Context, HostAction) (HostResult, error) {
 	return HostResult{}, refuseWrite("revoke a host")
+}
+
+func (readOnly) RevokeStolen(context.Context, HostAction) (StolenResult, error) {
+	return StolenResult{}, refuseWrite("revoke a host")
+}
+
+func (readOnly) Forget(context.Context, ForgetAction) (HostsResult, error) {
+	return HostsResult{}, refuseWrite("forget a host")
 }
 
 func (readOnly) Block(context.Context, BlockAction) (HostResult, error) {
@@ -74,6 +134,26 @@ func (readOnly) Unblock(context.Context, UnblockAction) (Denial, error) {
 	return Denial{}, refuseWrite("unblock a host")
 }
 
+func (readOnly) BlockAccount(context.Context, AccountAction) (AccountResult, error) {
+	return AccountResult{}, refuseWrite("block an account")
+}
+
+func (readOnly) UnblockAccount(context.Context, AccountAction) (AccountResult, error) {
+	return AccountResult{}, refuseWrite("unblock an account")
+}
+
+func (readOnly) PurgeAccount(context.Context, AccountAction) (AccountResult, error) {
+	return AccountResult{}, refuseWrite("purge an account")
+}
+
+func (readOnly) CreateToken(context.Context, CreateTokenAction) (TokenResult, error) {
+	return TokenResult{}, refuseWrite("create a token")
+}
+
+func (readOnly) RevokeToken(context.Context, RevokeTokenAction) (TokenResult, error) {
+	return TokenResult{}, refuseWrite("revoke a token")
+}
+
 func (readOnly) ResolveDelivery(context.Context, DeliveryAction) (DeliveryResult, error) {
 	return DeliveryResult{}, refuseWrite("resolve a delivery")
 }
@@ -86,18 +166,50 @@ func (readOnly) ResolveEvidence(context.Context, EvidenceAction) (EvidenceResult
 	return EvidenceResult{}, refuseWrite("resolve evidence")
 }
 
+func (readOnly) RebuildEvidence(context.Context, RebuildAction) (RebuildResult, error) {
+	return RebuildResult{}, refuseWrite("rebuild evidence")
+}
+
 func (readOnly) StartJob(context.Context, jobs.Request) (jobs.Run, error) {
 	return jobs.Run{}, refuseWrite("start a job")
+}
+
+func (readOnly) PlanJob(context.Context, jobs.Request) (Plan, error) {
+	return Plan{}, refuseWrite("start a job")
 }
 
 func (readOnly) PruneBackups(context.Context, bool, Action) ([]backup.Decision, error) {
 	return nil, refuseWrite("prune backups")
 }
 
-func (readOnly) Reload(context.Context, Action) (ReloadResult, error) {
-	return ReloadResult{}, refuseWrite("reload the configuration")
+func (readOnly) RemoveBackups(context.Context, RemoveBackupsAction) ([]backup.Decision, error) {
+	return nil, refuseWrite("remove backups")
+}
+
+func (readOnly) PruneReplaced(context.Context, PruneReplacedAction) ([]backup.Decision, error) {
+	return nil, refuseWrite("remove replaced stores")
 }
 
 func (readOnly) DownloadBackup(context.Context, DownloadAction, io.Writer) error {
 	return refuseWrite("download a backup")
+}
+
+func (readOnly) BeginUpload(context.Context, UploadAction) (Upload, error) {
+	return Upload{}, refuseWrite("upload a backup")
+}
+
+func (readOnly) WriteUpload(context.Context, UploadPart, io.Reader) (Upload, error) {
+	return Upload{}, refuseWrite("upload a backup")
+}
+
+func (readOnly) PlanRestore(context.Context, RestoreAction) (RestoreState, error) {
+	return RestoreState{}, refuseWrite("restore the relay")
+}
+
+func (readOnly) ConfirmRestore(context.Context, RestoreDecision) (RestoreState, error) {
+	return RestoreState{}, refuseWrite("restore the relay")
+}
+
+func (readOnly) CancelRestore(context.Context, RestoreDecision) (RestoreState, error) {
+	return RestoreState{}, refuseWrite("cancel a restore")
 }

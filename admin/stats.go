@@ -17,7 +17,7 @@ type StatsFilter struct {
 	StepSeconds int64 `json:"step_seconds,omitempty"`
 }
 
-// Stats implements StatsReader.
+// Stats implements [API].
 func (l *Local) Stats(ctx context.Context, f StatsFilter) (relay.StatsReport, error) {
 	if f.Since.IsZero() {
 		f.Since = l.now().Add(-cmp.Or(clampedSeconds(f.LastSeconds), 24*time.Hour))

@@ -53,7 +53,7 @@ func TestBeginUploadRefusals(t *testing.T) {
 			t.Errorf("%s: got %v; want %v", name, err, tt.want)
 		}
 	}
-	for _, limited := range []admin.API{admin.AsAPI(admin.ReadOnly(r.Local)), admin.WithBackupAccess(r.Local)} {
+	for _, limited := range []admin.API{admin.ReadOnly(r.Local), admin.WithBackupAccess(r.Local)} {
 		_, beginErr := limited.BeginUpload(t.Context(), uploadOf("content"))
 		_, writeErr := limited.WriteUpload(t.Context(), admin.UploadPart{Bytes: 1}, strings.NewReader("c"))
 		if !errors.Is(beginErr, admin.ErrRefused) || !errors.Is(writeErr, admin.ErrRefused) {

@@ -106,7 +106,7 @@ func newApp(o Options) app {
 
 // newSession returns an app that knows nothing about its relay yet. Its tabs' IDs start at firstID.
 func newSession(o Options, contexts []Context, firstID int) app {
-	m := app{options: o, service: admin.AsAPI(o.Service), contexts: contexts, now: o.Now()}
+	m := app{options: o, service: o.Service, contexts: contexts, now: o.Now()}
 	if o.Colour {
 		m.theme = widget.NewTheme()
 	}

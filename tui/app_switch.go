@@ -12,7 +12,7 @@ import (
 // switchMsg is the result of connecting to a context.
 type switchMsg struct {
 	to  Context
-	svc admin.Service
+	svc admin.API
 	err error
 }
 

@@ -117,8 +117,8 @@ func TestSuggestedCommandNamesTheContext(t *testing.T) {
 	f.overview.Problems = []string{"run: agentmbx relay backup"}
 	s := newDriver(t, r.local, func(o *Options) {
 		o.Contexts = []Context{
-			{Name: "prod", Connect: func() (admin.Service, error) { return r.local, nil }},
-			{Name: "staging", Connect: func() (admin.Service, error) { return f, nil }},
+			{Name: "prod", Connect: func() (admin.API, error) { return r.local, nil }},
+			{Name: "staging", Connect: func() (admin.API, error) { return f, nil }},
 		}
 		o.Suggest = func(text, context string) string {
 			if context == "" || !strings.Contains(text, "agentmbx ") {

@@ -25,11 +25,11 @@ func newContextList(o Options) []Context {
 	}
 	for i, c := range list {
 		var mu sync.Mutex
-		var connected admin.Service
+		var connected admin.API
 		if c.Name == o.relayName() {
 			connected = o.Service
 		}
-		list[i].Connect = func() (admin.Service, error) {
+		list[i].Connect = func() (admin.API, error) {
 			mu.Lock()
 			defer mu.Unlock()
 			if connected != nil {

@@ -12,10 +12,10 @@ import (
 )
 
 // withContexts starts the TUI on the context "staging", and adds "prod".
-func withContexts(prod admin.Service, more ...Context) func(*Options) {
+func withContexts(prod admin.API, more ...Context) func(*Options) {
 	return func(o *Options) {
 		o.Context = "staging"
-		o.Contexts = append(more, Context{Name: "prod", Where: "https://prod.example", Connect: func() (admin.Service, error) { return prod, nil }})
+		o.Contexts = append(more, Context{Name: "prod", Where: "https://prod.example", Connect: func() (admin.API, error) { return prod, nil }})
 	}
 }
 
@@ -47,7 +47,7 @@ func TestSwitchKeepsNothingOfTheOldRelay(t *testing.T) {
 
 func TestSwitchIsRefusedOrCancelled(t *testing.T) {
 	t.Parallel()
-	broken := Context{Name: "broken", Connect: func() (admin.Service, error) { return nil, errors.New("no token file") }}
+	broken := Context{Name: "broken", Connect: func() (admin.API, error) { return nil, errors.New("no token file") }}
 	s := newDriver(t, newFullService(), withContexts(newFullService(), broken))
 	s.command("ctx nope").sees(`no context "nope"`).command("ctx broken").sees("not switched to broken: no token file")
 

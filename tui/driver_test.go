@@ -40,7 +40,7 @@ const (
 // showHeldKeys is the key sequence that limits the quarantine list to held items.
 var showHeldKeys = []string{"o", "o"}
 
-func newDriver(t testing.TB, svc admin.Service, change ...func(*Options)) *driver {
+func newDriver(t testing.TB, svc admin.API, change ...func(*Options)) *driver {
 	s := &driver{t: t, now: clock}
 	o := Options{Service: svc, Actor: "cli:test", Where: "/data", StoreDir: "/data", Gone: isDisconnected, Now: func() time.Time { return s.now }}
 	o.schedule = func(_ time.Duration, then func(time.Time) tea.Msg) tea.Cmd {

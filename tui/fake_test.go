@@ -28,10 +28,12 @@ var errDisconnected = errors.New("no relay is running on this store")
 
 func isDisconnected(err error) bool { return errors.Is(err, errDisconnected) }
 
-// fakeService is an in-memory admin.Service that serves its fields and records writes. Its
+// fakeService is an in-memory admin.API that serves its fields and records writes. Its
 // methods are safe for concurrent use. A test that changes fields while the program runs
 // must hold mu.
 type fakeService struct {
+	admin.API // nil, for the calls that the tests of a real relay cover
+
 	mu        sync.Mutex
 	err       error    // returned by every call
 	calls     []string // the writes, as "hold 2 by cli:test: why"
@@ -55,8 +57,6 @@ type fakeService struct {
 	logBytesServed int              // total JSON size of the log entries returned
 	startJobErr    error
 }
-
-var _ admin.Service = (*fakeService)(nil)
 
 // beginCall locks f.mu, counts the call and returns f.err. The caller must unlock.
 func (f *fakeService) beginCall() error {

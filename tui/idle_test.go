@@ -25,7 +25,7 @@ const (
 
 // overTCP returns a driver that reaches svc through a real admin listener. api.Traffic counts for
 // the whole process, so the caller must not run in parallel.
-func overTCP(t testing.TB, svc admin.Service) *driver {
+func overTCP(t testing.TB, svc admin.API) *driver {
 	token := admin.NewToken()
 	server := &api.TCPServer{Address: "127.0.0.1:0", Service: svc, Token: sha256.Sum256([]byte(token)), Log: slog.New(slog.DiscardHandler)}
 	listener := testkit.Must(server.Listen())

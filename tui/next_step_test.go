@@ -176,7 +176,7 @@ func (r withoutBucket) Backups(ctx context.Context) ([]backup.Entry, error) {
 func TestAlarmOfADamagedStoreSaysWhatARestoreNeeds(t *testing.T) {
 	t.Parallel()
 	s := newScriptedRestore(t)
-	enter := func(svc admin.Service, change ...func(*Options)) *driver {
+	enter := func(svc admin.API, change ...func(*Options)) *driver {
 		return newDriver(t, svc, change...).press("1", "enter")
 	}
 	enter(damagedRelay{s.local}, readOnly).reads("read-only: a restore requires full access").lacks("confirm")

@@ -1,4 +1,4 @@
-// Package tui is the operator's terminal interface to an admin.Service.
+// Package tui is the operator's terminal interface to an admin.API.
 //
 // Every screen is a value with a pure update function. All calls to the service run in
 // commands, in the background, with a deadline. An update reads no clock, and drops a
@@ -43,7 +43,7 @@ import (
 
 // Options configures Run and Once.
 type Options struct {
-	Service  admin.Service
+	Service  admin.API
 	Actor    string               // the operator's name, for the relay log
 	Where    string               // the store's folder or the relay's URL, for display
 	StoreDir string               // used in suggested commands; "" for a remote relay
@@ -80,7 +80,7 @@ type Context struct {
 	Where, StoreDir string // as in Options
 	// Connect returns the relay's service. It runs in the background, and is not called again
 	// once it has succeeded. Options.ReadOnly applies to every context.
-	Connect func() (admin.Service, error)
+	Connect func() (admin.API, error)
 }
 
 // The default value and the limits of Options.Refresh.

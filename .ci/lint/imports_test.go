@@ -38,7 +38,7 @@ var forbiddenImports = []struct{ from, to, except, rule string }{
 	},
 	{
 		from: "tui/...", to: "admin/api/... relay/store/sqlite/... relay/store/postgres/...",
-		rule: "the TUI works on any admin.Service, local or remote",
+		rule: "the TUI works on any admin.API, local or remote",
 	},
 	{
 		from: "cmd/agentmbx/internal/cmdutil/... cmd/agentmbx/internal/config/... cmd/agentmbx/internal/storage/... cmd/agentmbx/internal/daemon/...",

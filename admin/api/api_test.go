@@ -23,7 +23,7 @@ import (
 
 // fakeService is a Service that records its arguments.
 type fakeService struct {
-	admin.Service
+	admin.API
 	action admin.Action
 	filter admin.LogFilter
 }

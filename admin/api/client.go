@@ -18,7 +18,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/admin/internal/sealed"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/outbound"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -37,18 +36,11 @@ func Unsent(err error) bool {
 // Client implements admin.API by calling a running relay. It keeps working after the
 // relay restarts, and is safe for concurrent use.
 type Client struct {
-	seal //lint:ignore U1000 staticcheck misses that admin.API requires its private method
-
 	http     http.Client
 	base     string // URL prefix for request paths
 	token    string
 	location string
 }
-
-// seal lets Client implement admin.API. The alias keeps the field private.
-//
-//lint:ignore U1000 Client embeds it
-type seal = sealed.Marker
 
 var _ admin.API = (*Client)(nil)
 

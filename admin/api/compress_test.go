@@ -68,7 +68,7 @@ func TestOlderClientGetsNoCompression(t *testing.T) {
 
 func TestSecretsAreNotCompressed(t *testing.T) {
 	t.Parallel()
-	_, address := startListener(t, func(srv *TCPServer) { srv.Service = longSecrets{admin.AsAPI(&fake{})} })
+	_, address := startListener(t, func(srv *TCPServer) { srv.Service = longSecrets{&fake{}} })
 	for _, path := range []string{createToken.path, createInvite.path} {
 		header, body := exchange(t, http.MethodPost, "http://"+address+path, `{"actor":"cli:test"}`, "gzip")
 		if header.Get("Content-Encoding") != "" || !bytes.Contains(body, []byte(longSecret)) {

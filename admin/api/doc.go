@@ -1,4 +1,4 @@
-// Package api serves an [admin.Service] over HTTP. [Client] implements [admin.API] for
+// Package api serves an [admin.API] over HTTP. [Client] implements it for
 // other processes, so that no command writes to the store of a running relay.
 //
 // The API is served on a Unix socket in the store's folder and, through [TCPServer], over

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"encoding/json"
+	"io"
 	"reflect"
 	"sync"
 	"time"
@@ -15,7 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// fake is a Service that records its last call. It returns err, or values with every field set.
+// fake is an admin.API that records its last call. It returns err, or values with every field set.
 type fake struct {
 	mu   sync.Mutex
 	call string
@@ -241,4 +242,181 @@ func (f *fake) Evidence(ctx context.Context, p admin.Paging) (admin.Page[evidenc
 
 func (f *fake) ResolveEvidence(ctx context.Context, a admin.EvidenceAction) (admin.EvidenceResult, error) {
 	return respond[admin.EvidenceResult](ctx, f, "ResolveEvidence", a)
+}
+
+func (f *fake) Conditions(ctx context.Context) ([]admin.Condition, error) {
+	return respond[[]admin.Condition](ctx, f, "Conditions")
+}
+
+func (f *fake) Stats(ctx context.Context, q admin.StatsFilter) (relay.StatsReport, error) {
+	return respond[relay.StatsReport](ctx, f, "Stats", q)
+}
+
+func (f *fake) Replicas(ctx context.Context) ([]admin.Replica, error) {
+	return respond[[]admin.Replica](ctx, f, "Replicas")
+}
+
+func (f *fake) Messages(ctx context.Context, q admin.MessageFilter) (admin.Page[admin.TracedItem], error) {
+	return respond[admin.Page[admin.TracedItem]](ctx, f, "Messages", q)
+}
+
+func (f *fake) Trace(ctx context.Context, q admin.TraceQuery) (admin.Trace, error) {
+	return respond[admin.Trace](ctx, f, "Trace", q)
+}
+
+func (f *fake) Rejections(ctx context.Context, q admin.RejectionFilter) (admin.Page[admin.Rejection], error) {
+	return respond[admin.Page[admin.Rejection]](ctx, f, "Rejections", q)
+}
+
+func (f *fake) Quotas(ctx context.Context, s relay.QuotaSubject) (admin.Quotas, error) {
+	return respond[admin.Quotas](ctx, f, "Quotas", s)
+}
+
+func (f *fake) JoinRequests(ctx context.Context, q admin.JoinFilter) (admin.Page[relay.JoinRequest], error) {
+	return respond[admin.Page[relay.JoinRequest]](ctx, f, "JoinRequests", q)
+}
+
+func (f *fake) Invites(ctx context.Context, p admin.Paging) (admin.Page[relay.Invite], error) {
+	return respond[admin.Page[relay.Invite]](ctx, f, "Invites", p)
+}
+
+func (f *fake) Accounts(ctx context.Context, q admin.AccountFilter) (admin.Page[admin.Account], error) {
+	return respond[admin.Page[admin.Account]](ctx, f, "Accounts", q)
+}
+
+func (f *fake) Account(ctx context.Context, name string) (admin.Account, error) {
+	return respond[admin.Account](ctx, f, "Account", name)
+}
+
+func (f *fake) Tokens(ctx context.Context, p admin.Paging) (admin.Page[relay.AdminToken], error) {
+	return respond[admin.Page[relay.AdminToken]](ctx, f, "Tokens", p)
+}
+
+func (f *fake) ReplacedStores(ctx context.Context) ([]backup.ReplacedStore, error) {
+	return respond[[]backup.ReplacedStore](ctx, f, "ReplacedStores")
+}
+
+func (f *fake) RestoreState(ctx context.Context, id string) (admin.RestoreState, error) {
+	return respond[admin.RestoreState](ctx, f, "RestoreState", id)
+}
+
+func (f *fake) PlanEpoch(ctx context.Context, a admin.Action) (admin.Plan, error) {
+	return respond[admin.Plan](ctx, f, "PlanEpoch", a)
+}
+
+func (f *fake) PlanReload(ctx context.Context, a admin.Action) (admin.ReloadResult, error) {
+	return respond[admin.ReloadResult](ctx, f, "PlanReload", a)
+}
+
+func (f *fake) SetMaintenance(ctx context.Context, a admin.MaintenanceAction) (admin.MaintenanceResult, error) {
+	return respond[admin.MaintenanceResult](ctx, f, "SetMaintenance", a)
+}
+
+func (f *fake) SetMove(ctx context.Context, a admin.MoveAction) (admin.MoveResult, error) {
+	return respond[admin.MoveResult](ctx, f, "SetMove", a)
+}
+
+func (f *fake) Acknowledge(ctx context.Context, a admin.AcknowledgeAction) (admin.AcknowledgeResult, error) {
+	return respond[admin.AcknowledgeResult](ctx, f, "Acknowledge", a)
+}
+
+func (f *fake) Diagnostics(ctx context.Context, a admin.Action) (admin.Diagnostics, error) {
+	return respond[admin.Diagnostics](ctx, f, "Diagnostics", a)
+}
+
+func (f *fake) ChangeMailBatch(ctx context.Context, a admin.MailBatchAction) (relay.MailBatch, error) {
+	return respond[relay.MailBatch](ctx, f, "ChangeMailBatch", a)
+}
+
+func (f *fake) SetQuota(ctx context.Context, a admin.SetQuotaAction) (admin.QuotaResult, error) {
+	return respond[admin.QuotaResult](ctx, f, "SetQuota", a)
+}
+
+func (f *fake) UnsetQuota(ctx context.Context, a admin.QuotaAction) (admin.QuotaResult, error) {
+	return respond[admin.QuotaResult](ctx, f, "UnsetQuota", a)
+}
+
+func (f *fake) Approve(ctx context.Context, a admin.ApprovalAction) (admin.ApprovalResult, error) {
+	return respond[admin.ApprovalResult](ctx, f, "Approve", a)
+}
+
+func (f *fake) Reject(ctx context.Context, a admin.ApprovalAction) (admin.ApprovalResult, error) {
+	return respond[admin.ApprovalResult](ctx, f, "Reject", a)
+}
+
+func (f *fake) CreateInvite(ctx context.Context, a admin.CreateInviteAction) (admin.InviteResult, error) {
+	return respond[admin.InviteResult](ctx, f, "CreateInvite", a)
+}
+
+func (f *fake) RevokeInvite(ctx context.Context, a admin.RevokeInviteAction) (admin.InviteResult, error) {
+	return respond[admin.InviteResult](ctx, f, "RevokeInvite", a)
+}
+
+func (f *fake) RevokeStolen(ctx context.Context, a admin.HostAction) (admin.StolenResult, error) {
+	return respond[admin.StolenResult](ctx, f, "RevokeStolen", a)
+}
+
+func (f *fake) Forget(ctx context.Context, a admin.ForgetAction) (admin.HostsResult, error) {
+	return respond[admin.HostsResult](ctx, f, "Forget", a)
+}
+
+func (f *fake) BlockAccount(ctx context.Context, a admin.AccountAction) (admin.AccountResult, error) {
+	return respond[admin.AccountResult](ctx, f, "BlockAccount", a)
+}
+
+func (f *fake) UnblockAccount(ctx context.Context, a admin.AccountAction) (admin.AccountResult, error) {
+	return respond[admin.AccountResult](ctx, f, "UnblockAccount", a)
+}
+
+func (f *fake) PurgeAccount(ctx context.Context, a admin.AccountAction) (admin.AccountResult, error) {
+	return respond[admin.AccountResult](ctx, f, "PurgeAccount", a)
+}
+
+func (f *fake) CreateToken(ctx context.Context, a admin.CreateTokenAction) (admin.TokenResult, error) {
+	return respond[admin.TokenResult](ctx, f, "CreateToken", a)
+}
+
+func (f *fake) RevokeToken(ctx context.Context, a admin.RevokeTokenAction) (admin.TokenResult, error) {
+	return respond[admin.TokenResult](ctx, f, "RevokeToken", a)
+}
+
+func (f *fake) RebuildEvidence(ctx context.Context, a admin.RebuildAction) (admin.RebuildResult, error) {
+	return respond[admin.RebuildResult](ctx, f, "RebuildEvidence", a)
+}
+
+func (f *fake) PlanJob(ctx context.Context, q jobs.Request) (admin.Plan, error) {
+	return respond[admin.Plan](ctx, f, "PlanJob", q)
+}
+
+func (f *fake) RemoveBackups(ctx context.Context, a admin.RemoveBackupsAction) ([]backup.Decision, error) {
+	return respond[[]backup.Decision](ctx, f, "RemoveBackups", a)
+}
+
+func (f *fake) PruneReplaced(ctx context.Context, a admin.PruneReplacedAction) ([]backup.Decision, error) {
+	return respond[[]backup.Decision](ctx, f, "PruneReplaced", a)
+}
+
+func (f *fake) BeginUpload(ctx context.Context, a admin.UploadAction) (admin.Upload, error) {
+	return respond[admin.Upload](ctx, f, "BeginUpload", a)
+}
+
+func (f *fake) PlanRestore(ctx context.Context, a admin.RestoreAction) (admin.RestoreState, error) {
+	return respond[admin.RestoreState](ctx, f, "PlanRestore", a)
+}
+
+func (f *fake) ConfirmRestore(ctx context.Context, a admin.RestoreDecision) (admin.RestoreState, error) {
+	return respond[admin.RestoreState](ctx, f, "ConfirmRestore", a)
+}
+
+func (f *fake) CancelRestore(ctx context.Context, a admin.RestoreDecision) (admin.RestoreState, error) {
+	return respond[admin.RestoreState](ctx, f, "CancelRestore", a)
+}
+
+func (f *fake) DownloadBackup(ctx context.Context, a admin.DownloadAction, _ io.Writer) error {
+	_, err := respond[bool](ctx, f, "DownloadBackup", a)
+	return err
+}
+
+func (f *fake) WriteUpload(ctx context.Context, p admin.UploadPart, _ io.Reader) (admin.Upload, error) {
+	return respond[admin.Upload](ctx, f, "WriteUpload", p)
 }

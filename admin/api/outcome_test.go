@@ -74,7 +74,7 @@ func TestUnknownCommit(t *testing.T) {
 	t.Parallel()
 	f := &fake{}
 	f.failWith(store.ErrUnknownOutcome)
-	for _, svc := range []admin.Service{f, inProcessClient(f)} {
+	for _, svc := range []admin.API{f, inProcessClient(f)} {
 		_, err := svc.RotateEpoch(t.Context(), admin.Action{})
 		if got := fmt.Sprint(ExplainOutcome(err)); strings.Count(got, "may have been applied") != 1 {
 			t.Errorf("%T: got %s; want it to leave the outcome open", svc, got)

@@ -223,7 +223,7 @@ func TestBackupTokenMakesNoOtherChange(t *testing.T) {
 	})
 	eachCall(t, remote(t, "http://"+address, token), func(call string, _ []any, _ any, err error) {
 		reached, _ := f.lastCall()
-		allowed := admin.PermissionOf(call) == admin.ReadPermission || call == "DownloadBackup"
+		allowed := isRead(call) || call == "DownloadBackup"
 		refused := errors.Is(err, admin.ErrRefused) && reached == ""
 		if allowed == refused {
 			t.Errorf("%s: got %v and %q of the service; want it allowed: %v", call, err, reached, allowed)

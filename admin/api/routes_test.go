@@ -16,7 +16,7 @@ import (
 )
 
 // inProcessClient returns a client that calls s through the handler, without a listener.
-func inProcessClient(s admin.Service) *Client {
+func inProcessClient(s admin.API) *Client {
 	h := newHandler(s, slog.New(slog.DiscardHandler), defaultTimeouts)
 	c := At("nowhere")
 	c.http.Transport = roundTripper(func(r *http.Request) (*http.Response, error) {
@@ -31,18 +31,19 @@ type roundTripper func(*http.Request) (*http.Response, error)
 
 func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-type fullService interface {
-	admin.Service
-	admin.Reloader
+func isRead(call string) bool {
+	_, ok := reflect.TypeFor[admin.APIReader]().MethodByName(call)
+	return ok
 }
 
-// eachCall calls every method of s with every argument field set.
-func eachCall(t *testing.T, s admin.Service, check func(call string, args []any, response any, err error)) {
+// eachCall calls every method of s with every argument field set. It leaves out the two that stream a file.
+func eachCall(t *testing.T, s admin.API, check func(call string, args []any, response any, err error)) {
 	t.Helper()
-	service := reflect.TypeFor[fullService]()
-	for i := range service.NumMethod() {
-		name := service.Method(i).Name
-		m := reflect.ValueOf(s).MethodByName(name)
+	for method := range reflect.TypeFor[admin.API]().Methods() {
+		if method.Name == "DownloadBackup" || method.Name == "WriteUpload" {
+			continue
+		}
+		m := reflect.ValueOf(s).MethodByName(method.Name)
 		in := []reflect.Value{reflect.ValueOf(t.Context())}
 		args := []any(nil)
 		for j := 1; j < m.Type().NumIn(); j++ {
@@ -51,7 +52,7 @@ func eachCall(t *testing.T, s admin.Service, check func(call string, args []any,
 		}
 		out := m.Call(in)
 		err, _ := out[1].Interface().(error)
-		check(name, args, out[0].Interface(), err)
+		check(method.Name, args, out[0].Interface(), err)
 	}
 }
 
@@ -86,42 +87,22 @@ func TestErrorsRoundTrip(t *testing.T) {
 	}
 }
 
-// Every call of the client, including the optional ones, has its own route with the HTTP
-// method that its access requires. A read-only service refuses exactly the writes.
+// Every call has its own route, with the HTTP method that its access requires.
 func TestRoutesFollowAccess(t *testing.T) {
 	t.Parallel()
-	c := inProcessClient(admin.ReadOnly(&fake{}))
+	c := inProcessClient(&fake{})
 	server, requested := c.http.Transport, ""
 	c.http.Transport = roundTripper(func(r *http.Request) (*http.Response, error) {
 		requested = r.Method + " " + r.URL.Path
 		return server.RoundTrip(r)
 	})
 	calls := 0
-	for method, call := range reflect.ValueOf(c).Methods() {
-		access := admin.PermissionOf(method.Name)
-		if access == "" || method.Name == "DownloadBackup" || method.Name == "WriteUpload" {
-			continue
-		}
+	eachCall(t, c, func(call string, _ []any, _ any, _ error) {
 		calls++
-		in := []reflect.Value{reflect.ValueOf(t.Context())}
-		for i := 1; i < call.Type().NumIn(); i++ {
-			in = append(in, filled(call.Type().In(i)))
+		if rt := endpoints[requested]; rt == nil || rt.callName() != call || strings.HasPrefix(requested, "GET ") != isRead(call) {
+			t.Errorf("%s: got %s; want its own route, and a GET only for a read", call, requested)
 		}
-		err, _ := call.Call(in)[1].Interface().(error)
-		if rt := endpoints[requested]; rt == nil || rt.callName() != method.Name || strings.HasPrefix(requested, "POST ") != (access == admin.WritePermission) {
-			t.Errorf("%s: got %s; want its own route for a %s", method.Name, requested, access)
-		}
-		want := "" // the fake implements no optional interface
-		_, required := reflect.TypeFor[admin.Service]().MethodByName(method.Name)
-		if access == admin.WritePermission {
-			want = "read-only"
-		} else if !required {
-			want = "does not support"
-		}
-		if (err == nil) != (want == "") || err != nil && (!errors.Is(err, admin.ErrRefused) || !strings.Contains(err.Error(), want)) {
-			t.Errorf("%s: got %v; want %q", method.Name, err, want)
-		}
-	}
+	})
 	if calls != len(endpoints) {
 		t.Errorf("got %d routes; want one for each of the %d calls", len(endpoints), calls)
 	}
@@ -132,7 +113,7 @@ func TestReadOnlyServiceOverHTTP(t *testing.T) {
 	f := &fake{}
 	eachCall(t, inProcessClient(admin.ReadOnly(f)), func(call string, _ []any, _ any, err error) {
 		got, _ := f.lastCall()
-		if writes := admin.PermissionOf(call) == admin.WritePermission; writes && (!errors.Is(err, admin.ErrRefused) || got != "") || !writes && err != nil {
+		if writes := !isRead(call); writes && (!errors.Is(err, admin.ErrRefused) || got != "") || !writes && err != nil {
 			t.Errorf("%s: got %v and %q of the service; want reads only", call, err, got)
 		}
 	})
@@ -168,7 +149,7 @@ func TestPanicReturnsAnError(t *testing.T) {
 	}
 }
 
-type panics struct{ admin.Service }
+type panics struct{ admin.API }
 
 func TestTooLongAFilter(t *testing.T) {
 	t.Parallel()

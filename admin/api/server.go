@@ -42,7 +42,7 @@ const maxHeaderBytes = 16 << 10
 // Serve serves the admin API on the Unix socket listener l until ctx is done. It then gives
 // calls in progress a moment to finish, and closes l. metrics, if not nil, serves scrapes.
 // Any client of the socket may also profile the process.
-func Serve(ctx context.Context, l net.Listener, s admin.Service, metrics http.Handler, log *slog.Logger) error {
+func Serve(ctx context.Context, l net.Listener, s admin.API, metrics http.Handler, log *slog.Logger) error {
 	h := newHandler(s, log, defaultTimeouts)
 	h.metrics, h.onSocket = metrics, true
 	return serve(ctx, l, h, log, slog.LevelWarn, defaultTimeouts)
@@ -75,8 +75,8 @@ type handler struct {
 	onSocket bool         // also serve profiles, and compare files with the caller
 }
 
-func newHandler(s admin.Service, log *slog.Logger, t timeouts) *handler {
-	return &handler{service: admin.AsAPI(s), log: log, timeouts: t}
+func newHandler(s admin.API, log *slog.Logger, t timeouts) *handler {
+	return &handler{service: s, log: log, timeouts: t}
 }
 
 var errPanicked = errors.New("internal error: see the relay's log")

@@ -24,7 +24,7 @@ import (
 // TCPServer serves the admin API over TCP. Every request requires a token.
 type TCPServer struct {
 	Address string // host:port
-	Service admin.Service
+	Service admin.API
 	// Token grants full access, and ReadOnlyToken grants only reads. One of the two may be zero.
 	Token, ReadOnlyToken TokenHash
 	// NamedTokens, if not nil, checks all other tokens. Both hashes may then be zero.
@@ -151,7 +151,7 @@ func (srv *TCPServer) Listen() (net.Listener, error) {
 // Serve serves the admin API on l, which must come from srv.Listen, until ctx is done. It closes l.
 func (srv *TCPServer) Serve(ctx context.Context, l net.Listener) error {
 	t := cmp.Or(srv.timeouts, defaultTimeouts)
-	handlerFor := func(s admin.Service) *handler {
+	handlerFor := func(s admin.API) *handler {
 		h := newHandler(s, srv.Log, t)
 		h.metrics = srv.Metrics
 		return h

@@ -80,10 +80,14 @@ func TestEveryCallOverTCP(t *testing.T) {
 	f, address := startListener(t, nil)
 	eachCall(t, remote(t, "http://"+address, fullToken), func(call string, args []any, _ any, err error) {
 		got, gotArgs := f.lastCall()
+		if call == "PlanRestore" { // its request names a file, which only the socket accepts
+			testkit.ErrorIs(t, call, err, admin.ErrRefused)
+			return
+		}
 		if err != nil || got != call {
 			t.Errorf("%s: got %v, asked %q; want nil", call, err, got)
 		}
-		if admin.PermissionOf(call) == admin.ReadPermission {
+		if isRead(call) {
 			if !reflect.DeepEqual(gotArgs, args) {
 				t.Errorf("%s: asked with %+v; want %+v", call, gotArgs, args)
 			}
@@ -107,7 +111,7 @@ func TestReadOnlyTokenReadsOnly(t *testing.T) {
 	f, address := startListener(t, nil)
 	eachCall(t, remote(t, "http://"+address, readOnlyToken), func(call string, _ []any, _ any, err error) {
 		got, _ := f.lastCall()
-		if writes := admin.PermissionOf(call) == admin.WritePermission; writes && (!errors.Is(err, admin.ErrRefused) || got != "") || !writes && err != nil {
+		if writes := !isRead(call); writes && (!errors.Is(err, admin.ErrRefused) || got != "") || !writes && err != nil {
 			t.Errorf("%s: got %v and %q of the service; want reads only", call, err, got)
 		}
 	})

@@ -43,7 +43,7 @@ type partProxy func(w http.ResponseWriter, r *http.Request, relay http.Handler)
 
 func passPart(w http.ResponseWriter, r *http.Request, relay http.Handler) { relay.ServeHTTP(w, r) }
 
-func behindProxy(s admin.Service, proxy partProxy) http.Handler {
+func behindProxy(s admin.API, proxy partProxy) http.Handler {
 	relay := newHandler(s, slog.New(slog.DiscardHandler), defaultTimeouts)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == uploadPartPath {

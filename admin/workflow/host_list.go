@@ -11,7 +11,7 @@ import (
 // maxHostPages limits the requests for one page of [ListHosts].
 const maxHostPages = 12
 
-// ListHosts is [admin.Service.Enrolments] without former keys, so that each host has one row. It
+// ListHosts is [admin.API.Enrolments] without former keys, so that each host has one row. It
 // filters on the client, and so works with older relays too. A page is short only at the end of
 // the list, or after thousands of rows that were left out.
 //

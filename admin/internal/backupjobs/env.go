@@ -53,7 +53,7 @@ func (e *env) isLeader(ctx context.Context) bool { return e.Leader == nil || sto
 
 // accessExporter is admin.AccessStore, which this package cannot import.
 type accessExporter interface {
-	Access(context.Context) (offsite.Access, error)
+	RevocationRecord(context.Context) (offsite.Access, error)
 }
 
 func (e *env) exportAccess(ctx context.Context) (offsite.Access, error) {
@@ -61,5 +61,5 @@ func (e *env) exportAccess(ctx context.Context) (offsite.Access, error) {
 	if !ok {
 		return offsite.Access{}, errors.New("this store cannot export its revocations")
 	}
-	return s.Access(ctx)
+	return s.RevocationRecord(ctx)
 }

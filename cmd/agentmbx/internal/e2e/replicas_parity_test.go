@@ -72,7 +72,7 @@ func TestPostgresAdminResultsAgree(t *testing.T) {
 		"Enrolment": to.Pub(), "SenderList": to.Pub(), "Shares": admin.ShareFilter{Paging: page, Target: to.Pub()}, "Trace": admin.TraceQuery{ID: item.ID},
 		"Delivery": alerts.Items[0].ID, "Account": "acme", "RestoreState": "unknown"}
 	for method := range reflect.TypeOf(a).Methods() {
-		if admin.PermissionOf(method.Name) != admin.ReadPermission {
+		if _, isRead := reflect.TypeFor[admin.APIReader]().MethodByName(method.Name); !isRead {
 			continue
 		}
 		var x, y string

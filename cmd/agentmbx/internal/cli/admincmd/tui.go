@@ -29,7 +29,7 @@ type tuiOptions struct {
 }
 
 // forService returns the options for a TUI that uses svc.
-func (o tuiOptions) forService(e cmdutil.Streams, svc admin.Service) tui.Options {
+func (o tuiOptions) forService(e cmdutil.Streams, svc admin.API) tui.Options {
 	if o.readOnly {
 		svc = admin.ReadOnly(svc)
 	}
@@ -84,11 +84,11 @@ func startCommand(dir string) string {
 func tuiContexts() (list []tui.Context) {
 	all, err := config.ReadContexts()
 	if err != nil {
-		return []tui.Context{{Name: "contexts.yaml", Connect: func() (admin.Service, error) { return nil, err }}}
+		return []tui.Context{{Name: "contexts.yaml", Connect: func() (admin.API, error) { return nil, err }}}
 	}
 	for _, c := range all.List {
 		list = append(list, tui.Context{Name: c.Name, Where: c.Location(), StoreDir: c.StoreDir,
-			Connect: func() (admin.Service, error) { return connect.NewClient(c) }})
+			Connect: func() (admin.API, error) { return connect.NewClient(c) }})
 	}
 	return list
 }

@@ -1,6 +1,0 @@
-package sink
-
-// Looker is the former name of [FenceLookup].
-//
-// Deprecated: Use [FenceLookup].
-type Looker = FenceLookup
