@@ -9,7 +9,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -119,7 +118,7 @@ func (snap *snapshot) trustingPeers(key wire.PublicKey) ([]Host, error) {
 		return nil, err
 	}
 	snap.prefetchEach(keys, func(k wire.PublicKey) {
-		_, _ = capability.ReaderOf(snap.Reader).ListedBy(k)
+		_, _ = snap.Reader.ListedBy(k)
 		_, _ = snap.SenderList(k)
 		_ = snap.SharesOf(k, wire.PublicKey{}, skipShare)
 		_ = snap.Shares(k, wire.PublicKey{}, skipShare)
@@ -127,7 +126,7 @@ func (snap *snapshot) trustingPeers(key wire.PublicKey) ([]Host, error) {
 	var listing, contacts []wire.PublicKey
 	addContact := func(k wire.PublicKey, _ store.Usage) bool { contacts = append(contacts, k); return true }
 	for _, k := range keys {
-		targets, err := capability.ReaderOf(snap.Reader).ListedBy(k)
+		targets, err := snap.Reader.ListedBy(k)
 		if err != nil {
 			return nil, err
 		}

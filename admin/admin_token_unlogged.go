@@ -8,7 +8,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 )
 
 // Values of UnloggedChange.Op.
@@ -104,7 +103,7 @@ func (snap *snapshot) revocationsDuring(includes func(time.Time) bool) (list []U
 		return nil, err
 	}
 	for _, e := range revoked {
-		current, err := capability.ReaderOf(snap.Reader).CurrentKey(e.Key)
+		current, err := snap.Reader.CurrentKey(e.Key)
 		if err != nil {
 			return list, err
 		}

@@ -11,7 +11,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -211,7 +210,7 @@ func (l *Local) TestChannel(ctx context.Context, a ChannelAction) (DeliveryResul
 	}
 	var d store.Delivery
 	err := l.applyLogged(ctx, "test-channel", a.Action, a.DryRun, func(tx store.Tx, _ time.Time, h logHeader) (_ any, err error) {
-		d, err = l.o.Courier.AddTest(capability.BackendTx(tx), a.Channel, a.Actor)
+		d, err = l.o.Courier.AddTest(tx, a.Channel, a.Actor)
 		return deliveryLogEntry{logHeader: h, ID: d.ID, Channel: d.Channel, Kind: d.Kind}, err
 	})
 	if err != nil {

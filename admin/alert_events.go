@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/display"
@@ -99,7 +98,7 @@ type keyMismatch struct {
 
 // RecordKeyMismatch stores an alert that a start was refused because of a wrong key, at most once
 // a day while that key is tried. It is sent when a relay next serves the store.
-func RecordKeyMismatch(ctx context.Context, st jobs.Store, given, own wire.PublicKey, now time.Time) error {
+func RecordKeyMismatch(ctx context.Context, st store.Store, given, own wire.PublicKey, now time.Time) error {
 	event := keyMismatch{given.Fingerprint(), storeio.Time(now)}
 	return st.Update(ctx, func(tx store.Tx) error {
 		last, err := storeio.StateJSON[keyMismatch](tx, store.StateKeyMismatch)

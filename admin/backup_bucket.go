@@ -11,7 +11,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -33,11 +32,6 @@ type OffsiteStatus = backupjobs.BucketStatus
 // OffsiteMailStatus says how far the bucket's copy of the waiting mail lags.
 type OffsiteMailStatus = backupjobs.MailStatus
 
-// AccessStore is a Store that can export its revocations. A bucket requires one.
-type AccessStore interface {
-	RevocationRecord(ctx context.Context) (offsite.Access, error)
-}
-
 // MergeOptions configures [MergeBucket].
 type MergeOptions struct {
 	Relay          *relay.Relay // from relay.Detached
@@ -55,7 +49,7 @@ type MergeOptions struct {
 // If the bucket cannot be read and the store may have gone back in time, it marks the store,
 // so that a relay with relay.Options.RequireMerge refuses hosts until its jobs have merged it.
 func MergeBucket(ctx context.Context, o MergeOptions) error {
-	m := backupjobs.New(backupjobs.Options{Relay: o.Relay, Store: capability.Open(o.Store), Folder: &backup.Folder{StoreDir: o.Dir},
+	m := backupjobs.New(backupjobs.Options{Relay: o.Relay, Store: o.Store, Source: o.Store, Folder: &backup.Folder{StoreDir: o.Dir},
 		Key: o.Key, Bucket: o.Bucket, NewStore: o.Init, Log: o.Log, Now: time.Now, RecoveryDegraded: isRecoveryDegraded})
 	return m.MergeAtStart(ctx, o.Replaced, o.ReadOnly)
 }

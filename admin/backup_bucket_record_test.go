@@ -34,17 +34,17 @@ type recordRig struct {
 
 var testAction = relay.Action{Actor: "ann", Reason: "a test"}
 
-func openSQLite(t testing.TB, key wire.PublicKey) admintest.Store {
+func openSQLite(t testing.TB, key wire.PublicKey) admin.Store {
 	return admintest.OpenSQLite(t, sqlite.Options{Key: key})
 }
 
-func openPostgres(t testing.TB, key wire.PublicKey) admintest.Store {
+func openPostgres(t testing.TB, key wire.PublicKey) admin.Store {
 	st := pgtest.Open(t, postgres.Options{URL: pgtest.URL(t), Key: key})
 	t.Cleanup(func() { testkit.NoError(t, st.Check(context.Background())) })
 	return st
 }
 
-func newRecordRig(t testing.TB, open func(testing.TB, wire.PublicKey) admintest.Store) *recordRig {
+func newRecordRig(t testing.TB, open func(testing.TB, wire.PublicKey) admin.Store) *recordRig {
 	r := &recordRig{bucket: admintest.StartBucket(t)}
 	r.bucket.SetFault(func(w http.ResponseWriter, q *http.Request, next http.Handler) {
 		if q.Method == http.MethodPut && strings.Contains(q.URL.Path, "/access/") {
@@ -67,7 +67,7 @@ func (r *recordRig) flush() int64 {
 
 // mergeInto merges the bucket's record into st, as a start does. A start goes on without the
 // record if the listing times out, so a merge that took that long is repeated.
-func (r *recordRig) mergeInto(merging *relay.Relay, st admintest.Store) {
+func (r *recordRig) mergeInto(merging *relay.Relay, st admin.Store) {
 	r.T.Helper()
 	const listTimeout = 3 * time.Second
 	o := admin.MergeOptions{Relay: merging, Store: st, Dir: r.T.TempDir(), Key: r.Key, Bucket: r.folder(), Log: slog.New(slog.DiscardHandler)}
@@ -142,7 +142,7 @@ func (r *recordRig) changeAtRandom(random *rand.Rand, hosts []wire.PrivateKey) {
 
 // After any changes, a store that has only the hosts' first keys gets every decision from the
 // full record and the latest upload of changes.
-func testRecordRestoresEveryChange(t *testing.T, open func(testing.TB, wire.PublicKey) admintest.Store) {
+func testRecordRestoresEveryChange(t *testing.T, open func(testing.TB, wire.PublicKey) admin.Store) {
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
@@ -173,7 +173,7 @@ func testRecordRestoresEveryChange(t *testing.T, open func(testing.TB, wire.Publ
 	}
 }
 
-func describeAccess(t *testing.T, st admintest.Store) (lines []string) {
+func describeAccess(t *testing.T, st admin.Store) (lines []string) {
 	a, err := st.RevocationRecord(t.Context())
 	testkit.NoError(t, err)
 	for _, e := range a.Revoked {

@@ -16,7 +16,7 @@ import (
 
 // inflatedStore reports more data than it has.
 type inflatedStore struct {
-	admintest.Store
+	admin.Store
 	bytes int64
 }
 
@@ -44,7 +44,7 @@ func TestBackupAfterARestoreWaitsForHosts(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			options := []func(*admin.Options){func(o *admin.Options) {
-				o.Store = inflatedStore{o.Store.(admintest.Store), c.bytes}
+				o.Store = inflatedStore{o.Store, c.bytes}
 				o.Since = func() time.Duration { return o.Now().Sub(admintest.Start) }
 			}}
 			if c.bucket {

@@ -23,13 +23,12 @@ type failingLog struct {
 
 type failingLogTx struct {
 	store.Tx
-	store.PolicyReader
 	fail bool
 	err  error
 }
 
 func (s failingLog) Update(ctx context.Context, fn func(store.Tx) error) error {
-	return s.Store.Update(ctx, func(tx store.Tx) error { return fn(failingLogTx{tx, tx.(store.PolicyReader), s.fail.Load(), s.err}) })
+	return s.Store.Update(ctx, func(tx store.Tx) error { return fn(failingLogTx{tx, s.fail.Load(), s.err}) })
 }
 
 func (tx failingLogTx) AppendLog(at time.Time, op string, entry []byte) error {
@@ -110,12 +109,11 @@ type editedRuns struct {
 
 type editedRunsReader struct {
 	store.Reader
-	store.PolicyReader
 	detail string
 }
 
 func (s editedRuns) View(ctx context.Context, fn func(store.Reader) error) error {
-	return s.Store.View(ctx, func(r store.Reader) error { return fn(editedRunsReader{r, r.(store.PolicyReader), s.detail}) })
+	return s.Store.View(ctx, func(r store.Reader) error { return fn(editedRunsReader{r, s.detail}) })
 }
 
 func (r editedRunsReader) LastRun(job, outcome string) (store.Run, error) {

@@ -31,7 +31,7 @@
 //
 // # Replicas
 //
-// On a [store.Shared], each process renews an entry from [Local.Started] until
+// On a shared store, each process renews an entry from [Local.Started] until
 // [Local.Stopped], and one of those in RunJobs holds the lease. That leader runs the
 // scheduled jobs and the off-site loop under its term, so the store rejects their writes
 // once another has taken over. A requested job runs in the process that received the

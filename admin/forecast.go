@@ -2,14 +2,12 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 )
 
 // Forecast is the size that a store and its backups will settle at if the traffic stays as it is.
@@ -101,9 +99,9 @@ func (s *survey) readGrowth(ctx context.Context) (*growth, error) {
 	}
 	var hours []store.Rollup
 	if err := l.store.View(ctx, func(r store.Reader) (err error) {
-		hours, err = capability.ReaderOf(r).Rollups(time.Hour, hour.Add(-horizon), hour.Add(time.Hour))
+		hours, err = r.Rollups(time.Hour, hour.Add(-horizon), hour.Add(time.Hour))
 		return err
-	}); err != nil && !errors.Is(err, capability.ErrUnsupported) { // such a store has no history
+	}); err != nil {
 		return nil, fmt.Errorf("read the history of the traffic: %w", err)
 	}
 	hours = slices.DeleteFunc(hours, func(h store.Rollup) bool { return s.inherited.includes(h.At) })

@@ -10,7 +10,6 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -45,7 +44,7 @@ func (r *forecastRig) recordHours(hours int, itemsPerHour int64) {
 		for i := range hours {
 			hour := store.Rollup{Step: time.Hour, At: r.Now().Truncate(time.Hour).Add(time.Duration(i) * time.Hour), Minutes: 1,
 				Stats: store.Stats{Accepted: itemsPerHour, Acked: itemsPerHour}}
-			if err := capability.TxOf(tx).AddRollup(hour); err != nil {
+			if err := tx.AddRollup(hour); err != nil {
 				return err
 			}
 		}
@@ -91,7 +90,7 @@ func (r *forecastRig) deliverMail(messages int) {
 				return err
 			}
 		}
-		return capability.TxOf(tx).AddRollup(hour)
+		return tx.AddRollup(hour)
 	})
 	r.Clock.Advance(time.Hour)
 }

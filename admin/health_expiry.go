@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -13,7 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -100,9 +98,9 @@ func (s *survey) advanceExpiryScan(ctx context.Context, now time.Time) (*expiryS
 				return store.ExpiryStep{}, err
 			}
 			q.From = in.ExpiryFrom
-			return capability.ReaderOf(r).ScanExpiry(q)
+			return r.ScanExpiry(q)
 		})
-		if err != nil && !errors.Is(err, capability.ErrUnsupported) { // such a store has no notice
+		if err != nil {
 			return nil, fmt.Errorf("check when queued mail expires: %w", err)
 		}
 		pass.cursor, pass.first, pass.hosts = step.End, earliest(pass.first, step.First), pass.hosts.with(step.Hosts)

@@ -12,7 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -73,7 +72,7 @@ func TestStagingCopyReportsOnlyItsOwnConditions(t *testing.T) {
 		"enrolment-review": func(r *rig, name string) {
 			r.enrol(name)
 			r.Update(func(tx store.Tx) error {
-				return capability.TxOf(tx).SetPolicy(store.Policy{Kind: "review", Subject: key(name).String(), Value: []byte(`{"state":"unreviewed"}`), ChangedAt: r.Now()})
+				return tx.SetPolicy(store.Policy{Kind: "review", Subject: key(name).String(), Value: []byte(`{"state":"unreviewed"}`), ChangedAt: r.Now()})
 			})
 		},
 		"admin-token-expiring": func(r *rig, name string) {

@@ -33,18 +33,13 @@ type AlertMemory interface {
 	Save(v any) error
 }
 
-// loginChecker is a store whose open connections may outlive its credentials.
-type loginChecker interface {
-	CheckLogin(context.Context) error
-}
-
 func (l *Local) newMonitor(registry *health.Registry) *health.Monitor {
 	probes := []health.Probe{{Kind: health.ListenerFailing, Run: l.o.Probes.Listener}, {Kind: health.LogBlocked, Run: l.o.Probes.Log}}
-	if st, ok := l.o.Store.(loginChecker); ok {
+	if l.store.IsShared() {
 		var skip bool // a TLS handshake reads about 5 kB, so a success counts for two checks
 		probes = append(probes, health.Probe{Kind: health.DatabaseLogin, Run: func(ctx context.Context) (err error) {
 			if !skip {
-				err = st.CheckLogin(ctx)
+				err = l.store.CheckLogin(ctx)
 			}
 			skip = !skip && err == nil
 			return err
@@ -104,7 +99,7 @@ type monitored struct{ *Local }
 
 func (m monitored) ProbeStore(ctx context.Context) (full bool, err error) {
 	if err := m.store.Update(ctx, func(tx store.Tx) error {
-		storeio.MarkRoutine(tx)
+		tx.MarkRoutine()
 		return storeio.SetStateJSON(tx, store.StateProbe, m.now())
 	}); err != nil {
 		return false, err
@@ -171,7 +166,7 @@ func (m monitored) Save(ctx context.Context, active []health.Condition, changes 
 			return nil
 		}
 		if routine {
-			storeio.MarkRoutine(tx)
+			tx.MarkRoutine()
 		}
 		return m.replicas.publishReport(tx, report)
 	})

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
@@ -23,13 +23,13 @@ type backlogStore struct {
 }
 
 type backlogReader struct {
-	capability.Reader
+	store.Reader
 	s        *backlogStore
 	searched *bool
 }
 
 type backlogTx struct {
-	capability.Tx
+	store.Tx
 	s *backlogStore
 }
 
@@ -38,7 +38,7 @@ func (s *backlogStore) View(ctx context.Context, fn func(store.Reader) error) er
 		return s.Store.View(ctx, fn)
 	}
 	searched := false
-	err := s.Store.View(ctx, func(r store.Reader) error { return fn(backlogReader{capability.ReaderOf(r), s, &searched}) })
+	err := s.Store.View(ctx, func(r store.Reader) error { return fn(backlogReader{r, s, &searched}) })
 	if searched {
 		s.onSearch()
 	}
@@ -49,7 +49,7 @@ func (s *backlogStore) Update(ctx context.Context, fn func(store.Tx) error) erro
 	if s.onSearch == nil {
 		return s.Store.Update(ctx, fn)
 	}
-	return s.Store.Update(ctx, func(tx store.Tx) error { return fn(backlogTx{capability.TxOf(tx), s}) })
+	return s.Store.Update(ctx, func(tx store.Tx) error { return fn(backlogTx{tx, s}) })
 }
 
 func (r backlogReader) Prunable(_ time.Time, limit int) ([]store.DedupKey, error) {
@@ -67,7 +67,10 @@ func (tx backlogTx) Forget(rows []store.DedupKey, _ time.Time) (int64, error) {
 
 func newBacklogRig(t *testing.T) (*rig, *backlogStore) {
 	s := &backlogStore{rows: 1_000_000}
-	return newRigWithRelay(t, func(o *relay.Options) { s.Store, o.Store = o.Store, s }, withoutSchedules), s
+	withoutJumps := func(o *admin.Options) {
+		o.Since = func() time.Duration { return o.Now().Sub(admintest.Start) }
+	}
+	return newRigWithRelay(t, func(o *relay.Options) { s.Store, o.Store = o.Store, s }, withoutSchedules, withoutJumps), s
 }
 
 func TestSweepThatFallsBehind(t *testing.T) {
@@ -78,7 +81,7 @@ func TestSweepThatFallsBehind(t *testing.T) {
 		t.Helper()
 		backlog.onSearch = func() {
 			r.Update(func(tx store.Tx) error {
-				return capability.TxOf(tx).AddRollup(store.Rollup{Step: time.Minute, At: r.Now().Truncate(time.Minute), Minutes: 1, Stats: store.Stats{Accepted: arrivals / 2}})
+				return tx.AddRollup(store.Rollup{Step: time.Minute, At: r.Now().Truncate(time.Minute), Minutes: 1, Stats: store.Stats{Accepted: arrivals / 2}})
 			})
 			r.Clock.Advance(relay.SweepEvery / 2)
 		}

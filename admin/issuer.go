@@ -13,7 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 // Issuer fetches keys and deny lists from the accounts issuer of a hosted relay.
@@ -37,7 +37,7 @@ const maxDenyListAge = 10 * time.Minute
 // issuerSync fetches the keys and the deny list of the accounts issuer, and reports on them.
 type issuerSync struct {
 	o       Options
-	store   *capability.Store
+	store   store.Store
 	started time.Time
 	// The last deny list that this process applied to a shared store, which the Issuer does
 	// not return again. Only the deny job uses them.

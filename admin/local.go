@@ -19,15 +19,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Store is the store access that [Local] requires for jobs, backups and maintenance.
 type Store interface {
-	jobs.Store
-	backup.Source
+	store.Store
+	backupjobs.Source
 	Maintain(ctx context.Context) error
 }
 
@@ -162,7 +161,7 @@ type Options struct {
 type Local struct {
 	o        Options
 	log      *slog.Logger
-	store    *capability.Store // o.Store, for transactions
+	store    store.Store // o.Store, for transactions
 	started  time.Time
 	serving  atomic.Bool // false in a command that has opened a stopped relay's store
 	jobs     *jobs.Runner
@@ -190,7 +189,7 @@ func NewLocal(o Options) (l *Local, err error) {
 	registry := health.NewRegistry(o.Log, o.Now)
 	o.Log = o.Faults.Logger(o.Log)
 	o.Faults.SetObserver(registry.Observe)
-	l = &Local{o: o, log: o.Log, store: capability.Open(o.Store), started: o.Now()}
+	l = &Local{o: o, log: o.Log, store: o.Store, started: o.Now()}
 	l.monitor = l.newMonitor(registry)
 	l.replicas = newReplicaSet(o, l.store, l.started, &l.serving)
 	bucket := cmp.Or(o.Offsite, &Offsite{})

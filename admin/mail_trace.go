@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -110,13 +108,9 @@ func recipientOf(id, msg string) string {
 }
 
 func (snap *snapshot) fillTrace(t *Trace, rejections []relay.Rejection) (err error) {
-	reader := capability.ReaderOf(snap.Reader)
-	copies, errCopies := reader.Copies(t.ID, maxTraced+1)
-	if errors.Is(errCopies, capability.ErrUnsupported) {
-		return err
-	}
-	receipts, errReceipts := reader.CopiesWithPrefix("receipt:"+t.ID+":", maxTraced+1)
-	notices, errNotices := reader.CopiesWithPrefix("expired:"+t.ID+":", maxTraced)
+	copies, errCopies := snap.Reader.Copies(t.ID, maxTraced+1)
+	receipts, errReceipts := snap.Reader.CopiesWithPrefix("receipt:"+t.ID+":", maxTraced+1)
+	notices, errNotices := snap.Reader.CopiesWithPrefix("expired:"+t.ID+":", maxTraced)
 	if err := cmp.Or(errCopies, errReceipts, errNotices); err != nil {
 		return err
 	}
@@ -272,7 +266,7 @@ func (snap *snapshot) addPositions(items []TracedItem) error {
 	}
 	for _, it := range queued {
 		limit := max(maxPosition/len(queued), 100)
-		before, err := capability.ReaderOf(snap.Reader).QueuedBefore(it.Target.Key, it.Seq, limit)
+		before, err := snap.Reader.QueuedBefore(it.Target.Key, it.Seq, limit)
 		if err != nil {
 			return err
 		}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -121,7 +120,7 @@ func mergeMessages(r store.Reader, rejected []rejectionRow, f MessageFilter, aft
 		}
 		return more
 	}
-	err := capability.ReaderOf(r).CopiesBefore(before, f.Since, func(c store.Copy, at store.CopyCursor) bool {
+	err := r.CopiesBefore(before, f.Since, func(c store.Copy, at store.CopyCursor) bool {
 		row := messageRow{accepted: c}
 		row.cursor = cursor{List: listAccepted, At: at.AcceptedAt.UnixMilli(), Name: at.Row.ItemID, Key: at.Row.Sender, To: at.Row.Target}
 		more = yieldRejected(row.cursor.At) && each(row)

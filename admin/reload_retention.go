@@ -7,7 +7,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
@@ -33,7 +32,7 @@ func (l *Local) countEarlierExpiry(ctx context.Context, res *ReloadResult, befor
 	kept, err := storeio.View(ctx, l.store, func(r store.Reader) (kept EarlierExpiry, err error) {
 		in, err := r.Info()
 		if err == nil {
-			kept.Items, kept.AtLeast, err = capability.ReaderOf(r).CountShortLived(in.ExpiryFrom, time.Duration(after)*day, maxCountedItems)
+			kept.Items, kept.AtLeast, err = r.CountShortLived(in.ExpiryFrom, time.Duration(after)*day, maxCountedItems)
 		}
 		return kept, err
 	})

@@ -15,7 +15,6 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
@@ -74,7 +73,7 @@ type replicaSet struct {
 	lastReport atomic.Pointer[replicaReport]
 }
 
-func newReplicaSet(o Options, st *capability.Store, started time.Time, serving *atomic.Bool) *replicaSet {
+func newReplicaSet(o Options, st store.Store, started time.Time, serving *atomic.Bool) *replicaSet {
 	rs := &replicaSet{o: o, id: uuid.NewString(), started: started, serving: serving}
 	if st.IsShared() {
 		rs.elector = leader.New(leader.Options{Store: st, ID: rs.id, LeaseTime: o.LeaseTime, Log: o.Log, Register: rs.putReplica, RemoveDead: rs.removeDeadReplicas})
@@ -87,20 +86,12 @@ func (rs *replicaSet) describeSelf(now time.Time) Replica {
 		LastSeen: now.UTC(), LongPolls: rs.o.Relay.LongPolls(), LockShare: rs.lockShare(), Database: rs.o.DatabaseDigest}
 }
 
-// lockMeter is a store that measures how much of the time it holds the write lock.
-type lockMeter interface {
-	LockShare() float64
-}
-
 // lockShare returns this replica's LockShare. It is rounded, so that an idle replica's entry stays the same.
 func (rs *replicaSet) lockShare() float64 {
-	if meter, ok := rs.o.Store.(lockMeter); ok {
-		return math.Round(100*meter.LockShare()) / 100
-	}
-	return 0
+	return math.Round(100*rs.o.Store.LockShare()) / 100
 }
 
-func (rs *replicaSet) putReplica(tx capability.Tx) error {
+func (rs *replicaSet) putReplica(tx store.Tx) error {
 	now, err := tx.Now()
 	if err != nil {
 		return err
@@ -122,8 +113,7 @@ func (rs *replicaSet) mayBeOutage(r store.Reader) (bool, error) {
 	return rs.serving.Load() && !rs.elector.SteadyIn(in.Epoch), err
 }
 
-func (rs *replicaSet) readReplicas(reader store.Reader) ([]Replica, error) {
-	r := capability.ReaderOf(reader)
+func (rs *replicaSet) readReplicas(r store.Reader) ([]Replica, error) {
 	now, err := r.Now()
 	if err != nil {
 		return nil, err
@@ -139,7 +129,7 @@ func (rs *replicaSet) readReplicas(reader store.Reader) ([]Replica, error) {
 		_ = json.Unmarshal(e.Value, p) // a malformed entry still has its ID and expiry
 		p.ID, p.Self, p.Live = e.Key, e.Key == rs.id, jobs.Unexpired(e.Expires, now)
 		if !p.Live && err == nil {
-			p.Live, err = rs.mayBeOutage(reader)
+			p.Live, err = rs.mayBeOutage(r)
 		}
 		p.Leader = lease.Holder == e.Key && leader.Held(lease, now)
 	}
@@ -148,7 +138,7 @@ func (rs *replicaSet) readReplicas(reader store.Reader) ([]Replica, error) {
 }
 
 // removeDeadReplicas removes the expired entries, and records each as a crash.
-func (rs *replicaSet) removeDeadReplicas(tx capability.Tx) error {
+func (rs *replicaSet) removeDeadReplicas(tx store.Tx) error {
 	list, err := rs.readReplicas(tx)
 	if err != nil {
 		return err

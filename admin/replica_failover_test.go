@@ -102,11 +102,11 @@ func TestReplicasReportNothingDeadRightAfterAFailover(t *testing.T) {
 	var failover time.Time
 	testkit.NoError(t, a.shared.Update(t.Context(), func(tx store.Tx) error {
 		failover = time.Now()
-		shared, expired := tx.(store.SharedTx), failover.Add(-time.Second)
+		expired := failover.Add(-time.Second)
 		run, err := tx.StartRun(store.Run{Job: admin.JobVerify, AskedBy: "op", StartedAt: expired, Holder: "b"})
 		return errors.Join(err, tx.SetEpoch("promoted"),
-			shared.PutEntry(store.Entry{Kind: store.EntryReplica, Key: "b", Value: []byte(`{"name":"b"}`), Expires: expired}),
-			shared.PutEntry(store.Entry{Kind: "job-run", Key: fmt.Sprint(run), Value: []byte("{}"), Expires: expired}))
+			tx.PutEntry(store.Entry{Kind: store.EntryReplica, Key: "b", Value: []byte(`{"name":"b"}`), Expires: expired}),
+			tx.PutEntry(store.Entry{Kind: "job-run", Key: fmt.Sprint(run), Value: []byte("{}"), Expires: expired}))
 	}))
 
 	// b does not return, so it is reported once it has had a lease time to do so. The time is

@@ -15,7 +15,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
@@ -53,7 +52,7 @@ func readReport(r store.Reader, id string) (replicaReport, error) {
 
 // publishReport stores this replica's report.
 func (rs *replicaSet) publishReport(tx store.Tx, report replicaReport) (err error) {
-	if report.At, err = capability.TxOf(tx).Now(); err != nil {
+	if report.At, err = tx.Now(); err != nil {
 		return err
 	}
 	report.SettingsSince = report.At
@@ -79,7 +78,7 @@ func (s *survey) checkReplicas(r store.Reader) error {
 	if err != nil {
 		return err
 	}
-	now, err := capability.ReaderOf(r).Now()
+	now, err := r.Now()
 	if err != nil {
 		return err
 	}
@@ -156,7 +155,7 @@ func (s *survey) checkLeader(r store.Reader, now time.Time) error {
 	if s.Leader != nil || !slices.ContainsFunc(s.live, couldLead) {
 		return nil
 	}
-	lease, err := capability.ReaderOf(r).Lease()
+	lease, err := r.Lease()
 	s.add(health.NoLeader.If(err == nil && now.Sub(lease.Expires) > o.LeaseTime))
 	return err
 }
@@ -284,8 +283,8 @@ func (s *survey) listPeerConditions() (list []health.Condition) {
 // readPeers returns the other live replicas that have reported, oldest first. There are none
 // on SQLite.
 func (rs *replicaSet) readPeers(r store.Reader) (peers []liveReplica, err error) {
-	if shared, err := capability.ReaderOf(r).Supports(capability.Replicas); !shared {
-		return nil, err
+	if !r.IsShared() {
+		return nil, nil
 	}
 	list, err := rs.readReplicas(r)
 	for _, p := range list {

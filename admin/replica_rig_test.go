@@ -158,6 +158,6 @@ func (r *replica) alerts() (list []store.Alert) {
 
 func (r *replica) lease() (lease store.Lease) {
 	r.T.Helper()
-	testkit.NoError(r.T, r.shared.View(r.T.Context(), func(v store.Reader) (err error) { lease, err = v.(store.SharedReader).Lease(); return err }))
+	testkit.NoError(r.T, r.shared.View(r.T.Context(), func(v store.Reader) (err error) { lease, err = v.Lease(); return err }))
 	return lease
 }

@@ -114,7 +114,7 @@ func TestReplicasReplaceSuspendedLeader(t *testing.T) {
 
 	// A failover rolls the lease back.
 	last := b.lease().Term
-	testkit.NoError(t, b.shared.Update(t.Context(), func(tx store.Tx) error { return tx.(store.SharedTx).SetLease(store.Lease{Term: old}) }))
+	testkit.NoError(t, b.shared.Update(t.Context(), func(tx store.Tx) error { return tx.SetLease(store.Lease{Term: old}) }))
 	testkit.WaitUntil(t, "a replica leads", func() bool { return b.lease().Holder != "" })
 	if term := b.lease().Term; term <= last {
 		t.Errorf("got term %d after a rollback; want one above %d", term, last)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -28,9 +27,9 @@ func (l *Local) view(ctx context.Context, fn func(snap *snapshot) error) error {
 	})
 }
 
-// prefetchEach combines the round trips of read for all keys; see [capability.Reader.Prefetch].
+// prefetchEach combines the round trips of read for all keys; see [store.Reader.Prefetch].
 func (snap *snapshot) prefetchEach(keys []wire.PublicKey, read func(wire.PublicKey)) {
-	capability.ReaderOf(snap.Reader).Prefetch(func() {
+	snap.Prefetch(func() {
 		for _, key := range keys {
 			read(key)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -47,6 +48,14 @@ func (f *fakeStore) ByFingerprint(fp string, limit int) (list []store.Enrolment,
 func (f *fakeStore) Seen(wire.PublicKey) (time.Time, error)             { return time.Time{}, nil }
 func (f *fakeStore) SenderCount(wire.PublicKey) (int, bool, error)      { return 0, false, nil }
 func (f *fakeStore) QueueUsage(wire.PublicKey) (u store.Usage, _ error) { return u, nil }
+
+func (f *fakeStore) Prefetch(func()) {}
+func (f *fakeStore) Policy(_, _ string) (store.Policy, error) {
+	return store.Policy{}, store.ErrNotFound
+}
+func (f *fakeStore) PoliciesOf(string) ([]store.Policy, error) { return nil, nil }
+
+func (f *fakeStore) Policies(_, _ string, _ func(store.Policy) bool) error { return nil }
 
 func (f *fakeStore) Denials(fp string, before int64, each func(store.Denial) bool) error {
 	for _, d := range slices.Backward(f.denials) {
@@ -143,7 +152,7 @@ func (f *fakeStore) Dedup(sender wire.PublicKey, id string, target wire.PublicKe
 }
 
 func (f *fakeStore) snapshot() *snapshot {
-	return &snapshot{Reader: f, relay: relay.Detached(relay.Options{Limits: relay.DefaultLimits()}), now: time.UnixMilli(1000).UTC(),
+	return &snapshot{Reader: f, relay: relay.Detached(relay.Options{Store: new(sqlite.Store), Limits: relay.DefaultLimits()}), now: time.UnixMilli(1000).UTC(),
 		hosts: map[wire.PublicKey]*store.Enrolment{}}
 }
 

@@ -10,14 +10,13 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func setHostPolicy(tx store.Tx, kind, name, value string) error {
-	return capability.TxOf(tx).SetPolicy(store.Policy{Kind: kind, Subject: backuptest.Key(name).Public().String(), Value: []byte(value), ChangedAt: day0})
+	return tx.SetPolicy(store.Policy{Kind: kind, Subject: backuptest.Key(name).Public().String(), Value: []byte(value), ChangedAt: day0})
 }
 
 func approveHost(tx store.Tx, name string, at time.Time) error {

@@ -32,7 +32,7 @@ func backupWithInvites(t *testing.T, invites ...revocation.Policy) (file string,
 	s, file := filledStore(t, t.TempDir()), filepath.Join(t.TempDir(), "backup.db")
 	for _, p := range invites {
 		backuptest.Update(t, s, func(tx store.Tx) error {
-			return tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: p.Kind, Subject: p.Subject, Value: []byte(p.Value), ChangedAt: p.ChangedAt})
+			return tx.SetPolicy(store.Policy{Kind: p.Kind, Subject: p.Subject, Value: []byte(p.Value), ChangedAt: p.ChangedAt})
 		})
 	}
 	testkit.Must(folderOf(t, s).Create(t.Context(), s, file, nil))

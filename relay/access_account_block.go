@@ -11,7 +11,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -85,7 +84,7 @@ func (tx *txn) setAccountState(account string, s AccountState) error {
 // NextAccount returns the first account greater than after that has an enrolment or
 // an AccountState, or "".
 func NextAccount(v store.Reader, after string) (next string, err error) {
-	next, err = capability.ReaderOf(v).NextAccount(after)
+	next, err = v.NextAccount(after)
 	if ignoreNotFound(err) != nil {
 		return "", err
 	}
@@ -103,7 +102,7 @@ func NextAccount(v store.Reader, after string) (next string, err error) {
 func AccountEnrolments(v store.Reader, account string, each func(store.Enrolment) error) error {
 	var after wire.PublicKey
 	for {
-		list, err := capability.ReaderOf(v).AccountEnrolments(account, after, accountBatch)
+		list, err := v.AccountEnrolments(account, after, accountBatch)
 		if err != nil {
 			return err
 		}

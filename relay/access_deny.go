@@ -13,7 +13,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -280,7 +279,7 @@ func withSuccessors(v store.Reader, fp string) (list []string, err error) {
 		return nil, err
 	}
 	for _, e := range hosts {
-		current, err := capability.ReaderOf(v).CurrentKey(e.Key)
+		current, err := v.CurrentKey(e.Key)
 		if err != nil {
 			return nil, err
 		}

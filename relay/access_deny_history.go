@@ -3,14 +3,12 @@ package relay
 import (
 	"cmp"
 	"context"
-	"errors"
 	"math"
 	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -146,7 +144,7 @@ func (tx *txn) recordReadmission(was, e store.Enrolment) error {
 	if readmitted, err := isReadmission(tx, was, e.ClientID, now); err != nil || !readmitted {
 		return err
 	}
-	return tx.setPolicyIfSupported(staterow.PolicyDenialHistory, e.Key.String(), denialHistory{ReadmittedAt: now})
+	return tx.setPolicy(staterow.PolicyDenialHistory, e.Key.String(), denialHistory{ReadmittedAt: now})
 }
 
 // readmittedAfter reports whether a host that an entry names was readmitted after the entry's end.
@@ -156,7 +154,7 @@ func readmittedAfter(v store.Reader, entry DenyEntry) (bool, error) {
 		return false, err
 	}
 	for _, e := range named {
-		key, err := capability.ReaderOf(v).CurrentKey(e.Key)
+		key, err := v.CurrentKey(e.Key)
 		if err != nil {
 			return false, err
 		}
@@ -169,14 +167,6 @@ func readmittedAfter(v store.Reader, entry DenyEntry) (bool, error) {
 		}
 	}
 	return false, nil
-}
-
-// setPolicyIfSupported is setPolicy for actions that also work on a store without policies.
-func (tx *txn) setPolicyIfSupported(kind, subject string, value any) error {
-	if err := tx.setPolicy(kind, subject, value); !errors.Is(err, capability.ErrUnsupported) {
-		return err
-	}
-	return nil
 }
 
 // saveExpiredDenials copies the issuer's denials that ended before the given time into the
@@ -254,5 +244,5 @@ func (tx *txn) saveExpiredDenial(key wire.PublicKey) error {
 		return err
 	}
 	history.Expired = d
-	return tx.setPolicyIfSupported(staterow.PolicyDenialHistory, key.String(), history)
+	return tx.setPolicy(staterow.PolicyDenialHistory, key.String(), history)
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -59,7 +58,7 @@ func (tx *txn) recordLift(d store.Denial, at time.Time) error {
 			lift.NewestList = newest.IAT
 		}
 	}
-	return tx.setPolicyIfSupported(staterow.PolicyDenialLift, liftSubject(d.HostFP, d.ClientID), lift)
+	return tx.setPolicy(staterow.PolicyDenialLift, liftSubject(d.HostFP, d.ClientID), lift)
 }
 
 // readLoggedLifts returns the subjects of the lifts in the relay log that follow a list. Releases
@@ -106,7 +105,7 @@ func withRotatedKeys(v store.Reader, fp string) ([]string, error) {
 		return nil, err
 	}
 	for _, e := range hosts {
-		current, err := capability.ReaderOf(v).CurrentKey(e.Key)
+		current, err := v.CurrentKey(e.Key)
 		if err != nil {
 			return nil, err
 		}

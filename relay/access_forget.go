@@ -11,7 +11,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -88,9 +87,6 @@ func (r *Relay) forgetChosen(ctx context.Context, act Action, bySweep bool, choo
 }
 
 func (tx *txn) forgetHost(key wire.PublicKey, idleSince time.Time, bySweep bool) (o HostOutcome, err error) {
-	if err := tx.Require(capability.HostRemoval); err != nil {
-		return o, err
-	}
 	if key, err = CurrentKey(tx, key); err != nil {
 		return o, err
 	}
@@ -193,7 +189,7 @@ func (r *Relay) absentSince(v store.Reader, e Departure, since time.Time) (bool,
 	if !e.hasLeft() {
 		return r.IdleSince(v, e.Enrolment, since)
 	}
-	policies, err := capability.ReaderOf(v).PoliciesOf(e.Key.String())
+	policies, err := v.PoliciesOf(e.Key.String())
 	changed := slices.ContainsFunc(policies, func(p store.Policy) bool { return !p.ChangedAt.Before(since) })
 	return !changed, err
 }

@@ -116,7 +116,7 @@ func TestSweepForgetsStoredDeparturesInBatches(t *testing.T) {
 		leftAt := r.Clock.Now()
 		testkit.NoError(t, r.Options.Store.Update(t.Context(), func(tx store.Tx) (err error) {
 			set := func(kind string, key wire.PublicKey, value string) {
-				err = errors.Join(err, tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: kind, Subject: key.String(), Value: []byte(value), ChangedAt: leftAt}))
+				err = errors.Join(err, tx.SetPolicy(store.Policy{Kind: kind, Subject: key.String(), Value: []byte(value), ChangedAt: leftAt}))
 			}
 			for i := range hosts {
 				key := wire.PublicKey(wire.Hash(fmt.Append(nil, i)))
@@ -131,7 +131,7 @@ func TestSweepForgetsStoredDeparturesInBatches(t *testing.T) {
 		r.sweepForgets("next", 0)
 		prunableInOrder := 0
 		r.View(func(v store.Reader) error {
-			return v.(store.PolicyReader).Policies(store.PolicyForgotten, "", func(p store.Policy) bool {
+			return v.Policies(store.PolicyForgotten, "", func(p store.Policy) bool {
 				if string(p.Value) == `{"routine":true}` && p.ChangedAt.Sub(leftAt) < time.Second {
 					prunableInOrder++
 				}

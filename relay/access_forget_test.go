@@ -74,7 +74,7 @@ func TestForgetAcrossRestores(t *testing.T) {
 	r := newRig(t)
 	gone, back, bob := r.Enrol("gone"), r.Enrol("back"), r.Enrol("bob")
 	quota := store.Policy{Kind: "host-quota", Subject: gone.Pub().String(), Value: []byte("{}"), ChangedAt: t0}
-	testkit.Succeeds(t, "set a policy", r.Store.Update(t.Context(), func(tx store.Tx) error { return tx.(store.PolicyTx).SetPolicy(quota) }))
+	testkit.Succeeds(t, "set a policy", r.Store.Update(t.Context(), func(tx store.Tx) error { return tx.SetPolicy(quota) }))
 	before := r.snapshot()
 	r.pushed(bob, relaytest.Mail(bob, gone), "accepted")
 	r.ack(gone, 1)
@@ -89,7 +89,7 @@ func TestForgetAcrossRestores(t *testing.T) {
 	testkit.Equal(t, "the returned host is enrolled", found, true)
 	testkit.Succeeds(t, "enrol after the restore", r.TryEnrol(gone, ""))
 	r.View(func(v store.Reader) error {
-		list, err := v.(store.PolicyReader).PoliciesOf(gone.Pub().String())
+		list, err := v.PoliciesOf(gone.Pub().String())
 		testkit.Equal(t, "policies", len(list), 0)
 		return err
 	})

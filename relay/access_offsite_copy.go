@@ -135,7 +135,7 @@ func takesAccessAway(p store.Policy) bool {
 	return slices.Contains([]string{staterow.PolicyAccount, staterow.PolicyAuthority, staterow.PolicyStolen, staterow.PolicyTokenRevoked}, p.Kind)
 }
 
-// The methods below shadow those of capability.Tx, so that every access change is counted.
+// The methods below shadow those of store.Tx, so that every access change is counted.
 
 func (tx *txn) Revoke(key wire.PublicKey, at time.Time) (wasLive bool, err error) {
 	if wasLive, err = tx.Tx.Revoke(key, at); err != nil || !wasLive {

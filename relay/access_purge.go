@@ -11,7 +11,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -96,7 +95,7 @@ func purgePending(v store.Reader, account string) (pending, unfinished bool, err
 	if _, unfinished, err = readPolicy[struct{}](v, staterow.PolicyPurging, accountPrefix+account); unfinished || err != nil {
 		return unfinished, unfinished, err
 	}
-	keys, err := capability.ReaderOf(v).PurgingKeys(account, wire.PublicKey{}, 1)
+	keys, err := v.PurgingKeys(account, wire.PublicKey{}, 1)
 	return len(keys) > 0, false, err
 }
 
@@ -120,7 +119,7 @@ func NextPurge(v store.Reader) (account string, ok bool, err error) {
 	if ok || err != nil {
 		return account, ok, err
 	}
-	account, err = capability.ReaderOf(v).PurgingAccount()
+	account, err = v.PurgingAccount()
 	return account, err == nil, ignoreNotFound(err)
 }
 
@@ -221,9 +220,6 @@ func (p *purger) runBatch(tx *txn) (finished bool, err error) {
 	var pending bool
 	if pending, p.unfinished, err = purgePending(tx, p.account); err != nil || !pending {
 		return err == nil, err
-	}
-	if err := tx.Require(capability.HostRemoval); err != nil { // or the stages would find no keys, and finish
-		return false, err
 	}
 	if p.purgeCursor, err = readPurgeCursor(tx, p.account); err != nil {
 		return false, err

@@ -8,7 +8,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -127,7 +126,7 @@ func policyKeys[T any](v store.Reader, kind, after string, limit int, match func
 // may predate the account. If the host has since moved to another account, it returns that
 // account and no keys.
 func keysToPurge(v store.Reader, account string, key wire.PublicKey) (keys []wire.PublicKey, movedTo string, err error) {
-	current, err := capability.ReaderOf(v).CurrentKey(key)
+	current, err := v.CurrentKey(key)
 	if err != nil {
 		return nil, "", err
 	}

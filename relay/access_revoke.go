@@ -8,7 +8,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -96,9 +95,6 @@ func (r *Relay) revokeStolen(ctx context.Context, key wire.PublicKey, holdMail b
 
 // markStolen sets staterow.PolicyStolen for those of keys that were not rotated, and reports whether one lacked it.
 func (tx *txn) markStolen(keys []wire.PublicKey) (changed bool, err error) {
-	if supported, err := tx.Supports(capability.WithheldPruning); !supported { // as in recordWithheld
-		return false, err
-	}
 	needsMark := func(key wire.PublicKey) (bool, error) {
 		current, keyErr := tx.CurrentKey(key)
 		_, marked, err := readPolicy[bool](tx, staterow.PolicyStolen, key.String())
@@ -126,7 +122,7 @@ func (tx *txn) markStolen(keys []wire.PublicKey) (changed bool, err error) {
 
 // hostStolen reports whether the host that has or had key was revoked as stolen, and when it was first revoked.
 func hostStolen(v store.Reader, key wire.PublicKey) (revokedAt time.Time, stolen bool, err error) {
-	if key, err = capability.ReaderOf(v).CurrentKey(key); err != nil {
+	if key, err = v.CurrentKey(key); err != nil {
 		return revokedAt, false, err
 	}
 	e, errEnrolment := v.Enrolment(key)

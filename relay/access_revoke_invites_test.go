@@ -42,7 +42,7 @@ func (r *rig) logText(op string) (text string) {
 // addMalformedInvite stores an unreadable invite that is listed before all others.
 func (r *rig) addMalformedInvite() {
 	testkit.NoError(r.t, r.Store.Update(r.t.Context(), func(tx store.Tx) error {
-		return tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: store.PolicyInvite, Subject: "000000000000", Value: []byte(`[]`), ChangedAt: t0})
+		return tx.SetPolicy(store.Policy{Kind: store.PolicyInvite, Subject: "000000000000", Value: []byte(`[]`), ChangedAt: t0})
 	}))
 }
 

@@ -142,16 +142,15 @@ func TestThiefCannotHideADescendant(t *testing.T) {
 		},
 		"its creator is no longer listed": func(r *rig) {
 			testkit.NoError(r.t, r.Store.Update(r.t.Context(), func(tx store.Tx) error {
-				policies := tx.(store.PolicyTx)
 				var link store.Policy
-				if err := policies.Policies(store.PolicyAdminToken, "", func(p store.Policy) bool {
+				if err := tx.Policies(store.PolicyAdminToken, "", func(p store.Policy) bool {
 					link = p
 					return !strings.Contains(string(p.Value), `"name":"link"`)
 				}); err != nil {
 					return err
 				}
 				link.Value = nil
-				return policies.SetPolicy(link)
+				return tx.SetPolicy(link)
 			}))
 		},
 		"an altered backup names another creator": func(r *rig) {

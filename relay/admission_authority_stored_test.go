@@ -111,7 +111,7 @@ func TestRunningRelayRestoresALostAuthority(t *testing.T) {
 	r.restartWith(relay.AuthorityApproval)
 	r.restartWith("")
 	testkit.Succeeds(t, "go back in time", r.Store.Update(t.Context(), func(tx store.Tx) error {
-		return tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: "authority", ChangedAt: t0})
+		return tx.SetPolicy(store.Policy{Kind: "authority", ChangedAt: t0})
 	}))
 	r.wantRefusedJoin(wiretest.NewHost("stranger"), "", wire.ReasonPending)
 	r.syncAuthority(false)
@@ -145,7 +145,7 @@ func TestEnrolmentReadsTheAuthorityInItsTransaction(t *testing.T) {
 	})
 	beforeUpdate.Store(new(func() {
 		testkit.Succeeds(t, "require approval", r.Store.Update(t.Context(), func(tx store.Tx) error {
-			return tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: "authority", Value: []byte(`{"name":"approval","serial":1}`), ChangedAt: t0})
+			return tx.SetPolicy(store.Policy{Kind: "authority", Value: []byte(`{"name":"approval","serial":1}`), ChangedAt: t0})
 		}))
 	}))
 	r.wantRefusedJoin(wiretest.NewHost("stranger"), "", wire.ReasonPending)

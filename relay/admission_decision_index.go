@@ -9,7 +9,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -87,7 +86,7 @@ func (r *Relay) FindDecisions(v store.Reader, terms []string, after wire.PublicK
 	if err != nil {
 		return err
 	}
-	if !index.Complete || !canIndexDecisions(v) {
+	if !index.Complete {
 		return scanDecisions(v, after, matches, each)
 	}
 	for _, term := range terms {
@@ -99,19 +98,13 @@ func (r *Relay) FindDecisions(v store.Reader, terms []string, after wire.PublicK
 	return nil
 }
 
-// canIndexDecisions reports whether v can list the rows of the index. A hidden interface is
-// not an error here, because a scan has the same result.
-func canIndexDecisions(v store.Reader) bool {
-	return capability.ReaderOf(v).Require(capability.StateListing) == nil
-}
-
 // listIndexed calls each for the decisions that the index lists under a term, unless their
 // keys have enrolled. more is false if each returned false.
 func listIndexed(v store.Reader, term string, after wire.PublicKey, each func(JoinRequest) bool) (more bool, err error) {
 	prefix := staterow.Decision + term + "/"
 	cursor := prefix + keyCursor(after)
 	for {
-		names, err := capability.ReaderOf(v).StateNames(prefix, cursor, MaxItems)
+		names, err := v.StateNames(prefix, cursor, MaxItems)
 		if err != nil {
 			return false, err
 		}
@@ -148,12 +141,12 @@ func (r *Relay) rebuildDecisionIndex(ctx context.Context) (more bool, err error)
 			return err
 		}
 		next = index
-		more = !index.Complete && canIndexDecisions(v)
+		more = !index.Complete
 		if !more {
 			return nil
 		}
 		if index.After.IsZero() {
-			old, err = capability.ReaderOf(v).StateNames(staterow.Decision, staterow.Decision, r.batchSize(MaxItems))
+			old, err = v.StateNames(staterow.Decision, staterow.Decision, r.batchSize(MaxItems))
 			if err != nil || len(old) == r.batchSize(MaxItems) {
 				return err
 			}

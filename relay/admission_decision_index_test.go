@@ -18,21 +18,20 @@ import (
 // rowCounter counts the policies and index entries that are read.
 type rowCounter struct {
 	store.Reader
-	store.PolicyReader
 	rows *int
 }
 
 func (c rowCounter) Policy(kind, subject string) (store.Policy, error) {
 	*c.rows++
-	return c.PolicyReader.Policy(kind, subject)
+	return c.Reader.Policy(kind, subject)
 }
 
 func (c rowCounter) Policies(kind, after string, each func(store.Policy) bool) error {
-	return c.PolicyReader.Policies(kind, after, func(p store.Policy) bool { *c.rows++; return each(p) })
+	return c.Reader.Policies(kind, after, func(p store.Policy) bool { *c.rows++; return each(p) })
 }
 
 func (c rowCounter) StateNames(prefix, after string, limit int) ([]string, error) {
-	names, err := c.Reader.(store.StateLister).StateNames(prefix, after, limit)
+	names, err := c.Reader.StateNames(prefix, after, limit)
 	*c.rows += len(names)
 	return names, err
 }
@@ -44,13 +43,13 @@ type rowCountingStore struct {
 }
 
 func (s rowCountingStore) View(ctx context.Context, fn func(store.Reader) error) error {
-	return s.Store.View(ctx, func(v store.Reader) error { return fn(rowCounter{v, v.(store.PolicyReader), s.rows}) })
+	return s.Store.View(ctx, func(v store.Reader) error { return fn(rowCounter{v, s.rows}) })
 }
 
 // findDecisions returns the keys that a term finds, and the number of rows read.
 func (r *rig) findDecisions(term string) (keys []wire.PublicKey, rows int) {
 	r.View(func(v store.Reader) error {
-		return r.Relay.FindDecisions(rowCounter{v, v.(store.PolicyReader), &rows}, []string{term}, wire.PublicKey{},
+		return r.Relay.FindDecisions(rowCounter{v, &rows}, []string{term}, wire.PublicKey{},
 			func(j relay.JoinRequest) bool { keys = append(keys, j.Key); return true })
 	})
 	return keys, rows
@@ -72,7 +71,7 @@ func (r *rig) addAsRelease(prefix string, n int, state string, enrolled bool) {
 			name := fmt.Sprint(prefix, i)
 			key := storetest.Key(name)
 			value := fmt.Appendf(nil, `{"state":%q,"name":%q}`, state, name)
-			err = errors.Join(err, tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: store.PolicyAdmission, Subject: key.String(), Value: value, ChangedAt: t0}))
+			err = errors.Join(err, tx.SetPolicy(store.Policy{Kind: store.PolicyAdmission, Subject: key.String(), Value: value, ChangedAt: t0}))
 			if enrolled {
 				err = errors.Join(err, tx.PutEnrolment(store.Enrolment{Key: key, Name: name, EnrolledAt: t0}))
 			}

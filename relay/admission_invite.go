@@ -11,7 +11,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -75,7 +74,7 @@ func (i storedInvite) describe(now time.Time) Invite { return describeInvite(i.i
 // readOpenInvites lists the invites that can still be used. It skips a malformed one, which admits no
 // host, so that it cannot stop the revocation of the others.
 func readOpenInvites(v store.Reader, now time.Time) (open []storedInvite, err error) {
-	err = capability.ReaderOf(v).Policies(store.PolicyInvite, "", func(p store.Policy) bool {
+	err = v.Policies(store.PolicyInvite, "", func(p store.Policy) bool {
 		if i, err := decodePolicy[store.Invite](p); err == nil && i.State(now) == store.InviteOpen {
 			open = append(open, storedInvite{p.Subject, i})
 		}

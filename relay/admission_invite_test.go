@@ -106,7 +106,7 @@ func TestInviteLimits(t *testing.T) {
 	open := testkit.Must(json.Marshal(store.Invite{MaxUses: 1, ExpiresAt: t0.Add(day)}))
 	testkit.Succeeds(t, "fill", r.Store.Update(t.Context(), func(tx store.Tx) (err error) {
 		for i := 0; i < 1000 && err == nil; i++ {
-			err = tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: store.PolicyInvite, Subject: wire.NewInvite().ID(), Value: open, ChangedAt: t0})
+			err = tx.SetPolicy(store.Policy{Kind: store.PolicyInvite, Subject: wire.NewInvite().ID(), Value: open, ChangedAt: t0})
 		}
 		return err
 	}))

@@ -99,7 +99,7 @@
 //
 // # Replicas
 //
-// Several relays may share a [store.Shared]. Challenges are then derived, and each commit
+// Several relays may share a store on PostgreSQL. Challenges are then derived, and each commit
 // wakes the long polls of all replicas. Each replica keeps only its additions to the
 // state above, and [Relay.WriteHeartbeat] merges them into the store. Heartbeats and expiry use
 // the database's clock. Rate limits, long-poll limits and [Counts] are per replica.

@@ -38,7 +38,7 @@ func (c *callerCache) list(name callerName, version uint64, now time.Time) []Can
 // callerVersion returns the version for the cache entry of h: that of its key if the store has one,
 // and otherwise that of all hosts.
 func (r *Relay) callerVersion(h SignedHeaders, ofAllHosts func() (uint64, bool)) (version uint64, stable bool) {
-	if h.Key == "" || !r.caches.hasKeyVersions() {
+	if h.Key == "" {
 		return ofAllHosts()
 	}
 	key, err := wire.ParsePublicKey(h.Key)
@@ -50,7 +50,7 @@ func (r *Relay) callerVersion(h SignedHeaders, ofAllHosts func() (uint64, bool))
 			return 0, false
 		}
 	}
-	return r.caches.versionOfHost(key)
+	return r.store.VersionOfHost(key)
 }
 
 // recentHostVersion is the store's RecentHostVersion, or else its HostVersion, which costs less than a lookup.

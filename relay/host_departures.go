@@ -9,7 +9,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -137,15 +136,12 @@ func (r *Relay) pruneDepartures(ctx context.Context) error {
 			err = r.update(ctx, func(tx *txn) error { return tx.deleteDepartures(batch) })
 		}
 	}
-	if errors.Is(err, capability.ErrUnsupported) {
-		return nil // such a store keeps them, like forgotten hosts
-	}
 	return err
 }
 
 func prunableDepartures(v store.Reader) (keys []wire.PublicKey, err error) {
 	var all []store.Policy
-	err = capability.ReaderOf(v).Policies(store.PolicyForgotten, "", func(p store.Policy) bool {
+	err = v.Policies(store.PolicyForgotten, "", func(p store.Policy) bool {
 		if h, err := decodePolicy[forgottenHost](p); err == nil && h.Routine { // a malformed one is kept
 			all = append(all, store.Policy{Subject: p.Subject, ChangedAt: p.ChangedAt})
 		}
@@ -172,7 +168,7 @@ func prunableDepartures(v store.Reader) (keys []wire.PublicKey, err error) {
 // isPrunable reports whether a host's removal was routine, and no policy, mail or sender list refers
 // to it. A thief therefore cannot push out a key that peers still trust.
 func isPrunable(v store.Reader, key wire.PublicKey) (bool, error) {
-	policies, err := capability.ReaderOf(v).PoliciesOf(key.String())
+	policies, err := v.PoliciesOf(key.String())
 	isDecision := func(p store.Policy) bool { return staterow.PolicyKindOf(p.Kind).Prune != staterow.WithDeparture }
 	if err != nil || slices.ContainsFunc(policies, isDecision) {
 		return false, err
@@ -183,7 +179,7 @@ func isPrunable(v store.Reader, key wire.PublicKey) (bool, error) {
 	h, _, errHost := readPolicy[forgottenHost](v, store.PolicyForgotten, key.String())
 	account, errAccount := ReadAccountState(v, h.Account)
 	queue, errQueue := v.QueueUsage(key)
-	peers, errPeers := capability.ReaderOf(v).ListedBy(key)
+	peers, errPeers := v.ListedBy(key)
 	sent, errSent := hasSentMail(v, key)
 	hasMail := queue.Items > 0 || sent
 	prunable := h.Routine && !hasMail && len(peers) == 0 && account.Block == nil

@@ -6,17 +6,16 @@ import (
 	"slices"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // CurrentKey returns the key that the host of a former key has now, or key itself. From a
 // key that is not enrolled, it also follows the rotations that hosts have published, which
-// [capability.Reader.CurrentKey] does not.
+// [store.Reader.CurrentKey] does not.
 func CurrentKey(v store.Reader, key wire.PublicKey) (wire.PublicKey, error) {
 	for seen := map[wire.PublicKey]bool{}; !seen[key]; {
 		seen[key] = true
-		current, err := capability.ReaderOf(v).CurrentKey(key)
+		current, err := v.CurrentKey(key)
 		if err != nil {
 			return key, err
 		}
@@ -35,13 +34,12 @@ func CurrentKey(v store.Reader, key wire.PublicKey) (wire.PublicKey, error) {
 
 // prefetchLaterKeys fetches what CurrentKey and HostKeys read along a published chain from key.
 func prefetchLaterKeys(v store.Reader, key wire.PublicKey) {
-	links := capability.ReaderOf(v)
-	links.Prefetch(func() {
-		later, _ := links.LaterKeys(key, store.MaxPublishedRotations)
+	v.Prefetch(func() {
+		later, _ := v.LaterKeys(key, store.MaxPublishedRotations)
 		for _, k := range append(later, key) {
-			_, _ = links.PublishedRotation(k)
+			_, _ = v.PublishedRotation(k)
 			prefetchLastEnrolment(v, k)
-			if current, err := links.CurrentKey(k); err == nil {
+			if current, err := v.CurrentKey(k); err == nil {
 				_, _ = v.RotatedFrom(current, math.MaxInt)
 			}
 		}
@@ -51,7 +49,7 @@ func prefetchLaterKeys(v store.Reader, key wire.PublicKey) {
 // publishedSuccessor returns the new key of a published rotation, or store.ErrNotFound.
 // Both keys have signed the record, so a host cannot link itself to another host.
 func publishedSuccessor(v store.Reader, key wire.PublicKey) (wire.PublicKey, error) {
-	link, err := capability.ReaderOf(v).PublishedRotation(key)
+	link, err := v.PublishedRotation(key)
 	return link.New, err
 }
 
@@ -68,7 +66,7 @@ func HostKeys(v store.Reader, key wire.PublicKey) (keys []wire.PublicKey, err er
 	}
 	seen := map[wire.PublicKey]bool{}
 	for todo := []wire.PublicKey{current, key}; len(todo) > 0; todo = todo[1:] {
-		last, err := capability.ReaderOf(v).CurrentKey(todo[0])
+		last, err := v.CurrentKey(todo[0])
 		if err != nil {
 			return nil, err
 		}
@@ -107,7 +105,7 @@ func (tx *txn) rotatedKeys(key wire.PublicKey) ([]wire.PublicKey, error) {
 // hostRevoked reports whether the host that has or had key is revoked. A rotation revokes
 // its old key too, so only the host's last key counts.
 func hostRevoked(v store.Reader, key wire.PublicKey) (bool, error) {
-	key, err := capability.ReaderOf(v).CurrentKey(key)
+	key, err := v.CurrentKey(key)
 	if err != nil {
 		return false, err
 	}

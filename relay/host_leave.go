@@ -9,14 +9,12 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 var (
 	errHasMail     = newError(Conflict, wire.CodeHasMail, "this host's queue has mail: pull and ack it first")
 	errHasHeldMail = newError(Conflict, wire.CodeHasHeldMail, "the relay holds mail for this host, which its operator must release or discard")
-	errCannotLeave = newError(NotFound, "NOT_FOUND", "this relay's store cannot remove hosts")
 )
 
 // LeaveCandidates is [Relay.Candidates] for the requests of a host that is leaving, which need no session.
@@ -92,9 +90,6 @@ func (r *Relay) Leave(ctx context.Context, caller Caller, challenge string) erro
 
 // checkMayLeave is recheckCaller without the session. It returns the key's enrolment.
 func (tx *txn) checkMayLeave(key wire.PublicKey) (store.Enrolment, error) {
-	if supported, err := tx.Supports(capability.HostRemoval); !supported {
-		return store.Enrolment{}, cmp.Or[error](err, errCannotLeave)
-	}
 	e, err := liveEnrolment(tx, key, errUnauthenticated)
 	if err != nil {
 		return e, err

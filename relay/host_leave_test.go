@@ -192,7 +192,7 @@ func TestLeaveSurvivesARestore(t *testing.T) {
 
 func (r *rig) countDepartures() (n int) {
 	r.View(func(v store.Reader) error {
-		return v.(store.PolicyReader).Policies(store.PolicyLeft, "", func(store.Policy) bool { n++; return true })
+		return v.Policies(store.PolicyLeft, "", func(store.Policy) bool { n++; return true })
 	})
 	return n
 }
@@ -214,7 +214,7 @@ func TestSweepPrunesOldDepartures(t *testing.T) {
 		testkit.NoError(t, r.Options.Store.Update(t.Context(), func(tx store.Tx) error {
 			for i := range store.KeepDepartures {
 				later := store.Policy{Kind: store.PolicyForgotten, Subject: fmt.Sprint(i), Value: []byte(`{"routine":true}`), ChangedAt: r.Clock.Now().Add(time.Second)}
-				if err := tx.(store.PolicyTx).SetPolicy(later); err != nil {
+				if err := tx.SetPolicy(later); err != nil {
 					return err
 				}
 			}

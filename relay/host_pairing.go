@@ -10,14 +10,12 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 var (
 	errBadSlot     = newError(BadRequest, "BAD_PAIRING", fmt.Sprintf("a pairing message is malformed, or there are more than %d", wire.MaxPairSlots))
-	errNoPairing   = newError(NotFound, "NOT_FOUND", "this relay does not support pairing")
 	errLinkUnknown = newError(NotFound, wire.CodeLinkUnknown, "the relay does not know this link")
 	errLinkUsed    = newError(Conflict, wire.CodeLinkUsed, "another host has used this link")
 	errLinkExpired = newError(Conflict, wire.CodeLinkExpired, "the link has expired or was cancelled")
@@ -74,7 +72,7 @@ func (r *Relay) RequestPairing(ctx context.Context, caller Caller, inviter wire.
 			if r.now().UnixMilli() >= s.Expires {
 				return nil, errLinkExpired
 			}
-		} else if first, err := capability.ReaderOf(v).CurrentKey(s.Request.HostKey); err != nil || first != caller.Key {
+		} else if first, err := v.CurrentKey(s.Request.HostKey); err != nil || first != caller.Key {
 			return nil, cmp.Or[error](err, errLinkUsed)
 		}
 		s.Request = q
@@ -117,9 +115,6 @@ func (r *Relay) changeSlots(ctx context.Context, caller Caller, owner wire.Publi
 
 // readSlots returns the name and the content of a host's row. A revoked or blocked host has none.
 func (r *Relay) readSlots(v store.Reader, owner wire.PublicKey) (name string, slots []wire.PairSlot, err error) {
-	if supported, err := capability.ReaderOf(v).Supports(capability.StateListing); !supported { // the slots would never expire
-		return "", nil, cmp.Or[error](err, errNoPairing)
-	}
 	// After a lost store, only the host's published rotations lead on from the key in its link.
 	chain := &chainCursor{keys: []wire.PublicKey{owner}}
 	if _, err := r.followChains(v, []*chainCursor{chain}); err != nil {
@@ -137,7 +132,7 @@ func (r *Relay) readSlots(v store.Reader, owner wire.PublicKey) (name string, sl
 // mayPair returns the current key of the host that has or had key, and whether that host is
 // enrolled and not blocked. An expired session does not count, because the host may be offline.
 func mayPair(v store.Reader, key wire.PublicKey, now time.Time) (current wire.PublicKey, allowed bool, err error) {
-	if current, err = capability.ReaderOf(v).CurrentKey(key); err != nil {
+	if current, err = v.CurrentKey(key); err != nil {
 		return current, false, err
 	}
 	e, err := liveEnrolment(v, current, errRevoked)
@@ -185,11 +180,8 @@ func (tx *txn) saveSlots(name string, slots []wire.PairSlot) error {
 func (r *Relay) pruneSlots(ctx context.Context, now time.Time) error {
 	for after := staterow.Pairing; ; {
 		names, err := storeio.View(ctx, r.store, func(v store.Reader) ([]string, error) {
-			return capability.ReaderOf(v).StateNames(staterow.Pairing, after, lowSpaceBatch)
+			return v.StateNames(staterow.Pairing, after, lowSpaceBatch)
 		})
-		if errors.Is(err, capability.ErrUnsupported) { // such a store has no slots
-			return nil
-		}
 		if err != nil || len(names) == 0 {
 			return err
 		}

@@ -124,7 +124,7 @@ func TestLookupStopsAtACycle(t *testing.T) {
 	r := newRig(t)
 	a, b := wiretest.NewHost("alpha"), wiretest.NewHost("alpha")
 	testkit.Succeeds(t, "store a cycle", r.Store.Update(t.Context(), func(tx store.Tx) error {
-		return tx.(store.RotationTx).PublishRotations(a.Pub(), []store.Rotation{
+		return tx.PublishRotations(a.Pub(), []store.Rotation{
 			{Old: a.Pub(), New: b.Pub(), Record: chain(a, b)[0], At: t0},
 			{Old: b.Pub(), New: a.Pub(), Record: chain(b, a)[0], At: t0},
 		})

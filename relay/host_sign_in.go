@@ -8,7 +8,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -105,7 +104,7 @@ func checkSignIn(v store.Reader, key wire.PublicKey, was store.Enrolment, g Gran
 	}
 	for _, other := range indexed {
 		// An older release or a restore may have rotated the host, with or without its policy.
-		current, err := capability.ReaderOf(v).CurrentKey(other)
+		current, err := v.CurrentKey(other)
 		if err != nil {
 			return nil, err
 		}
@@ -154,7 +153,7 @@ func checkUnrecordedSignIns(v store.Reader, g Grant, now time.Time) error {
 			if e.Account != g.Account || e.ClientID != g.ClientID {
 				continue
 			}
-			key, errKey := capability.ReaderOf(v).CurrentKey(e.Key)
+			key, errKey := v.CurrentKey(e.Key)
 			list, errList := readSignIns(v, key)
 			_, gone, errGone := accountOfKey(v, key) // then an heir may have its sign-in
 			if err := cmp.Or(errKey, errList, errGone); err != nil {
@@ -231,10 +230,7 @@ func (tx *txn) bindSignIn(key wire.PublicKey, was store.Enrolment, g Grant) erro
 	if own.current() == next {
 		return nil
 	}
-	if err := tx.setSignIns(key, slices.Insert(own, 0, next)); !errors.Is(err, capability.ErrUnsupported) {
-		return err
-	}
-	return nil // a store without policies cannot bind sign-ins
+	return tx.setSignIns(key, slices.Insert(own, 0, next))
 }
 
 // moveSignIns adds the sign-ins of a rotated key to those of its successor.

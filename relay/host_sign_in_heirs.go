@@ -8,7 +8,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -25,7 +24,7 @@ func heirsOf(v store.Reader, fps []string) (heirs []wire.PublicKey, err error) {
 			return nil, err
 		}
 		for _, key := range indexed {
-			current, errKey := capability.ReaderOf(v).CurrentKey(key) // an older release does not update the index
+			current, errKey := v.CurrentKey(key) // an older release does not update the index
 			list, errList := readSignIns(v, current)
 			if err := cmp.Or(errKey, errList); err != nil {
 				return nil, err

@@ -19,7 +19,7 @@ func DamageText() string {
 }
 
 // Damaged reports whether a read or write has found the database corrupt.
-func (r *Relay) Damaged() bool { return r.store.Damaged() }
+func (r *Relay) Damaged() bool { return r.store.Damage() != nil }
 
 // QuarantineDamaged checks every queued and held item against its hash and
 // quarantines those that differ. It reads all mail, without delaying other calls.

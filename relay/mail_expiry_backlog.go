@@ -3,12 +3,10 @@ package relay
 import (
 	"cmp"
 	"context"
-	"errors"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
@@ -63,8 +61,8 @@ func (s *sweep) measureGrowth(v store.Reader, began time.Time) (growth int64, er
 		growth += due - left - s.total.Expired.sum()
 	}
 	if s.dedupLeft || s.dedupStuck { // counting these rows would read them all, but each accepted item adds one
-		minutes, err := capability.ReaderOf(v).Rollups(time.Minute, began.Truncate(time.Minute), ended.Truncate(time.Minute))
-		if err != nil && !errors.Is(err, capability.ErrUnsupported) { // such a store has no history
+		minutes, err := v.Rollups(time.Minute, began.Truncate(time.Minute), ended.Truncate(time.Minute))
+		if err != nil {
 			return 0, err
 		}
 		for _, m := range minutes {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -137,7 +136,7 @@ func scanSenderMail(v store.Reader, sender wire.PublicKey, op MailOp, at ItemRef
 		return nil, at, err
 	}
 	for scanned := 0; scanned < maxScanned; {
-		page, err := capability.ReaderOf(v).QueueItems(at.Target, at.Seq, MaxItems)
+		page, err := v.QueueItems(at.Target, at.Seq, MaxItems)
 		if err != nil {
 			return nil, at, err
 		}

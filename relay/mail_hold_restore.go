@@ -9,7 +9,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/internal/holdlog"
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -26,9 +25,6 @@ func (tx *txn) wasDiscarded(it store.Item) (bool, error) {
 
 // recordWithheld updates store.PolicyWithheld for a Held, Discarded or Released effect.
 func (tx *txn) recordWithheld(e Effect) error {
-	if supported, err := tx.Supports(capability.WithheldPruning); !supported { // the rows would never be removed
-		return err
-	}
 	if !tx.prunedWithheld {
 		tx.prunedWithheld = true
 		suspected, err := store.ClockSuspected(tx)
@@ -102,7 +98,7 @@ func replayHoldLog(v store.Reader, now time.Time) ([]holdlog.Action, error) {
 			entries = append(entries, entry)
 		}
 	}
-	return holdlog.Replay(entries, capability.ReaderOf(v).CurrentKey)
+	return holdlog.Replay(entries, v.CurrentKey)
 }
 
 func (tx *txn) recordLoggedActions(actions []holdlog.Action) error {

@@ -84,7 +84,7 @@ func (r *rig) joinWithheldRows(id string) {
 			if p.Subject == store.WithheldPrefix+id {
 				row.Value = testkit.Must(json.Marshal(all))
 			}
-			if err := tx.(store.PolicyTx).SetPolicy(row); err != nil {
+			if err := tx.SetPolicy(row); err != nil {
 				return err
 			}
 		}

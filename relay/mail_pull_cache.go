@@ -17,7 +17,7 @@ const maxPageAge = time.Second
 // cachedEmptyPage returns the page of a long poll if it is known to be empty, and its caller to have access.
 // On a replica, that was true at some time after since.
 func (r *Relay) cachedEmptyPage(caller Caller, q PullQuery, since time.Time) (p Page, found bool) {
-	version, stable := r.caches.versionOfQueue(caller.Key)
+	version, stable := r.store.VersionOfQueue(caller.Key)
 	end, found := r.caches.getQueueEnd(caller.Key, version)
 	switch {
 	case !stable, !found, q.Wait == 0, q.After < end.last:
@@ -26,10 +26,10 @@ func (r *Relay) cachedEmptyPage(caller Caller, q PullQuery, since time.Time) (p 
 		return p, false
 	case q.Epoch != "" && q.Epoch != end.epoch, q.WatchInfo && end.limits != r.limits.Load():
 		return p, false
-	case !r.caches.catchUp(since), r.Suspended(), !r.isCallerCached(caller.Key):
+	case !r.store.CatchUp(since), r.Suspended(), !r.isCallerCached(caller.Key):
 		return p, false
 	}
-	if current, _ := r.caches.versionOfQueue(caller.Key); current != version {
+	if current, _ := r.store.VersionOfQueue(caller.Key); current != version {
 		return p, false
 	}
 	p = Page{Epoch: end.epoch, HeadSeq: end.head, LastSeq: q.After}

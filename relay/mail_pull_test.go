@@ -128,6 +128,7 @@ func TestPullOfAFailingStore(t *testing.T) {
 	r := newRig(t, func(s *setup) { s.Wrap = failing.wrap })
 	beta := r.Enrol("beta")
 	caller := r.caller(beta)
+	testkit.Must(r.Relay.RevokeHost(t.Context(), r.Enrol("other").Pub(), operator)) // outdates the cached caller
 	failing.err = broken
 	_, err := r.Relay.Pull(t.Context(), caller, relay.PullQuery{})
 	var e *relay.Error

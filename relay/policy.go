@@ -8,13 +8,12 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // readPolicy decodes a policy into a T. It returns false if there is none.
 func readPolicy[T any](v store.Reader, kind, subject string) (value T, ok bool, err error) {
-	p, err := capability.ReaderOf(v).Policy(kind, subject)
+	p, err := v.Policy(kind, subject)
 	if err != nil {
 		return value, false, ignoreNotFound(err)
 	}
@@ -26,7 +25,7 @@ func readPolicy[T any](v store.Reader, kind, subject string) (value T, ok bool, 
 // after, in order, until each returns false.
 func listPolicies[T any](v store.Reader, kind, after string, each func(subject string, value T) bool) error {
 	var malformed error
-	err := capability.ReaderOf(v).Policies(kind, after, func(p store.Policy) bool {
+	err := v.Policies(kind, after, func(p store.Policy) bool {
 		var value T
 		value, malformed = decodePolicy[T](p)
 		return malformed == nil && each(p.Subject, value)

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -111,8 +110,6 @@ type accountMail struct {
 	now    time.Time
 	total  usageByClass
 	queues map[wire.PublicKey]*hostMail
-	// allOrdinary is set if the store, or a wrapper of it, cannot list an account's queues.
-	allOrdinary bool
 }
 
 type hostMail struct {
@@ -128,11 +125,7 @@ func readAccountMail(v store.Reader, account string, now time.Time) (*accountMai
 	if err := cmp.Or(errUsage, errInfo); err != nil {
 		return nil, err
 	}
-	queues, err := capability.ReaderOf(v).AccountQueues(account, in.RelayKey)
-	if errors.Is(err, capability.ErrUnsupported) || errors.Is(err, capability.ErrHidden) {
-		m.allOrdinary, m.total[ordinaryMail] = true, rest
-		return m, nil
-	}
+	queues, err := v.AccountQueues(account, in.RelayKey)
 	if err != nil {
 		return nil, err
 	}
@@ -180,9 +173,6 @@ type queueChange struct {
 
 // classify returns the queue and the class of mail that c changes.
 func (m *accountMail) classify(c queueChange) (*hostMail, mailClass, error) {
-	if m.allOrdinary {
-		return &hostMail{}, ordinaryMail, nil
-	}
 	host, err := m.queueOf(c.target)
 	if err != nil {
 		return nil, 0, err

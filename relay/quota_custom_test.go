@@ -152,7 +152,7 @@ func TestSetQuotaRefusesBadInput(t *testing.T) {
 	}
 	testkit.Succeeds(t, "fill the table", r.Store.Update(t.Context(), func(tx store.Tx) (err error) {
 		for i := 0; err == nil && i < 1000; i++ {
-			err = tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: "account-quota", Subject: fmt.Sprint("account:", i), Value: []byte(`{"items":1}`), ChangedAt: t0})
+			err = tx.SetPolicy(store.Policy{Kind: "account-quota", Subject: fmt.Sprint("account:", i), Value: []byte(`{"items":1}`), ChangedAt: t0})
 		}
 		return err
 	}))

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -240,7 +239,7 @@ func withoutRedundantShares(list []QuotaUsage) []QuotaUsage {
 func (id queueID) withCurrentKeys(v store.Reader) (_ queueID, err error) {
 	for _, key := range []*wire.PublicKey{&id.Host, &id.sender} {
 		if err == nil && !key.IsZero() {
-			*key, err = capability.ReaderOf(v).CurrentKey(*key)
+			*key, err = v.CurrentKey(*key)
 		}
 	}
 	return id, err
@@ -322,10 +321,10 @@ func (f *fullQueues) addHints(list []queueHint) {
 
 // readHints adds the other replicas' hints to the watched queues.
 func (f *fullQueues) readHints(v store.Reader) error {
-	if shared, err := f.r.hasReplicaState(v); !shared {
-		return err
+	if !f.r.Shared() {
+		return nil
 	}
-	e, err := capability.ReaderOf(v).Entry(entryFullQueues, entryFullQueues)
+	e, err := v.Entry(entryFullQueues, entryFullQueues)
 	if err != nil {
 		return ignoreNotFound(err)
 	}

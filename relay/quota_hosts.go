@@ -9,7 +9,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -26,7 +25,7 @@ func (r *Relay) hostLimit(v store.Reader, account string) (HostLimit, error) {
 	if err != nil || l.Limit == 0 {
 		return l, err
 	}
-	hosts, err := capability.ReaderOf(v).AccountHosts(account)
+	hosts, err := v.AccountHosts(account)
 	if err != nil {
 		return l, err
 	}
@@ -91,7 +90,7 @@ func (r *Relay) checkHostLimit(v store.Reader, was, e store.Enrolment) (displace
 	if err != nil || l.Limit == 0 {
 		return nil, err
 	}
-	others, err := capability.ReaderOf(v).AccountHosts(e.Account)
+	others, err := v.AccountHosts(e.Account)
 	others = slices.DeleteFunc(others, func(o store.Enrolment) bool { return o.Key == e.Key })
 	excess := len(others) + 1 - int(l.Limit)
 	if err != nil || excess <= 0 {

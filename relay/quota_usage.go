@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -196,7 +195,7 @@ func (r *Relay) storedUsage(v store.Reader, id queueID) (u QuotaUsage, err error
 			return u, err
 		}
 		current, errCurrent := v.ShareUsage(id.Host, id.sender)
-		former, errFormer := capability.ReaderOf(v).FormerShareUsage(id.Host, id.sender)
+		former, errFormer := v.FormerShareUsage(id.Host, id.sender)
 		used, err = addUsage(current, former), cmp.Or(errCurrent, errFormer)
 	}
 	r.setUsed(&u, used)

@@ -11,7 +11,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -64,7 +63,7 @@ func (l *rateLimits) setLimits(limits Limits) {
 
 // allowPush counts a push against the sender's rate limit. A push that maintenance mode
 // refuses does not count, so that retries leave the sender within its limit.
-func (l *rateLimits) allowPush(ctx context.Context, st *capability.Store, from Caller) (bool, error) {
+func (l *rateLimits) allowPush(ctx context.Context, st store.Store, from Caller) (bool, error) {
 	if !l.accepting.Load() {
 		if err := st.View(ctx, checkNotInMaintenance); err != nil {
 			return false, storeError(err)
@@ -192,9 +191,7 @@ func (r *Relay) AllowRotation(ctx context.Context, addr string, doc json.RawMess
 	}
 	var link store.Rotation
 	err = r.view(ctx, func(v store.Reader) (err error) {
-		if link, err = nextLink(v, rot.OldPub, r.now()); err == errNoChains {
-			return nil
-		}
+		link, err = nextLink(v, rot.OldPub, r.now())
 		return ignoreNotFound(err)
 	})
 	if err != nil {

@@ -7,7 +7,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -22,7 +21,7 @@ var errNoMove = newError(NotFound, "NO_MOVE", "this relay has announced no new U
 
 // ReadMove returns the current announcement, or nil if there is none.
 func ReadMove(v store.Reader) (*Move, error) {
-	p, err := capability.ReaderOf(v).Policy(staterow.PolicyMove, "")
+	p, err := v.Policy(staterow.PolicyMove, "")
 	if err != nil {
 		return nil, ignoreNotFound(err)
 	}

@@ -248,11 +248,11 @@ func TestChallengeOutlastsItsWindow(t *testing.T) {
 func TestChallengesAreStoredForAnOlderReplica(t *testing.T) {
 	r, alpha := newCluster(t).start(limits(func(l *relay.Limits) { l.OpenChallenges = 1 })), wiretest.NewHost("alpha")
 	testkit.Succeeds(t, "register", r.Options.Store.Update(t.Context(), func(tx store.Tx) error {
-		return tx.(store.SharedTx).PutEntry(store.Entry{Kind: store.EntryReplica, Key: "old", Value: []byte("{}"), Expires: time.Now().Add(time.Hour)})
+		return tx.PutEntry(store.Entry{Kind: store.EntryReplica, Key: "old", Value: []byte("{}"), Expires: time.Now().Add(time.Hour)})
 	}))
 	text := testkit.Must(r.Relay.Challenge(alpha.Name, alpha.Pub().String()))
 	r.View(func(v store.Reader) error {
-		testkit.Equal(t, "stored", string(testkit.Must(v.(store.SharedReader).Entry("challenge", alpha.Pub().String())).Value), text)
+		testkit.Equal(t, "stored", string(testkit.Must(v.Entry("challenge", alpha.Pub().String())).Value), text)
 		return nil
 	})
 	_, err := r.Relay.Challenge("beta", wiretest.NewHost("beta").Pub().String())

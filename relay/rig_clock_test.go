@@ -7,7 +7,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // onClockedStores runs a test on SQLite, where a and b are one relay, and on two replicas. One
@@ -39,42 +38,22 @@ type clockedStore struct {
 }
 
 func (s clockedStore) View(ctx context.Context, fn func(store.Reader) error) error {
-	return s.lossyStore.View(ctx, func(v store.Reader) error { return fn(clockedReader{v.(replicaReader), s.clock}) })
+	return s.lossyStore.View(ctx, func(v store.Reader) error { return fn(clockedReader{v, s.clock}) })
 }
 
 func (s clockedStore) Update(ctx context.Context, fn func(store.Tx) error) error {
-	return s.lossyStore.Update(ctx, func(tx store.Tx) error { return fn(clockedTx{tx.(replicaTx), s.clock}) })
-}
-
-type replicaReader interface {
-	store.Reader
-	store.AccountReader
-	store.LineageReader
-	store.PolicyReader
-	store.RotationReader
-	store.SharedReader
-	store.StateLister
-	ListedBy(sender wire.PublicKey) ([]wire.PublicKey, error)
-}
-
-type replicaTx interface {
-	replicaReader
-	store.Tx
-	store.AccountTx
-	store.PolicyTx
-	store.SharedTx
-	PruneDeparted(key wire.PublicKey) error
+	return s.lossyStore.Update(ctx, func(tx store.Tx) error { return fn(clockedTx{tx, s.clock}) })
 }
 
 type clockedReader struct {
-	replicaReader
+	store.Reader
 	clock *testkit.Clock
 }
 
 func (r clockedReader) Now() (time.Time, error) { return r.clock.Now(), nil }
 
 type clockedTx struct {
-	replicaTx
+	store.Tx
 	clock *testkit.Clock
 }
 

@@ -37,12 +37,11 @@ type brokenReads struct {
 func (b *brokenReads) wrap(s store.Store) store.Store { b.Store = s; return b }
 
 func (b *brokenReads) View(ctx context.Context, fn func(store.Reader) error) error {
-	return b.Store.View(ctx, func(v store.Reader) error { return fn(brokenReader{v, v.(store.PolicyReader), b.err}) })
+	return b.Store.View(ctx, func(v store.Reader) error { return fn(brokenReader{v, b.err}) })
 }
 
 type brokenReader struct {
 	store.Reader
-	store.PolicyReader
 	err error
 }
 

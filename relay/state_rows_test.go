@@ -13,7 +13,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -49,7 +48,7 @@ func (r *rig) rowsOf(k staterow.Kind) (text string) {
 	r.View(func(v store.Reader) error {
 		names := []string{k.Name}
 		if k.IsPrefix() {
-			names = testkit.Must(capability.ReaderOf(v).StateNames(k.Name, k.Name, 100))
+			names = testkit.Must(v.StateNames(k.Name, k.Name, 100))
 		}
 		for _, name := range names {
 			text += fmt.Sprintf("%s %s\n", name, testkit.Must(storeio.State(v, name)))
@@ -134,7 +133,7 @@ func TestPurgeFollowsTheStateRules(t *testing.T) {
 	r.setState(staterow.PendingHosts, fmt.Sprintf(`[{"key":%q,"name":"secret-1"}]`, key))
 	r.setState(staterow.SignInHosts+"cloud", fmt.Sprintf("[%q]", key))
 	testkit.NoError(t, r.Store.Update(t.Context(), func(tx store.Tx) error {
-		return capability.TxOf(tx).SetPolicy(store.Policy{Kind: staterow.PolicySignIns, Subject: key, Value: []byte(`[{"jkt":"cloud"}]`), ChangedAt: t0})
+		return tx.SetPolicy(store.Policy{Kind: staterow.PolicySignIns, Subject: key, Value: []byte(`[{"jkt":"cloud"}]`), ChangedAt: t0})
 	}))
 	r.restart()
 	live.Name = "secret-3"

@@ -8,7 +8,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/telemetry"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -43,7 +42,7 @@ func (r *Relay) newTelemetryEnv() *telemetry.Env {
 	}
 }
 
-func (r *Relay) storeSize(ctx context.Context) (store.Size, error) { return r.backend.Size(ctx) }
+func (r *Relay) storeSize(ctx context.Context) (store.Size, error) { return r.store.Size(ctx) }
 
 // counters holds this process's traffic, its history, and when each host was last seen. The goroutines
 // of requests and sweeps add to it. Heartbeats and RecordStats save it. Each part is safe for concurrent use.
@@ -140,10 +139,10 @@ func (r *Relay) Activity() Activity { return r.counters.traffic.Activity(r.clock
 // TotalActivity is [Relay.Activity] for all replicas of a shared store. It includes the
 // traffic of each other replica up to its last heartbeat, until 10 minutes after that.
 func (r *Relay) TotalActivity(v store.Reader) (Activity, error) {
-	if shared, err := r.hasReplicaState(v); !shared {
-		return r.Activity(), err
+	if !r.Shared() {
+		return r.Activity(), nil
 	}
-	return r.counters.traffic.TotalActivity(capability.ReaderOf(v), r.counters.env.Process, r.clock())
+	return r.counters.traffic.TotalActivity(v, r.counters.env.Process, r.clock())
 }
 
 // CountRequest counts an authenticated request for [EdgeStatus]. cloudflare is true if the

@@ -5,13 +5,11 @@ import (
 	"errors"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 )
 
-// txn is a write transaction and the effects that it has emitted. It has the methods of every
-// optional interface; see [capability.Tx].
+// txn is a write transaction and the effects that it has emitted.
 type txn struct {
-	capability.Tx
+	store.Tx
 	r       *Relay
 	effects []Effect
 	listers listers // see notifyListers
@@ -20,7 +18,7 @@ type txn struct {
 	accountMail    map[string]*accountMail // see mailOfAccount
 }
 
-func (r *Relay) newTxn(tx store.Tx) *txn { return &txn{Tx: capability.TxOf(tx), r: r} }
+func (r *Relay) newTxn(tx store.Tx) *txn { return &txn{Tx: tx, r: r} }
 
 // view runs fn on a snapshot, and converts the store's errors as update does.
 func (r *Relay) view(ctx context.Context, fn func(store.Reader) error) error {

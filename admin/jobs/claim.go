@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // In a shared store, each run's row has a claim: an entry that its process renews. The
@@ -32,14 +30,13 @@ type claim struct {
 func claimKey(id int64) string { return strconv.FormatInt(id, 10) }
 
 func readClaim(rd store.Reader, id int64) (c claim, err error) {
-	shared := capability.ReaderOf(rd)
-	e, err := shared.Entry(entryClaim, claimKey(id))
+	e, err := rd.Entry(entryClaim, claimKey(id))
 	if errors.Is(err, store.ErrNotFound) {
 		return c, nil
 	} else if err != nil {
 		return c, err
 	}
-	now, err := shared.Now()
+	now, err := rd.Now()
 	if err != nil {
 		return c, err
 	}
@@ -67,8 +64,7 @@ func Unexpired(expires, now time.Time) bool {
 }
 
 func (r *Runner) putClaim(tx store.Tx, run Run) error {
-	shared := capability.TxOf(tx)
-	now, err := shared.Now()
+	now, err := tx.Now()
 	if err != nil {
 		return err
 	}
@@ -76,21 +72,20 @@ func (r *Runner) putClaim(tx store.Tx, run Run) error {
 	if err != nil {
 		return err
 	}
-	return shared.PutEntry(store.Entry{Kind: entryClaim, Key: claimKey(run.ID), Value: value, Expires: now.Add(r.o.LeaseTime)})
+	return tx.PutEntry(store.Entry{Kind: entryClaim, Key: claimKey(run.ID), Value: value, Expires: now.Add(r.o.LeaseTime)})
 }
 
 // endClaim publishes the result of a run, unless no caller can be waiting for it.
 func (r *Runner) endClaim(tx store.Tx, j *job, run Run) error {
-	shared := capability.TxOf(tx)
 	if j.isFrequent() && run.AskedBy == BySchedule {
-		storeio.MarkRoutine(tx) // the leader polls after its own runs anyway
-		return shared.RemoveEntry(entryClaim, claimKey(run.ID))
+		tx.MarkRoutine() // the leader polls after its own runs anyway
+		return tx.RemoveEntry(entryClaim, claimKey(run.ID))
 	}
-	now, err := shared.Now()
+	now, err := tx.Now()
 	if err != nil {
 		return err
 	}
-	if _, err := shared.PruneEntries(entryClaim, now.Add(-keepClaims), 100); err != nil {
+	if _, err := tx.PruneEntries(entryClaim, now.Add(-keepClaims), 100); err != nil {
 		return err
 	}
 	return r.putClaim(tx, run)

@@ -15,7 +15,7 @@
 //
 // # Shared stores
 //
-// Several processes use a [store.Shared], so there every run has a row from its start,
+// Several processes use a shared store, so there every run has a row from its start,
 // and a claim that its process renews. A run is recorded as crashed only after its claim
 // has expired. The scheduler starts jobs only during [Runner.Lead], except those marked
 // EachReplica. A requested run executes in the process that received the request, and any

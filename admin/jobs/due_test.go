@@ -39,7 +39,7 @@ func TestAsNeeded(t *testing.T) {
 		}
 		return w.do(ctx, task)
 	}}}})
-	f.Store, w.r = r.store, r
+	w.r = r
 	fill := func() {
 		testkit.Succeeds(t, "fill", r.store.Update(ctx, func(tx store.Tx) error { return tx.SetState(workQueue, []byte("1")) }))
 	}
@@ -112,7 +112,6 @@ func TestRecordedIsInTheTransaction(t *testing.T) {
 			return tx.AppendLog(run.FinishedAt, "told", []byte(fmt.Sprintf("%q", text)))
 		},
 	})
-	f.Store = r.store
 	notified := func() (list []string) {
 		t.Helper()
 		testkit.Succeeds(t, "log", r.store.View(ctx, func(rd store.Reader) error {
@@ -179,7 +178,6 @@ func TestCrashIsReportedOnceRecorded(t *testing.T) {
 			return nil
 		},
 	})
-	f.Store = r.store
 	for _, n := range []int64{1, 3} {
 		notified.Store(0)
 		testkit.Succeeds(t, "a run that a crash leaves", r.store.Update(ctx, func(tx store.Tx) error {
@@ -206,6 +204,8 @@ type noRunsReader struct{ store.Reader }
 
 func (noRunsReader) Runs(string, int64, int) ([]store.Run, error) { return nil, errors.New("damaged") }
 
+func (s *noRuns) wrap(st store.Store) { s.Store = st }
+
 func (s *noRuns) View(ctx context.Context, fn func(store.Reader) error) error {
 	return s.Store.View(ctx, func(r store.Reader) error { return fn(noRunsReader{r}) })
 }
@@ -216,7 +216,7 @@ func TestAsNeededWithUnreadableRuns(t *testing.T) {
 	s, w := &noRuns{}, &worker{}
 	always := func(store.Reader, time.Time) (bool, error) { return true, nil }
 	r := newRigWith(t, Options{Store: s, Jobs: []Job{{Name: "alerts", Due: always, Do: w.do}}})
-	s.Store, w.r = r.store, r
+	w.r = r
 	r.poll()
 	testkit.Equal(t, "runs", strings.Count(w.times(), "T"), 1)
 }

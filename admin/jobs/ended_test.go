@@ -52,7 +52,7 @@ func TestStateRightAfterTheCommit(t *testing.T) {
 		var last *Run
 		f := &flaky{beforeUpdate: func() error { return nil }}
 		r := newRigWith(t, Options{Store: f, Jobs: []Job{{Name: "backup", Do: func(context.Context, *Task) (string, error) { return "taken", failure }}}})
-		f.Store, f.afterCommit = r.store, func() error {
+		f.afterCommit = func() error {
 			states, err := r.States(ctx)
 			if err == nil {
 				last = states[0].Last

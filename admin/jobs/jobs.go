@@ -137,15 +137,9 @@ type Request struct {
 	Confirm bool            `json:"confirm,omitempty"`
 }
 
-// Store is what the runner needs of a store.
-type Store interface {
-	Update(ctx context.Context, fn func(tx store.Tx) error) error
-	View(ctx context.Context, fn func(r store.Reader) error) error
-}
-
 // Options configures a Runner.
 type Options struct {
-	Store Store
+	Store store.Store
 	Jobs  []Job
 	// Code, if not nil, classifies a run's error for remote callers.
 	Code func(error) string

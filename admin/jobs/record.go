@@ -8,7 +8,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // This file writes runs to the store and retries the writes that fail.
@@ -43,7 +42,7 @@ func (r *Runner) recordStart(ctx context.Context, l *localRun) error {
 			}
 		}
 		if l.lead != nil { // only the leader watches runs
-			storeio.MarkRoutine(tx)
+			tx.MarkRoutine()
 		}
 		if id, err = tx.StartRun(row); err != nil {
 			return err

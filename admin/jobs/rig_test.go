@@ -48,6 +48,9 @@ func newRigWith(t testing.TB, o Options) *rig {
 	r := &rig{t: t, dir: t.TempDir(), key: key.Public(), zone: time.UTC, o: o}
 	r.wall.Set(t0)
 	r.openStore()
+	if w, ok := o.Store.(wrapper); ok {
+		w.wrap(r.store)
+	}
 	r.boot()
 	t.Cleanup(func() {
 		testkit.Succeeds(t, "close the runner", r.Close())
@@ -203,12 +206,17 @@ func (g *gate) do(ctx context.Context, t *Task) (string, error) {
 	}
 }
 
+// A wrapper in Options.Store gets the rig's store before the runner starts.
+type wrapper interface{ wrap(store.Store) }
+
 // flaky is a store that fails on demand.
 type flaky struct {
-	Store
+	store.Store
 	beforeUpdate func() error // called before Update; an error fails it
 	afterCommit  func() error // called after the commit; an error hides its success
 }
+
+func (f *flaky) wrap(st store.Store) { f.Store = st }
 
 func (f *flaky) Update(ctx context.Context, fn func(store.Tx) error) error {
 	if err := f.beforeUpdate(); err != nil {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 )
 
 const (
@@ -41,7 +40,7 @@ type Runner struct {
 	clocks *clocks
 	holder string // identifies this process in stored runs
 	jobs   []*job
-	shared bool          // the store is a store.Shared
+	shared bool          // several replicas use the store
 	wake   chan struct{} // makes the scheduler check now
 
 	base context.Context // the parent context of every run
@@ -111,7 +110,7 @@ func New(o Options) (*Runner, error) {
 		return nil, fmt.Errorf("the lease time is %s; it must be between 1ms and %s", o.LeaseTime, MaxLeaseTime)
 	}
 	r := &Runner{o: o, log: cmp.Or(o.Log, slog.New(slog.DiscardHandler)), clocks: newClocks(o.Now, o.Since), holder: uuid.NewString(), wake: make(chan struct{}, 1)}
-	r.shared = capability.Open(o.Store).IsShared()
+	r.shared = o.Store.IsShared()
 	for _, spec := range o.Jobs {
 		j := &job{Job: spec}
 		switch {

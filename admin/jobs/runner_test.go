@@ -278,7 +278,6 @@ func TestRowsThatAreKept(t *testing.T) {
 	do := func(context.Context, *Task) (string, error) { return "", nil }
 	f := &flaky{beforeUpdate: func() error { commits.Add(1); return nil }, afterCommit: func() error { return nil }}
 	r := newRigWith(t, Options{Store: f, Jobs: []Job{{Name: "short", Every: time.Minute, Do: do}, {Name: "long", Every: 5 * time.Minute, Do: do}}})
-	f.Store = r.store
 	r.poll()
 	testkit.Equal(t, "commits at first", commits.Load(), 0)
 	r.advance(4*time.Minute, 5*time.Second)
@@ -304,7 +303,7 @@ func TestAFullStoreStopsNoRun(t *testing.T) {
 	}}
 	w := &worker{}
 	r := newRigWith(t, Options{Store: f, Jobs: []Job{{Name: "sweep", Every: 10 * time.Minute, AtStart: true, Do: w.do}}})
-	f.Store, w.r = r.store, r
+	w.r = r
 	full.Store(true)
 	r.poll()
 	testkit.Equal(t, "ran", w.times(), "27T12:00")
@@ -337,7 +336,7 @@ func TestUnknownOutcomes(t *testing.T) {
 			}}
 			w := &worker{}
 			r := newRigWith(t, Options{Store: f, Jobs: []Job{{Name: "job", Every: time.Hour, AtStart: !request, Do: w.do}}})
-			f.Store, w.r = r.store, r
+			w.r = r
 			name := fmt.Sprintf("commit %d, on request %v", at, request)
 			if request {
 				_, err := r.Start(ctx, Request{Job: "job", By: "op"})

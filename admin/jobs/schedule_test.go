@@ -11,12 +11,13 @@ import (
 
 func TestBadSchedulesAreRefusedInOneLine(t *testing.T) {
 	t.Parallel()
+	st := newRigWith(t, Options{}).store
 	for _, spec := range []string{
 		" ", "17 3 * *", "17 3 * * * *", "60 3 * * *", "17 24 * * *", "17 3 0 * *", "17 3 * 13 *", "17 3 * * 8", "*/0 * * * *", "5-1 * * * *",
 		"@every", "@reboot", "TZ=Berlin 17 3 * * *", "17 3 * * * CRON_TZ=UTC", "TZ=UTC", "0 0 30 2 *", "x 3 * * *",
 		strings.Repeat("9", 10_000), "\x00\n", "99999999999999999999 * * * *",
 	} {
-		_, err := New(Options{Jobs: []Job{{Name: "backup", Cron: spec, Do: (&worker{}).do}}})
+		_, err := New(Options{Store: st, Jobs: []Job{{Name: "backup", Cron: spec, Do: (&worker{}).do}}})
 		if err == nil {
 			t.Errorf("%.40q: got no error; want one", spec)
 			continue
@@ -32,6 +33,7 @@ func TestBadSchedulesAreRefusedInOneLine(t *testing.T) {
 
 func TestBadJobsAreRefused(t *testing.T) {
 	t.Parallel()
+	st := newRigWith(t, Options{}).store
 	do := (&worker{}).do
 	for name, list := range map[string][]Job{
 		"two of one name":            {{Name: "a", Do: do}, {Name: "a", Do: do}},
@@ -42,7 +44,7 @@ func TestBadJobsAreRefused(t *testing.T) {
 		"as needed, and a schedule":  {{Name: "a", Cron: "* * * * *", Due: full, Do: do}},
 		"as needed, and an interval": {{Name: "a", Every: time.Hour, Due: full, Do: do}},
 	} {
-		if _, err := New(Options{Jobs: list}); err == nil {
+		if _, err := New(Options{Store: st, Jobs: list}); err == nil {
 			t.Errorf("%s: got no error; want one", name)
 		}
 	}

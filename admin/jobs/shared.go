@@ -12,11 +12,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
-// This file schedules jobs on a [store.Shared], where only the leader starts them and
+// This file schedules jobs on a shared store, where only the leader starts them and
 // any process may have run them last.
 
 // leadership is one call of Lead.
@@ -147,7 +146,7 @@ func (r *Runner) pollSharedStore(ctx context.Context, wall time.Time) (map[strin
 	if !r.isSettled(lead.idlePoll) {
 		lead.watch = storeio.Watch{}
 	}
-	if !lead.watch.Due(capability.Open(r.o.Store), wall) {
+	if !lead.watch.Due(r.o.Store, wall) {
 		return lead.idlePoll, nil
 	}
 	lead.idlePoll = nil

@@ -35,7 +35,7 @@ func newGroup(t *testing.T) *group {
 }
 
 // join starts a process. The result has no store or clocks of its own.
-func (g *group) join(st Store, list ...Job) *rig {
+func (g *group) join(st store.Store, list ...Job) *rig {
 	r, err := New(Options{Store: st, Jobs: list, LeaseTime: MaxLeaseTime, Now: g.now, Since: g.sinceBoot,
 		Code: func(error) string { return "CODE" },
 		Recorded: func(_ store.Tx, run Run, _ error) error {
@@ -49,15 +49,15 @@ func (g *group) join(st Store, list ...Job) *rig {
 	return &rig{t: g.t, Runner: r}
 }
 
-func (g *group) update(fn func(store.SharedTx) error) {
+func (g *group) update(fn func(store.Tx) error) {
 	g.t.Helper()
-	testkit.Succeeds(g.t, "update", g.shared.Update(context.Background(), func(tx store.Tx) error { return fn(tx.(store.SharedTx)) }))
+	testkit.Succeeds(g.t, "update", g.shared.Update(context.Background(), func(tx store.Tx) error { return fn(tx) }))
 }
 
 // elect gives r the next term. The previous leader is not notified.
 func (g *group) elect(r *rig, steady bool) (resign func()) {
 	g.term++
-	g.update(func(tx store.SharedTx) error {
+	g.update(func(tx store.Tx) error {
 		return tx.SetLease(store.Lease{Holder: r.holder, Term: g.term, Expires: time.Now().Add(time.Hour)})
 	})
 	ctx, cancel := context.WithCancel(store.WithTerm(g.t.Context(), g.term))
@@ -73,7 +73,7 @@ func (g *group) advance(d time.Duration) {
 }
 
 func (g *group) expireClaim(id int64) {
-	g.update(func(tx store.SharedTx) error {
+	g.update(func(tx store.Tx) error {
 		e, err := tx.Entry(entryClaim, claimKey(id))
 		e.Expires = time.Now().Add(-time.Hour)
 		return errors.Join(err, tx.PutEntry(e))
@@ -147,7 +147,7 @@ func TestSharedRunOfDeadLeaderCrashesOnce(t *testing.T) {
 	g := newGroup(t)
 	gate := newGate()
 	job := Job{Name: "backup", Cron: "1 12 * * *", Do: gate.do}
-	link := &severable{Shared: g.shared}
+	link := &severable{Store: g.shared}
 	a, b := g.join(link, job), g.join(g.shared, job)
 	g.elect(a, true)
 	g.advance(time.Minute)
@@ -180,7 +180,7 @@ func TestSharedRunOfDeadLeaderCrashesOnce(t *testing.T) {
 
 // severable refuses writes while it is cut.
 type severable struct {
-	store.Shared
+	store.Store
 	mu  sync.RWMutex
 	cut bool
 }
@@ -198,13 +198,13 @@ func (s *severable) Update(ctx context.Context, fn func(store.Tx) error) error {
 	if s.cut {
 		return store.ErrUnavailable
 	}
-	return s.Shared.Update(ctx, fn)
+	return s.Store.Update(ctx, fn)
 }
 
 func TestSharedRequestTakesOverExpiredClaim(t *testing.T) {
 	g := newGroup(t)
 	gate := newGate()
-	link := &severable{Shared: g.shared}
+	link := &severable{Store: g.shared}
 	dead, command := g.join(link, Job{Name: "backup", Do: gate.do}), g.join(g.shared, Job{Name: "backup", Do: (&worker{r: g.rig}).do})
 	run, err := dead.Start(t.Context(), Request{Job: "backup", By: "op"})
 	testkit.Succeeds(t, "start", err)
@@ -222,13 +222,13 @@ func TestSharedRequestTakesOverExpiredClaim(t *testing.T) {
 
 // observed calls a function after each write.
 type observed struct {
-	store.Shared
+	store.Store
 	after func()
 }
 
 func (s observed) Update(ctx context.Context, fn func(store.Tx) error) error {
 	defer s.after()
-	return s.Shared.Update(ctx, fn)
+	return s.Store.Update(ctx, fn)
 }
 
 func TestSharedRequestAfterOutageKeepsLiveRun(t *testing.T) {
@@ -252,12 +252,12 @@ func TestSharedRequestAfterOutageKeepsLiveRun(t *testing.T) {
 
 // lossy loses the response to its first commit.
 type lossy struct {
-	store.Shared
+	store.Store
 	once sync.Once
 }
 
 func (s *lossy) Update(ctx context.Context, fn func(store.Tx) error) error {
-	err := s.Shared.Update(ctx, fn)
+	err := s.Store.Update(ctx, fn)
 	s.once.Do(func() { err = store.ErrUnknownOutcome })
 	return err
 }
@@ -265,7 +265,7 @@ func (s *lossy) Update(ctx context.Context, fn func(store.Tx) error) error {
 func TestSharedStartOfUnknownOutcomeIsNoCrash(t *testing.T) {
 	g := newGroup(t)
 	w := &worker{r: g.rig}
-	r := g.join(&lossy{Shared: g.shared}, Job{Name: "sweep", Every: time.Hour, AtStart: true, Do: w.do})
+	r := g.join(&lossy{Store: g.shared}, Job{Name: "sweep", Every: time.Hour, AtStart: true, Do: w.do})
 	g.elect(r, true)
 	r.poll()
 	r.poll()

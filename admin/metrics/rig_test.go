@@ -23,7 +23,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -161,7 +160,7 @@ func (r *rig) push(from *wiretest.Host, body string) (int, string) {
 func (r *rig) populate() {
 	r.T.Helper()
 	r.Update(func(tx store.Tx) error { // a forecast requires a day of history
-		return capability.TxOf(tx).AddRollup(store.Rollup{Step: time.Hour, At: r.Now().Add(-24 * time.Hour), Minutes: 1})
+		return tx.AddRollup(store.Rollup{Step: time.Hour, At: r.Now().Add(-24 * time.Hour), Minutes: 1})
 	})
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	for range 3 {

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
@@ -20,7 +19,7 @@ var ErrNoChannel = errors.New("no such channel: see alerts.channels in the setti
 
 // Options configures a Dispatcher.
 type Options struct {
-	Store    store.Store
+	Store    store.Store // nil if alerts are only sent directly
 	Settings Settings
 	Relay    string           // the relay's public URL or name, or ""
 	Log      *slog.Logger     // nil discards the log
@@ -59,7 +58,7 @@ func New(o Options) *Dispatcher {
 	c := &Dispatcher{options: o, log: o.Log, passLock: make(chan struct{}, 1),
 		health: map[string]channelHealth{}, confirmed: map[string]bool{}, direct: map[directKey]directSend{}}
 	c.settings.Store(&o.Settings)
-	c.shared = capability.Open(o.Store).IsShared()
+	c.shared = o.Store != nil && o.Store.IsShared()
 	return c
 }
 

@@ -34,7 +34,7 @@ func TestSharedStoreSends(t *testing.T) {
 			st := pgtest.Open(t, postgres.Options{URL: pgtest.URL(t), Key: wire.PublicKey{1}})
 			elect := func(term int64) context.Context {
 				testkit.NoError(t, st.Update(ctx, func(tx store.Tx) error {
-					return tx.(store.SharedTx).SetLease(store.Lease{Holder: "replica", Term: term, Expires: time.Now().Add(time.Hour)})
+					return tx.SetLease(store.Lease{Holder: "replica", Term: term, Expires: time.Now().Add(time.Hour)})
 				}))
 				return store.WithTerm(ctx, term)
 			}

@@ -77,7 +77,7 @@ func wantMailBothWays(a, b *testHost) {
 
 func (r *testRelay) slotRows() []string {
 	return testkit.Must(storeio.View(r.w.t.Context(), r.Store, func(v store.Reader) ([]string, error) {
-		return v.(store.StateLister).StateNames("pairing ", "pairing ", 1000)
+		return v.StateNames("pairing ", "pairing ", 1000)
 	}))
 }
 

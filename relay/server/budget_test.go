@@ -6,11 +6,12 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
 func TestBudgetFollowsSetLimits(t *testing.T) {
 	l := relay.DefaultLimits()
-	r := relay.Detached(relay.Options{Limits: l})
+	r := relay.Detached(relay.Options{Store: new(sqlite.Store), Limits: l}) // the budget uses no store
 	s := New(Options{Relay: r})
 	first := s.currentBudget()
 	l.MaxBatch++

@@ -76,13 +76,7 @@ type encKeyInfo struct {
 func marshalInfo(in relay.Info) ([]byte, error) {
 	r := infoResponse{V: 2, Key: in.Key.String(), Epoch: in.Epoch, Version: in.Version,
 		Limits: relay.LimitFields(&in.Limits), PushesPerMinute: in.Limits.PushesPerMinute, Issuer: in.Issuer, Tag: in.Tag,
-		StartID: in.StartID, MaxStreamS: in.Limits.StreamSeconds()}
-	if in.Features.Rotations {
-		r.Features = append(r.Features, "rotations")
-	}
-	if in.Features.Redeliver {
-		r.Features = append(r.Features, "redeliver")
-	}
+		StartID: in.StartID, MaxStreamS: in.Limits.StreamSeconds(), Features: []string{"rotations", "redeliver"}}
 	if in.Move != nil {
 		r.Move = in.Move.Signed
 	}

@@ -35,7 +35,7 @@ const (
 	KeepDepartures = 10_000
 )
 
-// AccountReader finds the enrolments of accounts. It is optional.
+// AccountReader finds the enrolments and queues of accounts.
 type AccountReader interface {
 	// NextAccount returns the first account greater than after that has an
 	// enrolment, live or revoked, or ErrNotFound.
@@ -43,6 +43,11 @@ type AccountReader interface {
 	// AccountEnrolments lists up to limit enrolments of an account, revoked ones
 	// too, whose keys are greater than after, in the order of their keys.
 	AccountEnrolments(account string, after wire.PublicKey, limit int) ([]Enrolment, error)
+	// AccountHosts lists the live enrolments of an account by name.
+	AccountHosts(account string) ([]Enrolment, error)
+	// AccountQueues returns the non-empty queues of an account's live hosts. It reads only
+	// those hosts' counters, and no items.
+	AccountQueues(account string, relayKey wire.PublicKey) ([]AccountQueue, error)
 	// PurgingAccount returns the account of some key that is AuthorizedPurging, or
 	// ErrNotFound. It is "" for a key that a restore marked without knowing its account.
 	PurgingAccount() (string, error)
@@ -62,23 +67,16 @@ type AccountQueue struct {
 	Unpaired Usage
 }
 
-// AccountQueueReader lists the queues of an account. It is optional; without it, all mail for
-// an account's hosts counts against its quota.
-type AccountQueueReader interface {
-	// AccountQueues returns the non-empty queues of an account's live hosts. It reads only
-	// those hosts' counters, and no items.
-	AccountQueues(account string, relayKey wire.PublicKey) ([]AccountQueue, error)
-}
-
 // AccountTx removes the stored data of hosts. Its methods work when the disk is
 // too full for new mail.
 type AccountTx interface {
-	AccountReader
 	// RemoveEnrolment deletes a live enrolment with its encryption keys, sender list,
 	// published rotations and last-seen time. Its queue, sequence numbers, dedup rows
 	// and recorded rotations stay, as do the published rotations of a key with a PolicyLeft.
 	// It returns ErrNotFound if the key is not live.
 	RemoveEnrolment(key wire.PublicKey) error
+	// PruneDeparted deletes what the store has kept of a host with a [PolicyLeft] and an empty queue.
+	PruneDeparted(key wire.PublicKey) error
 	// MarkPurging revokes a key, enrolled or not, and replaces its enrolment with one
 	// that is AuthorizedPurging and names only the account.
 	MarkPurging(key wire.PublicKey, account string, at time.Time) error

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"context"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -16,20 +15,7 @@ func (it Item) Intact() bool {
 	return int64(len(it.Wire)) == it.Size && wire.Hash(it.Wire) == it.Hash
 }
 
-// DamageReporter is a Store that remembers corruption errors. It is optional.
-type DamageReporter interface {
-	// Damage returns the first corruption error of any read or write, or nil.
-	Damage() error
-}
-
-// ItemScanner is a Store that can check all its mail. It is optional.
-type ItemScanner interface {
-	// ScanItems calls damaged for each queued or held item that is not Intact,
-	// without Wire and outside any transaction. It stops at the first error.
-	ScanItems(ctx context.Context, damaged func(Item) error) error
-}
-
-// DamageTx is a Tx that can quarantine damaged items. It is optional.
+// DamageTx quarantines damaged items.
 type DamageTx interface {
 	// QuarantineDamaged rereads an item, from quarantine if it.Held is set, and reports
 	// whether it is damaged. A damaged item is held by ActorIntegrity, even on a nearly

@@ -9,17 +9,6 @@
 // the host that an item is addressed to, and a seq is an item's sequence number in
 // that target's queue.
 //
-// # Optional interfaces
-//
-// Store, Reader and Tx are released and gain no methods. Later features are separate
-// interfaces, such as [PolicyReader] and [PolicyTx], which a backend may omit.
-//
-// No more such interfaces are added. The relay calls every method through the concrete Reader
-// and Tx of package relay/store/capability, so a new method is added to those.
-//
-// The relay decides what a store supports from the store itself and from its first View
-// and first Update. A later transaction that lacks one of those interfaces is an error.
-// A wrapper must therefore forward every optional interface of the Store, Reader and Tx
-// that it wraps. If it hides policies from every transaction, it works only for as long
-// as no policy exists; see [StateHasPolicies].
+// The smaller interfaces, such as [PolicyReader], only group the methods of those three by subject.
+// Both backends have every method. A test may embed a store or a transaction to inject a fault.
 package store

@@ -72,6 +72,11 @@ type EvidenceReader interface {
 	PoisonEvidence(before int64, limit int) ([]Evidence, error)
 	// EvidenceCounts returns the number of events in each state. It takes constant time.
 	EvidenceCounts() (EvidenceCounts, error)
+	// DeliveredEvidence is like PoisonEvidence for delivered events.
+	DeliveredEvidence(before int64, limit int) ([]Evidence, error)
+	// RecordsEvidence reports whether PolicyEvidence is on. Without that policy, it
+	// reports whether the store has ever had an event.
+	RecordsEvidence() (bool, error)
 }
 
 // EvidenceTx is the part of a Tx that changes the evidence outbox. Its methods work on a
@@ -94,13 +99,3 @@ type EvidenceTx interface {
 // PolicyEvidence is the kind of the policy, with the subject "", that holds the relay's
 // evidence setting. The boolean "on" in its JSON says whether events are recorded.
 const PolicyEvidence = staterow.PolicyEvidence
-
-// EvidenceHistory is an optional part of a Reader.
-type EvidenceHistory interface {
-	PolicyReader
-	// RecordsEvidence reports whether PolicyEvidence is on. Without that policy, it
-	// reports whether the store has ever had an event.
-	RecordsEvidence() (bool, error)
-	// DeliveredEvidence is like PoisonEvidence for delivered events.
-	DeliveredEvidence(before int64, limit int) ([]Evidence, error)
-}

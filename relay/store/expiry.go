@@ -36,3 +36,13 @@ type ExpiringHost struct {
 	UrgentAt  time.Time
 	ExpiresAt time.Time
 }
+
+// ExpiryReader examines a limited number of items in the order of their expiry.
+type ExpiryReader interface {
+	// ScanExpiry takes one step of a scan for waiting messages.
+	ScanExpiry(q ExpiryQuery) (ExpiryStep, error)
+	// CountShortLived counts the items that were accepted at or after from, and expire less than
+	// retention after their acceptance. It examines about limit queued items and as many held ones,
+	// and sets more if there may be others.
+	CountShortLived(from time.Time, retention time.Duration, limit int) (n int64, more bool, err error)
+}

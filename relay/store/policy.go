@@ -30,10 +30,11 @@ type PolicyReader interface {
 
 // PolicyTx changes policies.
 type PolicyTx interface {
-	PolicyReader
 	// SetPolicy stores p, or removes the policy if p.Value is nil. It works when
 	// the disk is too full for new mail.
 	SetPolicy(p Policy) error
+	// PruneWithheld removes the [PolicyWithheld] rows that last changed before the given time.
+	PruneWithheld(before time.Time) error
 }
 
 // PolicyAdmission is the kind of the policies that approve or reject a host key. A restore

@@ -23,8 +23,11 @@ func Prefetch(ctx context.Context) func(Reader) {
 	return reads
 }
 
-// AckPrefetcher is an optional part of the Reader that prefetches for an Update.
-type AckPrefetcher interface {
-	// PrefetchAck looks up what Tx.AckThrough will need.
+// Prefetcher combines the round trips of a remote store. On any other, its methods do nothing.
+type Prefetcher interface {
+	// Prefetch is [WithPrefetch] for a transaction that has begun. reads must use that
+	// transaction, and must not write.
+	Prefetch(reads func())
+	// PrefetchAck looks up what Tx.AckThrough will need, while an Update prefetches.
 	PrefetchAck(target wire.PublicKey, seq int64)
 }

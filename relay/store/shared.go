@@ -8,7 +8,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Errors of a [Shared] store. Nothing was stored when it returns one of them.
+// Errors of a shared store. Nothing was stored when it returns one of them.
 var (
 	// ErrUnavailable means that the database is down, read-only or busy. Later calls may
 	// succeed. The error's text gives the reason and contains no address or credential.
@@ -28,26 +28,28 @@ type UnavailableError struct {
 func (e *UnavailableError) Error() string { return ErrUnavailable.Error() + ": " + e.Reason }
 func (e *UnavailableError) Unwrap() error { return ErrUnavailable }
 
-// Shared is a Store that several relay processes, the replicas, use concurrently.
-// Updates still run one at a time across all of them. Its Reader is a [SharedReader],
-// and its Tx is a [SharedTx].
-type Shared interface {
-	Store
+// Replication is the part of a [Store] that is for a shared store: one that several relay processes,
+// the replicas, use concurrently. Updates still run one at a time across all of them. On any other
+// store, the methods do nothing and return zero values.
+type Replication interface {
+	// IsShared reports whether the store is shared.
+	IsShared() bool
 	// Join makes this process a replica. Call it once, before serving. Until then, the store
 	// delivers no wake-ups and leaves the handling of lost commits to the replicas.
 	Join(Member)
 	// Problem returns the reason why the database was last found unusable or read-only, or
 	// nil. It does not block, and its result is at most a few seconds old.
 	Problem() error
+	// Changes returns a number that increases within a few seconds of any process's commit,
+	// unless that was routine. It does not use the database.
+	Changes() uint64
+	// LockShare returns the share of the last two minutes, from 0 to 1, for which this process held the write lock.
+	LockShare() float64
+	// CheckLogin opens a new connection, because the open ones may outlive the credentials.
+	CheckLogin(context.Context) error
 }
 
-// RecentHostVersioner is a [HostVersioner] whose current version costs a round trip.
-type RecentHostVersioner interface {
-	// RecentHostVersion is HostVersion as of a fraction of a second ago. It does not block.
-	RecentHostVersion() (version uint64, stable bool)
-}
-
-// Member holds the callbacks through which a [Shared] store notifies a replica.
+// Member holds the callbacks through which a shared store notifies a replica.
 type Member struct {
 	// Rewound is called if the database may have lost commits, as after a failover. It
 	// runs like a function passed to Update. It commits for exactly one replica, and no
@@ -79,8 +81,12 @@ type Entry struct {
 // cannot be replaced or moved until all of them are removed or have expired.
 const EntryReplica = "replica"
 
-// SharedReader is the part of a [Shared] store's Reader that coordinates replicas.
+// SharedReader coordinates replicas. Apart from the first two, its methods fail unless the store is shared.
 type SharedReader interface {
+	// IsShared reports whether the store is shared.
+	IsShared() bool
+	// Place identifies the database. It is the same for every replica, differs for a copy, and is "" unless the store is shared.
+	Place() (string, error)
 	// Now returns the database's time near the start of the transaction.
 	Now() (time.Time, error)
 	// Lease returns the last lease that was set, even if it has expired.
@@ -92,11 +98,12 @@ type SharedReader interface {
 	Entries(kind, after string, limit int) ([]Entry, error)
 	// CountEntries counts the entries of a kind, including expired ones, up to limit.
 	CountEntries(kind string, limit int) (int, error)
+	// ExpiryRange returns the first and the last expiry of the entries of a kind.
+	ExpiryRange(kind string) (first, last time.Time, err error)
 }
 
-// SharedTx is the part of a [Shared] store's Tx that coordinates replicas.
+// SharedTx coordinates replicas. Unless the store is shared, its methods return an error or do nothing.
 type SharedTx interface {
-	SharedReader
 	// SetLease replaces the lease.
 	SetLease(Lease) error
 	// PutEntry adds or replaces an entry.
@@ -109,11 +116,13 @@ type SharedTx interface {
 	// WakeAll does so for all hosts. Neither adds a round trip.
 	Wake(host wire.PublicKey)
 	WakeAll()
+	// MarkRoutine declares that the writes of this Update give no background task new work.
+	MarkRoutine()
 }
 
 type termKey struct{}
 
-// WithTerm returns a context for the leader's writes. With it, Update on a [Shared] store
+// WithTerm returns a context for the leader's writes. With it, Update on a shared store
 // returns ErrNotLeader unless the lease still has this term. Other stores ignore it.
 func WithTerm(ctx context.Context, term int64) context.Context {
 	return context.WithValue(ctx, termKey{}, term)

@@ -48,7 +48,6 @@ type RollupReader interface {
 
 // RollupTx records stats.
 type RollupTx interface {
-	RollupReader
 	// AddRollup adds r to the rollup of its step and time. Beyond RollupsKept it
 	// drops the rollups that were created first, whatever their times, so a wrong
 	// clock neither erases the history nor makes it grow.

@@ -31,6 +31,9 @@ var (
 
 // Store is the relay's durable state. It is safe for concurrent use.
 type Store interface {
+	Versions
+	Replication
+
 	// Update runs fn in a transaction and returns after the commit. If it returns an
 	// error other than ErrUnknownOutcome, none of fn's writes are stored. Concurrent
 	// calls may share a commit, but a failing fn undoes only its own work.
@@ -45,6 +48,11 @@ type Store interface {
 	// Check verifies the store's integrity and compares every counter with a full
 	// count. It reads all data, and is meant for tests and verification.
 	Check(ctx context.Context) error
+	// ScanItems calls damaged for each queued or held item that is not Intact,
+	// without Wire and outside any transaction. It stops at the first error.
+	ScanItems(ctx context.Context, damaged func(Item) error) error
+	// Damage returns the first corruption error of any read or write of a file, or nil.
+	Damage() error
 	// Size returns the store's disk usage and the free disk space. If the store was
 	// moved or replaced, it returns ErrGone and the values it can still read.
 	Size(ctx context.Context) (Size, error)
@@ -137,6 +145,10 @@ type EncKey struct {
 	EncPub, Sig string
 	At          time.Time
 }
+
+// MaxEncAdBytes is the size of the largest encryption key advertisement that the relay
+// accepts. Reader.EncAd may report a larger one as not found.
+const MaxEncAdBytes = 4 << 10
 
 // EncAd is a host's v2 encryption key advertisement.
 type EncAd struct {
@@ -343,6 +355,11 @@ type Reader interface {
 	NewestDenyList(source string) (DenyList, error)
 	// SenderList returns the list that target published.
 	SenderList(target wire.PublicKey) (SenderList, error)
+	// SenderListTime returns the IAT of that list without its record, which may have megabytes if a
+	// version before 0.8.0 stored it.
+	SenderListTime(target wire.PublicKey) (time.Time, error)
+	// ListedBy returns the targets whose sender lists name sender.
+	ListedBy(sender wire.PublicKey) ([]wire.PublicKey, error)
 	// Accepts reports whether target published a sender list, and whether sender is on
 	// it. It is cheaper than SenderList.
 	Accepts(target, sender wire.PublicKey) (listed, named bool, err error)
@@ -357,6 +374,9 @@ type Reader interface {
 	// Dedup returns an item's dedup row. It tries the given keys first, then their
 	// former keys, at least 16 rotations back.
 	Dedup(sender wire.PublicKey, itemID string, target wire.PublicKey) (Dedup, error)
+	// WasAcked reports whether the target acked the item that Dedup finds. It is false for an
+	// unknown, queued, held or dropped item.
+	WasAcked(DedupKey) (bool, error)
 	// Head returns the last seq allocated for target, or 0.
 	Head(target wire.PublicKey) (int64, error)
 	// Acked returns the last seq that target acknowledged, or 0.
@@ -435,6 +455,9 @@ type Reader interface {
 	Run(id int64) (Run, error)
 	// State returns the JSON value that SetState stored under name.
 	State(name string) ([]byte, error)
+	// StateNames returns up to limit such names that start with prefix and are greater than
+	// after, in order. after must start with prefix.
+	StateNames(prefix, after string, limit int) ([]string, error)
 
 	// Alerts returns up to limit alerts, oldest first.
 	Alerts(limit int) ([]Alert, error)
@@ -461,7 +484,19 @@ type Reader interface {
 	// time.
 	DeliveryCounts() (map[string]int64, error)
 
+	AccountReader
 	EvidenceReader
+	ExpiryReader
+	PolicyReader
+	Prefetcher
+	RollupReader
+	RotationReader
+	SharedReader
+	TraceReader
+
+	// Backend returns the transaction of the shared tables, also through a wrapper. It is for the packages
+	// below this one that run their own SQL.
+	Backend() Reader
 }
 
 // Tx is a write transaction. Its [Reader] methods see its own writes.
@@ -516,6 +551,8 @@ type Tx interface {
 	Release(target wire.PublicKey, seq int64) (newSeq int64, err error)
 	// Forget removes those of the given dedup rows that Prunable would still return.
 	Forget(rows []DedupKey, before time.Time) (pruned int64, err error)
+	// ForgetAcked removes the item's dedup row if WasAcked is true, so that it can be inserted again.
+	ForgetAcked(DedupKey) error
 	// Rotate records a rotation and revokes r.Old. The name, account, queue and sender
 	// list move to r.New, and Dedup finds the old key's rows under it. Rotate returns
 	// the number of items moved. Its cost is at most proportional to the length of the
@@ -532,7 +569,7 @@ type Tx interface {
 
 	// StartRun records the start of a run and returns its ID. It returns ErrRunning if
 	// the same holder has an unfinished run of the job. Another holder's unfinished
-	// run is recorded as crashed, so on a Shared store, check first that it has ended.
+	// run is recorded as crashed, so on a shared store, check first that it has ended.
 	StartRun(r Run) (int64, error)
 	// FinishRun records the end of a run. It keeps the job's last keep runs and its
 	// last successful run, and removes the others.
@@ -552,7 +589,14 @@ type Tx interface {
 	// before the given time, oldest first.
 	PruneDeliveries(ended time.Time, limit int) (pruned int64, err error)
 
+	AccountTx
+	DamageTx
 	EvidenceTx
+	PolicyTx
+	RollupTx
+	RotationTx
+	SharedTx
+	TraceTx
 }
 
 // LogKeep is the number of entries of each kind that the relay log keeps. The limit is

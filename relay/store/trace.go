@@ -27,13 +27,17 @@ type Copy struct {
 	DroppedAt  time.Time // zero unless State is CopyExpired or CopyDiscarded
 }
 
-// TraceReader finds items by ID alone, for as long as they have dedup rows or are
-// held. It is optional. The cost of each method depends only on its limit.
+// TraceReader finds items by ID or time alone, for as long as they have dedup rows or are
+// held. The cost of each method depends only on how many it returns.
 type TraceReader interface {
 	// Copies returns up to limit copies with an item ID, in no particular order.
 	Copies(itemID string, limit int) ([]Copy, error)
 	// CopiesWithPrefix is like Copies for the IDs that start with prefix.
 	CopiesWithPrefix(prefix string, limit int) ([]Copy, error)
+	// CopiesBefore calls each for the copies before a cursor that were accepted at or after
+	// since, newest first, until it returns false. It reads little more than those copies
+	// and the others of the same millisecond.
+	CopiesBefore(before CopyCursor, since time.Time, each func(Copy, CopyCursor) bool) error
 	// QueuedBefore counts the target's queued items below seq, up to limit.
 	QueuedBefore(target wire.PublicKey, seq int64, limit int) (int, error)
 }
@@ -44,15 +48,7 @@ type CopyCursor struct {
 	Row        DedupKey // breaks ties; if zero, only earlier times follow
 }
 
-// CopyScanner lists items by time, for as long as they have dedup rows. It is optional.
-type CopyScanner interface {
-	// CopiesBefore calls each for the copies before a cursor that were accepted at or after
-	// since, newest first, until it returns false. It reads little more than those copies
-	// and the others of the same millisecond.
-	CopiesBefore(before CopyCursor, since time.Time, each func(Copy, CopyCursor) bool) error
-}
-
-// TraceTx updates the records that a [TraceReader] reads. It is optional.
+// TraceTx updates the records that a [TraceReader] reads.
 type TraceTx interface {
 	// DropAs is like Tx.Drop and records the reason: CopyExpired or CopyDiscarded.
 	DropAs(it Item, state string, at time.Time) error

@@ -34,7 +34,7 @@ func NewKey() wire.PrivateKey { return testkit.Must(wire.GenerateKey()) }
 type Options struct {
 	Clock *testkit.Clock  // nil means the system's clock
 	Key   wire.PrivateKey // zero means a new key
-	Store Store           // nil means a new SQLite store; any other must have Key
+	Store admin.Store     // nil means a new SQLite store; any other must have Key
 	// Relay changes the options of the relay. It may be nil.
 	Relay func(*relay.Options)
 	// Admin changes the options of the admin service, in order.
@@ -49,7 +49,7 @@ type Rig struct {
 	Clock  *testkit.Clock // nil with the system's clock
 	Key    wire.PrivateKey
 	Dir    string // the store's folder, which has the backup folder in it
-	Store  Store
+	Store  admin.Store
 	SQLite *sqlite.Store // Store, or nil if that is of another type
 	Relay  *relay.Relay
 }

@@ -5,19 +5,11 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
-
-// Store is a store of either backend, as a relay and its admin service use it.
-type Store interface {
-	store.Store
-	admin.Store
-	admin.AccessStore
-}
 
 func smallDisk(string) (free, size int64, err error) { return 40 << 20, 40 << 20, nil }
 

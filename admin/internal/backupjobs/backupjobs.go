@@ -27,7 +27,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -52,8 +51,8 @@ type Options struct {
 	Log                           *slog.Logger
 	Now                           func() time.Time
 
-	Store                   *capability.Store // runs transactions
-	Source                  backup.Source     // the same store, for copying it
+	Store                   store.Store // runs transactions
+	Source                  Source      // the same store, for copying it
 	Folder                  *backup.Folder
 	Bucket                  *offsite.Folder // nil if backups are only local
 	NewStore, WrongIdentity bool            // see admin.Offsite

@@ -14,13 +14,12 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // bucketMember persists this relay's identity as a writer of the bucket in the store.
 type bucketMember struct {
-	store            *capability.Store
+	store            store.Store
 	dir              string
 	recoveryDegraded func(store.Reader) (bool, error)
 	monitors         func() []string
@@ -59,7 +58,7 @@ func (m bucketMember) RecoveryDegraded(ctx context.Context) (bool, error) {
 // Load implements [offsite.Member].
 func (m bucketMember) Load(ctx context.Context) (state []byte, identity string, err error) {
 	err = m.store.View(store.WithRecurring(ctx, "bucket state"), func(r store.Reader) (err error) {
-		identity, err = databaseIdentity(r)
+		identity, err = r.Place()
 		if err == nil && identity == "" {
 			identity, err = folderIdentity(m.dir)
 		}
@@ -70,9 +69,6 @@ func (m bucketMember) Load(ctx context.Context) (state []byte, identity string, 
 	})
 	return state, identity, err
 }
-
-// databaseIdentity identifies the database of a shared store, and is "" for other stores.
-func databaseIdentity(r store.Reader) (string, error) { return capability.ReaderOf(r).Place() }
 
 // folderIdentity returns an identifier of dir that differs for a copy of it, and for a
 // snapshot on another machine. A spurious change is harmless, because it only postpones the

@@ -26,12 +26,12 @@ const (
 type mergedRecord struct {
 	URL      string `json:"url"`
 	Name     string `json:"name"`
-	Database string `json:"database,omitempty"` // see databaseIdentity
+	Database string `json:"database,omitempty"` // see store.Reader.Place
 }
 
 // saveMerged stores a mergedRecord, unless the store has left the epoch in which it was compared.
 func (b *bucket) saveMerged(ctx context.Context, name, epoch string) error {
-	database, err := storeio.View(ctx, b.Store, databaseIdentity)
+	database, err := storeio.View(ctx, b.Store, store.Reader.Place)
 	if err != nil {
 		return err
 	}
@@ -118,7 +118,7 @@ func (m *Manager) inspectStore(ctx context.Context, replaced bool) (suspicion st
 	err = m.Store.View(ctx, func(r store.Reader) error {
 		in, infoErr := r.Info()
 		writer, writerErr := storeio.State(r, offsite.StateName)
-		database, databaseErr := databaseIdentity(r)
+		database, databaseErr := r.Place()
 		marked, markErr := relay.AwaitingMerge(r)
 		merged, err = storeio.StateJSON[mergedRecord](r, store.StateOffsiteMerged)
 		usedBucket := writer != nil

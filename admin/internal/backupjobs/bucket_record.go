@@ -120,7 +120,7 @@ func (b *bucket) uploadFullRecord(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if u.Access, err = b.exportAccess(ctx); err != nil {
+	if u.Access, err = b.Source.RevocationRecord(ctx); err != nil {
 		return err
 	}
 	if err := leader.CheckTerm(ctx, b.Store); err != nil {

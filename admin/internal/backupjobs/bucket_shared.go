@@ -12,7 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
@@ -105,7 +104,7 @@ func (b *bucket) publishListing(ctx context.Context, list []offsite.Backup, bega
 	if b.Leader == nil {
 		return nil
 	}
-	return b.Leader.Update(ctx, func(tx capability.Tx) error {
+	return b.Leader.Update(ctx, func(tx store.Tx) error {
 		in, err := tx.Info()
 		if err != nil {
 			return err

@@ -8,7 +8,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
@@ -20,10 +19,10 @@ const (
 )
 
 func (e *env) writeEntry(ctx context.Context, kind, key string, value any) error {
-	return e.Leader.Update(ctx, func(tx capability.Tx) error { return putEntry(tx, kind, key, value) })
+	return e.Leader.Update(ctx, func(tx store.Tx) error { return putEntry(tx, kind, key, value) })
 }
 
-func putEntry(tx capability.Tx, kind, key string, value any) error {
+func putEntry(tx store.Tx, kind, key string, value any) error {
 	b, err := json.Marshal(value)
 	if err != nil {
 		return err

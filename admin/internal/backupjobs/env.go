@@ -2,7 +2,6 @@ package backupjobs
 
 import (
 	"context"
-	"errors"
 	"sync/atomic"
 	"time"
 
@@ -51,15 +50,9 @@ func (e *env) now() time.Time { return storeio.Time(e.Now()) }
 // isLeader reports whether ctx belongs to the one process that does the store's background work.
 func (e *env) isLeader(ctx context.Context) bool { return e.Leader == nil || store.Term(ctx) != 0 }
 
-// accessExporter is admin.AccessStore, which this package cannot import.
-type accessExporter interface {
+// Source is the store that is backed up.
+type Source interface {
+	backup.Source
+	// RevocationRecord returns everything that the bucket must know to keep revoked hosts out.
 	RevocationRecord(context.Context) (offsite.Access, error)
-}
-
-func (e *env) exportAccess(ctx context.Context) (offsite.Access, error) {
-	s, ok := e.Source.(accessExporter)
-	if !ok {
-		return offsite.Access{}, errors.New("this store cannot export its revocations")
-	}
-	return s.RevocationRecord(ctx)
 }

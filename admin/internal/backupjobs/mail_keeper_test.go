@@ -11,7 +11,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -168,7 +167,7 @@ func TestMailOfAStolenHostIsHeldWhenItIsMergedLater(t *testing.T) {
 		"0.11.0, which writes only the log": func(r *mailRig) {
 			r.revokeStolen("job")
 			r.update(func(tx store.Tx) error {
-				return capability.TxOf(tx).SetPolicy(store.Policy{Kind: "stolen", Subject: hostKey("job").String(), ChangedAt: r.clock.Now()})
+				return tx.SetPolicy(store.Policy{Kind: "stolen", Subject: hostKey("job").String(), ChangedAt: r.clock.Now()})
 			})
 		},
 	} {

@@ -23,7 +23,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/testkit"
@@ -186,7 +185,7 @@ func (r *mailRig) open() {
 	r.t.Cleanup(func() { r.closeStore(st) })
 	served, err := relay.New(ctx, relay.Options{Store: st, Key: r.key, Limits: relay.DefaultLimits(), Authority: authority.HostKey{}, Now: r.clock.Now})
 	testkit.NoError(r.t, err)
-	o := Options{Relay: served, Key: r.key, Store: capability.Open(st), Source: exportingStore{st, &r.full}, Bucket: r.folder(), CopyMail: !r.off,
+	o := Options{Relay: served, Key: r.key, Store: st, Source: exportingStore{st, &r.full}, Bucket: r.folder(), CopyMail: !r.off,
 		Folder: &backup.Folder{StoreDir: r.dir, Key: pub, Recipients: []age.Recipient{r.identity.Recipient()}}, Log: slog.New(slog.DiscardHandler),
 		Now: r.clock.Now, Started: r.clock.Now(), Serving: new(atomic.Bool), Changed: func() {}, RecoveryDegraded: func(store.Reader) (bool, error) { return false, nil }}
 	if !r.noIdentity {

@@ -100,7 +100,7 @@ func (w *hostWatcher) scanHosts(ctx context.Context, newest *backup.Entry, now t
 	if newest != nil {
 		manifest = newest.Receipt
 	}
-	changes, counted := w.Store.CountChanges()
+	changes, counted := storeio.CountChanges(w.Store)
 	if counted && newest != nil && changes == w.coveredChanges && manifest.SHA256 == w.coveredBy {
 		return false, settleTime, nil
 	}

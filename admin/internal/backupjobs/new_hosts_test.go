@@ -18,7 +18,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -85,7 +84,7 @@ func (r *hostsRig) start() {
 	config := offsite.Config{Endpoint: r.server.URL, Region: s3test.Region, AccessKeyID: s3test.AccessKeyID, SecretAccessKey: s3test.SecretAccessKey}
 	o := Options{
 		Relay: testkit.Must(relay.New(ctx, relay.Options{Store: r.store.Store, Key: r.key, Limits: relay.DefaultLimits(), Authority: authority.HostKey{}, Now: r.clock.Now})),
-		Key:   r.key, Store: capability.Open(r.store.Store), Source: r.store, AllowUnencrypted: true, BackupSchedule: dailyBackup, FolderTimeout: time.Minute,
+		Key:   r.key, Store: r.store.Store, Source: r.store, AllowUnencrypted: true, BackupSchedule: dailyBackup, FolderTimeout: time.Minute,
 		Bucket: offsite.NewClient(config).Folder(offsite.Location{Bucket: s3test.Bucket, Key: "relay"}, pub),
 		Folder: &backup.Folder{Dir: filepath.Join(r.store.Dir(), "backups"), StoreDir: r.store.Dir(), Key: pub, Keep: 1, KeepDaily: 1, Now: r.clock.Now,
 			Free: func(string) (int64, error) { return r.free, nil }},
@@ -262,7 +261,7 @@ func TestWhichHostsCauseABackup(t *testing.T) {
 		{"a manual backup has it", func(r *hostsRig) { r.enrol("new"); r.backUp("ann") }, ""},
 		{"it has left", func(r *hostsRig) {
 			r.enrol("new")
-			r.update(func(tx store.Tx) error { return capability.TxOf(tx).RemoveEnrolment(keyOfHost("new")) })
+			r.update(func(tx store.Tx) error { return tx.RemoveEnrolment(keyOfHost("new")) })
 		}, ""},
 		{"it is revoked", func(r *hostsRig) {
 			r.enrol("new")

@@ -17,21 +17,20 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/liveness"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // Options configures an [Elector].
 type Options struct {
-	Store     *capability.Store
+	Store     store.Store
 	ID        string // identifies this process
 	LeaseTime time.Duration
 	Log       *slog.Logger
 	// Register writes this replica's entry, at each renewal.
-	Register func(capability.Tx) error
+	Register func(store.Tx) error
 	// RemoveDead removes the entries of crashed replicas. Only the leader calls it, and only
 	// while [Elector.Steady] is true.
-	RemoveDead func(capability.Tx) error
+	RemoveDead func(store.Tx) error
 }
 
 // Elector is this process's part in the election. It is safe for concurrent use.
@@ -66,7 +65,7 @@ func (e *Elector) Join(ctx context.Context) error {
 // Leave ends the renewals, frees the lease and removes this replica's entry.
 func (e *Elector) Leave(ctx context.Context) error {
 	e.Stop()
-	return e.Update(ctx, func(tx capability.Tx) error {
+	return e.Update(ctx, func(tx store.Tx) error {
 		if err := e.releaseLease(tx); err != nil {
 			return err
 		}
@@ -107,10 +106,10 @@ func (e *Elector) serveTerm(ctx context.Context, t *term, lead func(context.Cont
 }
 
 // Update runs a transaction that may take at most half of the lease time.
-func (e *Elector) Update(ctx context.Context, fn func(capability.Tx) error) error {
+func (e *Elector) Update(ctx context.Context, fn func(store.Tx) error) error {
 	ctx, cancel := context.WithTimeout(ctx, e.LeaseTime/2)
 	defer cancel()
-	return e.Store.Update(ctx, func(tx store.Tx) error { return fn(capability.TxOf(tx)) })
+	return e.Store.Update(ctx, func(tx store.Tx) error { return fn(tx) })
 }
 
 // term is one period as the leader.
@@ -130,7 +129,7 @@ func Held(lease store.Lease, now time.Time) bool {
 
 // holdLease extends the lease if it has the given term, or takes a free one if that is 0.
 // It returns the term that this process then holds, or 0.
-func (e *Elector) holdLease(tx capability.Tx, held int64) (int64, error) {
+func (e *Elector) holdLease(tx store.Tx, held int64) (int64, error) {
 	now, err := tx.Now()
 	if err != nil {
 		return 0, err
@@ -152,7 +151,7 @@ func (e *Elector) holdLease(tx capability.Tx, held int64) (int64, error) {
 	return held, tx.SetLease(store.Lease{Holder: e.ID, Term: held, Expires: now.Add(e.LeaseTime)})
 }
 
-func (e *Elector) isHeldByAnother(tx capability.Tx) (bool, error) {
+func (e *Elector) isHeldByAnother(tx store.Tx) (bool, error) {
 	now, errNow := tx.Now()
 	lease, err := tx.Lease()
 	return lease.Holder != e.ID && Held(lease, now), errors.Join(errNow, err)
@@ -163,7 +162,7 @@ func (e *Elector) isHeldByAnother(tx capability.Tx) (bool, error) {
 func (e *Elector) Follows() bool { return e.follows.Load() }
 
 // releaseLease frees the lease if this process holds it.
-func (e *Elector) releaseLease(tx capability.Tx) error {
+func (e *Elector) releaseLease(tx store.Tx) error {
 	lease, err := tx.Lease()
 	if err != nil || lease.Holder != e.ID {
 		return err
@@ -187,7 +186,7 @@ func (e *Elector) renewOnce(ctx context.Context) error {
 	began := time.Now()
 	var info store.Info
 	var follows bool
-	err := e.Update(ctx, func(tx capability.Tx) (err error) {
+	err := e.Update(ctx, func(tx store.Tx) (err error) {
 		if info, err = tx.Info(); err != nil {
 			return err
 		}
@@ -233,7 +232,7 @@ func (e *Elector) renewOnce(ctx context.Context) error {
 
 // allRenewed reports whether every replica's entry is known to be unexpired, without reading
 // them. After an error it returns false, so that the caller reads them.
-func (e *Elector) allRenewed(tx capability.Tx) bool {
+func (e *Elector) allRenewed(tx store.Tx) bool {
 	now, err := tx.Now()
 	if err != nil {
 		return false
@@ -329,7 +328,7 @@ func (e *Elector) resign(ctx context.Context) {
 }
 
 func (e *Elector) releaseOrWarn(ctx context.Context) {
-	err := e.Update(context.WithoutCancel(ctx), func(tx capability.Tx) error { return e.releaseLease(tx) })
+	err := e.Update(context.WithoutCancel(ctx), func(tx store.Tx) error { return e.releaseLease(tx) })
 	if err != nil {
 		e.Log.Warn("cannot release the leader's lease; another replica can take over when it expires", "err", err)
 	}
@@ -345,7 +344,7 @@ func (e *Elector) IfLeaderless(ctx context.Context, fn func(context.Context) err
 	ctx, cancel := context.WithTimeout(ctx, e.LeaseTime*9/10)
 	defer cancel()
 	var n int64
-	if err := e.Update(ctx, func(tx capability.Tx) (err error) { n, err = e.holdLease(tx, 0); return err }); err != nil || n == 0 {
+	if err := e.Update(ctx, func(tx store.Tx) (err error) { n, err = e.holdLease(tx, 0); return err }); err != nil || n == 0 {
 		return err
 	}
 	defer e.releaseOrWarn(ctx)
@@ -354,7 +353,7 @@ func (e *Elector) IfLeaderless(ctx context.Context, fn func(context.Context) err
 
 // CheckTerm returns store.ErrNotLeader if the term in ctx is over. Call it before an effect
 // outside the store, which no transaction fences.
-func CheckTerm(ctx context.Context, st *capability.Store) error {
+func CheckTerm(ctx context.Context, st store.Store) error {
 	if store.Term(ctx) == 0 {
 		return nil
 	}
@@ -366,7 +365,7 @@ func CheckTerm(ctx context.Context, st *capability.Store) error {
 
 // Epoch returns the epoch of a shared store, or "" for any other. Only a shared store can
 // lose commits while this process runs, and it then has a new epoch.
-func Epoch(ctx context.Context, st *capability.Store) (string, error) {
+func Epoch(ctx context.Context, st store.Store) (string, error) {
 	if !st.IsShared() {
 		return "", nil
 	}

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 )
 
@@ -24,7 +23,7 @@ func (hungStore) View(ctx context.Context, _ func(store.Reader) error) error {
 
 func TestSteadyLogsATimeoutButNotAShutdown(t *testing.T) {
 	var log strings.Builder
-	e := New(Options{Store: capability.Open(hungStore{}), LeaseTime: time.Millisecond, Log: slog.New(slog.NewTextHandler(&log, nil))})
+	e := New(Options{Store: hungStore{}, LeaseTime: time.Millisecond, Log: slog.New(slog.NewTextHandler(&log, nil))})
 	stopped, cancel := context.WithCancel(t.Context())
 	cancel()
 	if steady := e.Steady(stopped); steady || log.Len() > 0 {

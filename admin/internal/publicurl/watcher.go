@@ -14,7 +14,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
@@ -45,7 +44,7 @@ type Watcher struct {
 	Report func(reached bool, problem error)
 	// Unreached gets the error of each probe while the URL has never worked, and otherwise nil.
 	Unreached func(error)
-	Store     capability.Backend
+	Store     store.Store
 	Log       *slog.Logger
 	Now       func() time.Time
 

@@ -18,23 +18,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
-
-// Store is the part of the relay's store that the outbox uses.
-type Store interface {
-	Update(ctx context.Context, fn func(tx store.Tx) error) error
-	View(ctx context.Context, fn func(r store.Reader) error) error
-	Size(ctx context.Context) (store.Size, error)
-}
 
 // Outbox is the evidence outbox in a relay's store. It is safe for concurrent use.
 type Outbox struct {
 	Now func() time.Time // nil means time.Now; set before the first call
 
-	store   *capability.Store // runs every transaction
-	backend Store
+	store store.Store
 }
 
 var (
@@ -43,7 +34,7 @@ var (
 )
 
 // New returns the outbox in s. The caller remains responsible for closing s.
-func New(s Store) *Outbox { return &Outbox{store: capability.Open(s), backend: s} }
+func New(s store.Store) *Outbox { return &Outbox{store: s} }
 
 // RowOf converts a stored event to an evidence.Row.
 func RowOf(e store.Evidence) evidence.Row {

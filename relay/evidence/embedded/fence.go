@@ -7,7 +7,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -44,7 +43,7 @@ func lookUpFence(r store.Reader, key wire.PublicKey) (evidence.Fencing, error) {
 // hasPolicy reports whether the store has a policy about a key. That is all that remains
 // of a host that was forgotten, or whose rejection a restore merged.
 func hasPolicy(r store.Reader, key wire.PublicKey) (bool, error) {
-	list, err := capability.ReaderOf(r).PoliciesOf(key.String())
+	list, err := r.PoliciesOf(key.String())
 	return len(list) > 0, err
 }
 

@@ -12,7 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
@@ -57,15 +56,11 @@ func currentMarker(r store.Reader) (marker, error) {
 	if err != nil || m != (marker{}) {
 		return m, err
 	}
-	v := capability.ReaderOf(r)
-	if ok, err := v.Supports(capability.EvidenceHistory); !ok {
-		return m, err
-	}
 	s, _, err := ReadSetting(r)
 	if err != nil {
 		return m, err
 	}
-	last, err := v.DeliveredEvidence(0, 1)
+	last, err := r.DeliveredEvidence(0, 1)
 	if len(last) > 0 && last[0].DeliveredAt.After(s.Since) {
 		m = marker{Event: last[0].EventID, Session: last[0].ResourceID, At: last[0].At}
 	}
@@ -77,7 +72,7 @@ type Received func(ctx context.Context, event uuid.UUID, session string) (bool, 
 
 // HistoryLost reports whether the sink's file has lost events since the last Rebuild.
 // Events that happened more than keep ago may be missing; 0 means that none may.
-func HistoryLost(ctx context.Context, st Store, received Received, keep time.Duration, now time.Time) (bool, error) {
+func HistoryLost(ctx context.Context, st store.Store, received Received, keep time.Duration, now time.Time) (bool, error) {
 	m, err := storeio.View(ctx, st, currentMarker)
 	if err != nil {
 		return false, err
@@ -126,7 +121,7 @@ func (p *Projector) updateMarker(ctx context.Context, file fileSink) error {
 // Rebuild queues every delivered event in the store for projection again, and then clears
 // the condition that HistoryLost reports. done runs in that last transaction. A dry run
 // only counts the events.
-func Rebuild(ctx context.Context, st Store, now time.Time, dryRun bool, done func(tx store.Tx, replayed int64) error) (replayed int64, err error) {
+func Rebuild(ctx context.Context, st store.Store, now time.Time, dryRun bool, done func(tx store.Tx, replayed int64) error) (replayed int64, err error) {
 	if dryRun {
 		c, err := New(st).Counts(ctx)
 		return c.ByState[evidence.Delivered], err

@@ -78,5 +78,5 @@ func (o ownStore) End(ctx context.Context, _ uuid.UUID, f evidence.Fence) error 
 	if err != nil {
 		return err
 	}
-	return o.store.Update(ctx, func(tx store.Tx) error { return tx.(store.AccountTx).MarkPurging(key, "", o.Now()) })
+	return o.store.Update(ctx, func(tx store.Tx) error { return tx.MarkPurging(key, "", o.Now()) })
 }

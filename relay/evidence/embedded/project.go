@@ -35,7 +35,7 @@ const (
 
 // Options configures a Projector.
 type Options struct {
-	Store Store
+	Store store.Store
 	// Open opens the sink. It is not called until a pass needs it, so the relay can serve
 	// without the sink.
 	Open func(ctx context.Context) (evidence.Sink, error)

@@ -9,7 +9,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -21,12 +20,12 @@ const replayBatchSize = 1000
 type eventLister func(r store.Reader, before int64, limit int) ([]store.Evidence, error)
 
 func deliveredEvents(r store.Reader, before int64, limit int) ([]store.Evidence, error) {
-	return capability.ReaderOf(r).DeliveredEvidence(before, limit)
+	return r.DeliveredEvidence(before, limit)
 }
 
 // replayEvents makes the listed events that match pending again. They are due from the time they
 // happened, so that they reach the sink in their original order.
-func replayEvents(ctx context.Context, st Store, now time.Time, list eventLister, match func(store.Evidence) bool) (replayed int64, err error) {
+func replayEvents(ctx context.Context, st store.Store, now time.Time, list eventLister, match func(store.Evidence) bool) (replayed int64, err error) {
 	for before := int64(0); ; {
 		var page []store.Evidence
 		var n int64

@@ -143,8 +143,8 @@ func TestRejectedHostKeepsHistory(t *testing.T) {
 	host := r.Enrol("host")
 	r.send(host, 2)
 	testkit.NoError(r.TB, r.Store.Update(t.Context(), func(tx store.Tx) error {
-		testkit.NoError(r.TB, tx.(store.AccountTx).RemoveEnrolment(host.Pub()))
-		return tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: store.PolicyAdmission, Subject: host.Pub().String(), Value: []byte(`{"state":"rejected"}`), ChangedAt: time.Now()})
+		testkit.NoError(r.TB, tx.RemoveEnrolment(host.Pub()))
+		return tx.SetPolicy(store.Policy{Kind: store.PolicyAdmission, Subject: host.Pub().String(), Value: []byte(`{"state":"rejected"}`), ChangedAt: time.Now()})
 	}))
 	r.pass()
 	r.wantHistory(host, 2)

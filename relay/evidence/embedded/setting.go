@@ -9,7 +9,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 )
 
 // Setting is the evidence configuration of the relay that last served a store. Commands
@@ -25,17 +24,13 @@ type Setting struct {
 // ReadSetting returns the store's setting. If the store has none, as when version 0.6
 // wrote it, found is false and On reports whether the store has ever recorded an event.
 func ReadSetting(r store.Reader) (s Setting, found bool, err error) {
-	v := capability.ReaderOf(r)
-	p, err := v.Policy(store.PolicyEvidence, "")
+	p, err := r.Policy(store.PolicyEvidence, "")
 	missing := errors.Is(err, store.ErrNotFound)
 	if err != nil && !missing {
 		return s, false, err
 	}
-	if ok, err := v.Supports(capability.EvidenceHistory); !ok {
-		return s, false, err
-	}
 	if missing {
-		s.On, err = v.RecordsEvidence()
+		s.On, err = r.RecordsEvidence()
 		return s, false, err
 	}
 	if json.Unmarshal(p.Value, &s) != nil {
@@ -45,7 +40,7 @@ func ReadSetting(r store.Reader) (s Setting, found bool, err error) {
 }
 
 // SaveSetting stores the setting of a relay that is starting, if it has changed. It sets Since.
-func SaveSetting(ctx context.Context, st Store, s Setting, now time.Time) error {
+func SaveSetting(ctx context.Context, st store.Store, s Setting, now time.Time) error {
 	if !s.On {
 		s = Setting{}
 	}
@@ -67,7 +62,7 @@ func SaveSetting(ctx context.Context, st Store, s Setting, now time.Time) error 
 		return err
 	}
 	if err := st.Update(ctx, func(tx store.Tx) error {
-		return capability.TxOf(tx).SetPolicy(store.Policy{Kind: store.PolicyEvidence, Value: value, ChangedAt: backend.Millis(now)})
+		return tx.SetPolicy(store.Policy{Kind: store.PolicyEvidence, Value: value, ChangedAt: backend.Millis(now)})
 	}); err != nil {
 		return fmt.Errorf("store the evidence setting: %w", err)
 	}

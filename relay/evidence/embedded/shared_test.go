@@ -25,7 +25,7 @@ func TestSharedStoreRecoversClaimsOfDeadLeader(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := st.Update(ctx, func(tx store.Tx) error {
-		return errors.Join(tx.AddEvidence(event), tx.(store.SharedTx).SetLease(store.Lease{Holder: "next", Term: 2, Expires: now}))
+		return errors.Join(tx.AddEvidence(event), tx.SetLease(store.Lease{Holder: "next", Term: 2, Expires: now}))
 	}); err != nil {
 		t.Fatal(err)
 	}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/bounded"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -112,7 +111,7 @@ func (s *LastSeen) MarkSaved(batch Sightings) {
 
 // Save writes the batch. It reads first, because a write drops what was prefetched.
 func (batch Sightings) Save(tx store.Tx) error {
-	capability.TxOf(tx).Prefetch(func() {
+	tx.Prefetch(func() {
 		for _, x := range batch {
 			_, _ = tx.Enrolment(x.key)
 			_, _ = tx.Seen(x.key)
@@ -155,7 +154,7 @@ func (s *LastSeen) Merge(ctx context.Context, env *Env, perTx int) error {
 	for chunk := range slices.Chunk(s.Due(), perTx) {
 		var due Sightings
 		err := env.View(ctx, func(v store.Reader) (err error) {
-			capability.ReaderOf(v).Prefetch(func() {
+			v.Prefetch(func() {
 				for _, x := range chunk {
 					_, _ = v.Seen(x.key)
 				}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -22,7 +21,7 @@ const (
 
 // readCursor returns the number that this process last stored for a series, or 0.
 func (env *Env) readCursor(v store.Reader, series string) (int64, error) {
-	e, err := capability.ReaderOf(v).Entry(entryCursor, series+" "+env.Process)
+	e, err := v.Entry(entryCursor, series+" "+env.Process)
 	if err != nil {
 		return 0, ignoreNotFound(err)
 	}
@@ -64,7 +63,7 @@ func (q *mergeQueue[T]) mergeQueued(ctx context.Context, env *Env, steps mergeSt
 	for ; len(q.batches) > 0; q.batches, q.merged = q.batches[1:], q.merged+1 {
 		var batch []T
 		err := env.View(ctx, func(v store.Reader) error {
-			keys := &hostKeys{v: capability.ReaderOf(v), successor: map[wire.PublicKey]wire.PublicKey{}}
+			keys := &hostKeys{v: v, successor: map[wire.PublicKey]wire.PublicKey{}}
 			batch = nil
 			for _, x := range q.batches[0] {
 				if x, keep := steps.update(keys, x); keep {
@@ -96,7 +95,7 @@ func (q *mergeQueue[T]) mergeQueued(ctx context.Context, env *Env, steps mergeSt
 // hostKeys resolves keys that another replica may have rotated or purged. It reads each key
 // once, and stops reading at the first error.
 type hostKeys struct {
-	v         capability.Reader
+	v         store.Reader
 	successor map[wire.PublicKey]wire.PublicKey // zero for a purged key
 	err       error
 }

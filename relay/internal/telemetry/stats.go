@@ -9,7 +9,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
@@ -38,7 +37,7 @@ func (s Sample) asRollup(step time.Duration) store.Rollup {
 // store's rollups.
 type History struct {
 	Env     *Env
-	Store   *capability.Store // unlike Env, it returns the store's errors unchanged
+	Store   store.Store // unlike Env, it returns the store's errors unchanged
 	Size    func(context.Context) (store.Size, error)
 	Traffic *Traffic
 	Now     func() time.Time
@@ -115,12 +114,8 @@ func (h *History) Record(ctx context.Context) error {
 	}
 	newest := list[len(list)-1].n
 	var deferred bool
-	err = h.Store.Update(ctx, func(storeTx store.Tx) error {
-		tx := capability.TxOf(storeTx)
+	err = h.Store.Update(ctx, func(tx store.Tx) error {
 		tx.MarkRoutine()
-		if supported, err := tx.Supports(capability.StatsRecording); !supported {
-			return err
-		}
 		// The last free space is reserved for acks.
 		deferred = !tx.Room()
 		if deferred {
@@ -164,7 +159,7 @@ func (h *History) Rollups(ctx context.Context, samples []Sample, step time.Durat
 		if err != nil {
 			return err
 		}
-		rollups, err = capability.ReaderOf(v).Rollups(step, since, end)
+		rollups, err = v.Rollups(step, since, end)
 		for _, s := range samplesAfter(cursor, samples) {
 			rollups = append(rollups, s.asRollup(step))
 		}

@@ -9,8 +9,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 )
 
-var _ store.ItemScanner = (*Store)(nil)
-
 // Check implements [store.Store].
 func (s *Store) Check(ctx context.Context) error {
 	if err := s.scans.Acquire(ctx, 1); err != nil {
@@ -30,7 +28,7 @@ func (s *Store) Check(ctx context.Context) error {
 // scanRows is how many items ScanItems checks in one snapshot.
 const scanRows = 500
 
-// ScanItems implements [store.ItemScanner]. The server computes the hashes.
+// ScanItems implements [store.Store]. The server computes the hashes.
 func (s *Store) ScanItems(ctx context.Context, damaged func(store.Item) error) error {
 	for _, held := range []bool{false, true} {
 		var after store.Item
@@ -85,3 +83,6 @@ const estimatedSize = "8192.0 * (1 + relpages + coalesce((SELECT relpages FROM p
 func selectSize(size string) string {
 	return "SELECT CAST(sum(" + size + ") AS bigint) FROM pg_class c WHERE relnamespace = CAST('" + schema + "' AS regnamespace) AND relkind = 'r'"
 }
+
+// Damage implements [store.Store]. The database server looks after its files.
+func (*Store) Damage() error { return nil }

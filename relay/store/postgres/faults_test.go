@@ -286,7 +286,7 @@ func TestLateCommitWakesLongPolls(t *testing.T) {
 		SELECT pg_advisory_lock(1)`)
 	result := make(chan error, 1)
 	go func() {
-		result <- r.Update(t.Context(), func(tx store.Tx) error { tx.(store.SharedTx).Wake(bob); return push("late")(tx) })
+		result <- r.Update(t.Context(), func(tx store.Tx) error { tx.Wake(bob); return push("late")(tx) })
 	}()
 	testkit.WaitUntil(t, "the COMMIT runs", func() bool {
 		return exec("SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'advisory'") > 0

@@ -54,7 +54,7 @@ func TestPollsIfNoNotificationArrives(t *testing.T) {
 	if r.watcher.listening.Load() {
 		t.Error("the replica relies on notifications")
 	}
-	update(t, open(t, o.URL), shared(func(tx store.SharedTx) error { tx.Wake(bob); return nil }))
+	update(t, open(t, o.URL), shared(func(tx store.Tx) error { tx.Wake(bob); return nil }))
 	testkit.WaitUntil(t, "bob is woken", func() bool { n, _ := r.wakeups(bob); return n == 1 })
 }
 

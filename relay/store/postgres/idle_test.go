@@ -17,7 +17,7 @@ func TestChangesCountsAllButRoutineCommits(t *testing.T) {
 	url := sharedURL(t)
 	s, peer := open(t, url), open(t, url)
 	routine := func(tx store.Tx) error {
-		tx.(store.RoutineTx).MarkRoutine()
+		tx.MarkRoutine()
 		return tx.SetHeartbeat(time.Now())
 	}
 	w := newWriter(peer, func() int64 { return 1 })
@@ -51,16 +51,16 @@ func TestRecurringViewReadsWhatAnyViewReads(t *testing.T) {
 		remove := random.IntN(4) == 0
 		update(t, s, func(tx store.Tx) error {
 			if remove {
-				return errors.Join(tx.(store.SharedTx).RemoveEntry("k", key), tx.SetState(key, nil), push(fmt.Sprint(step))(tx))
+				return errors.Join(tx.RemoveEntry("k", key), tx.SetState(key, nil), push(fmt.Sprint(step))(tx))
 			}
-			return errors.Join(tx.(store.SharedTx).PutEntry(store.Entry{Kind: "k", Key: key, Value: []byte(value), Expires: time.UnixMilli(int64(step))}),
+			return errors.Join(tx.PutEntry(store.Entry{Kind: "k", Key: key, Value: []byte(value), Expires: time.UnixMilli(int64(step))}),
 				tx.SetState(key, fmt.Appendf(nil, `"%x"`, value)))
 		})
 		keys, seen := []string{"a", "b", pick("a", "c")}, map[string]string{}
 		for _, name := range []string{"", "recurring"} {
 			testkit.NoError(t, s.View(store.WithRecurring(t.Context(), name), func(r store.Reader) error {
 				for _, key := range keys {
-					e, err := r.(store.SharedReader).Entry("k", key)
+					e, err := r.Entry("k", key)
 					seen[name] += fmt.Sprintln(e, err) + fmt.Sprintln(r.State(key)) + fmt.Sprintln(r.Info()) + fmt.Sprintln(r.Totals())
 					clear(e.Value) // the caller owns it
 				}

@@ -68,7 +68,7 @@ func TestTransferWaitsForASilentReplica(t *testing.T) {
 	db := newDatabase(t, postgrestest.Shared(t))
 	s := open(t, db.direct)
 	renew := func(d time.Duration) {
-		update(t, s, shared(func(tx store.SharedTx) error {
+		update(t, s, shared(func(tx store.Tx) error {
 			return tx.PutEntry(store.Entry{Kind: store.EntryReplica, Key: "a", Expires: time.Now().Add(d)})
 		}))
 	}

@@ -79,7 +79,6 @@ type Store struct {
 	member       atomic.Pointer[store.Member]
 	recurring    sync.Map // the last tables.QueryLog of each store.Recurring name
 	versions     *tables.HostVersion
-	olderChanges atomic.Uint64
 	lockMeter    lockMeter
 	changes      atomic.Uint64
 	seenStamp    atomic.Int64 // the last writer.stamp that was read or written
@@ -93,11 +92,6 @@ type Store struct {
 	closed     atomic.Bool
 	background sync.WaitGroup
 }
-
-var (
-	_ store.Shared        = (*Store)(nil)
-	_ store.ChangeCounter = (*Store)(nil)
-)
 
 const (
 	// extraConns is what the pool has besides the readers' connections: one each for the
@@ -167,7 +161,7 @@ func (s *Store) newSession() *session {
 	return &session{pool: s.pool, timeout: roundTripTimeout, base: context.Background(), rewritten: map[string]string{}, trips: s.trips}
 }
 
-// Join implements [store.Shared].
+// Join implements [store.Replication].
 func (s *Store) Join(m store.Member) {
 	if s.member.Swap(&m) == nil {
 		s.background.Go(s.watcher.run)
@@ -175,7 +169,7 @@ func (s *Store) Join(m store.Member) {
 	}
 }
 
-// Problem implements [store.Shared].
+// Problem implements [store.Replication].
 func (s *Store) Problem() error {
 	if p := cmp.Or(s.watcher.problem.Load(), s.writeProblem.Load()); p != nil {
 		return *p

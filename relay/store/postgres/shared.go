@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/internal/optional"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -28,17 +27,10 @@ type tx struct {
 	routineWrites uint64 // how many of conn.Writes such calls made
 }
 
-var (
-	_ store.SharedReader   = reader{}
-	_ store.ExpiryReader   = reader{}
-	_ optional.PlaceReader = reader{}
-	_ tables.OptionalReads = reader{}
+// IsShared implements [store.Replication].
+func (*Store) IsShared() bool { return true }
 
-	_ store.SharedTx        = (*tx)(nil)
-	_ store.ExpiryReader    = (*tx)(nil)
-	_ store.RoutineTx       = (*tx)(nil)
-	_ tables.OptionalWrites = (*tx)(nil)
-)
+func (sharedReader) IsShared() bool { return true }
 
 func (r sharedReader) loadState() error {
 	if r.state.now.IsZero() {
@@ -133,8 +125,8 @@ func (t *tx) WakeAll()                 { t.wokeAll = true }
 
 // Place identifies the server, its timeline and the store's tables. It is the same for
 // every replica, and differs for a copy made by a dump, a template, a promotion or a Neon branch.
-func (r reader) Place() (place string, err error) {
-	_, err = r.Reader.Conn.One(func(row tables.Row) { place = row.Text(0) }, `SELECT concat_ws('/',
+func (r sharedReader) Place() (place string, err error) {
+	_, err = r.conn.One(func(row tables.Row) { place = row.Text(0) }, `SELECT concat_ws('/',
 		(SELECT oid FROM pg_database WHERE datname = current_database()), CAST(CAST('writer' AS regclass) AS oid), `+neonBranch+`)`)
 	return r.state.server + "/" + place, err
 }

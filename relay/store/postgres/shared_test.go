@@ -12,8 +12,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
-func shared(fn func(store.SharedTx) error) func(store.Tx) error {
-	return func(tx store.Tx) error { return fn(tx.(store.SharedTx)) }
+func shared(fn func(store.Tx) error) func(store.Tx) error {
+	return func(tx store.Tx) error { return fn(tx) }
 }
 
 func TestWakeupsReachOtherReplicas(t *testing.T) {
@@ -22,7 +22,7 @@ func TestWakeupsReachOtherReplicas(t *testing.T) {
 	a, b := join(t, url), join(t, url)
 	testkit.WaitUntil(t, "the watcher listens", func() bool { return b.watcher.listening.Load() != *pgbouncer })
 	_, before := b.wakeups(bob)
-	update(t, a, shared(func(tx store.SharedTx) error { tx.Wake(bob); return nil }))
+	update(t, a, shared(func(tx store.Tx) error { tx.Wake(bob); return nil }))
 	testkit.WaitUntil(t, "bob is woken", func() bool { n, _ := b.wakeups(bob); return n == 1 })
 	a.HostVersion()
 	if own, _ := a.wakeups(bob); own != 0 {
@@ -31,7 +31,7 @@ func TestWakeupsReachOtherReplicas(t *testing.T) {
 	if others, all := b.wakeups(alice); others != 0 || all != before {
 		t.Errorf("got %d wake-ups of alice and %d of all; want none", others, all-before)
 	}
-	update(t, a, shared(func(tx store.SharedTx) error { // too many for a notification
+	update(t, a, shared(func(tx store.Tx) error { // too many for a notification
 		for i := range 2 * notifiedHosts {
 			tx.Wake(storetest.Key(fmt.Sprint(i)))
 		}
@@ -41,7 +41,7 @@ func TestWakeupsReachOtherReplicas(t *testing.T) {
 	if n, _ := b.wakeups(bob); n != 1 {
 		t.Errorf("bob was woken %d times after the ring was read; want once", n)
 	}
-	update(t, a, shared(func(tx store.SharedTx) error { tx.Wake(bob); tx.WakeAll(); return nil }))
+	update(t, a, shared(func(tx store.Tx) error { tx.Wake(bob); tx.WakeAll(); return nil }))
 	testkit.WaitUntil(t, "all hosts are woken", func() bool { _, all := b.wakeups(bob); return all == before+1 })
 
 	// A replica that is a whole ring behind cannot know which hosts it missed.
@@ -74,15 +74,15 @@ func TestTermFencesWrites(t *testing.T) {
 	url := sharedURL(t)
 	a, b := open(t, url), open(t, url)
 	lease := store.Lease{Holder: "a", Term: 1, Expires: time.UnixMilli(5000).UTC()}
-	update(t, a, shared(func(tx store.SharedTx) error { return tx.SetLease(lease) }))
+	update(t, a, shared(func(tx store.Tx) error { return tx.SetLease(lease) }))
 	leading := store.WithTerm(t.Context(), 1)
 	if err := a.Update(leading, push("leading")); err != nil {
 		t.Fatal(err)
 	}
-	if got := view(t, b, func(r store.Reader) (store.Lease, error) { return r.(store.SharedReader).Lease() }); got != lease {
+	if got := view(t, b, func(r store.Reader) (store.Lease, error) { return r.Lease() }); got != lease {
 		t.Errorf("got %+v; want %+v", got, lease)
 	}
-	update(t, b, shared(func(tx store.SharedTx) error { return tx.SetLease(store.Lease{Holder: "b", Term: 2}) }))
+	update(t, b, shared(func(tx store.Tx) error { return tx.SetLease(store.Lease{Holder: "b", Term: 2}) }))
 	if err := a.Update(leading, push("deposed")); !errors.Is(err, store.ErrNotLeader) || len(queued(t, b)) != 1 {
 		t.Errorf("got %v and items %q; want ErrNotLeader and one item", err, queued(t, b))
 	}
@@ -94,7 +94,7 @@ func TestEntries(t *testing.T) {
 	entry := func(key string, expires int64) store.Entry {
 		return store.Entry{Kind: "k", Key: key, Value: []byte(key), Expires: time.UnixMilli(expires).UTC()}
 	}
-	update(t, s, shared(func(tx store.SharedTx) error {
+	update(t, s, shared(func(tx store.Tx) error {
 		for _, e := range []store.Entry{entry("a", 9), entry("a", 1), entry("b", 2), entry("c", 3), entry("d", 4), entry("e", 5), {Kind: "other"}} {
 			if err := tx.PutEntry(e); err != nil {
 				return err
@@ -105,13 +105,12 @@ func TestEntries(t *testing.T) {
 		}
 		return tx.RemoveEntry("k", "e")
 	}))
-	list := view(t, s, func(v store.Reader) ([]store.Entry, error) {
-		r := v.(store.SharedReader)
+	list := view(t, s, func(r store.Reader) ([]store.Entry, error) {
 		if _, err := r.Entry("k", "a"); !errors.Is(err, store.ErrNotFound) {
-			t.Errorf("a pruned entry: got %v; want ErrNotFound", err)
+			t.Errorf("a pruned entry: got %r; want ErrNotFound", err)
 		}
 		if n, err := r.CountEntries("k", 1); n != 1 || err != nil {
-			t.Errorf("CountEntries: got %d, %v; want the limit", n, err)
+			t.Errorf("CountEntries: got %d, %r; want the limit", n, err)
 		}
 		return r.Entries("k", "", 10)
 	})
@@ -134,7 +133,7 @@ func TestScanItemsFindsDamage(t *testing.T) {
 	var found []string
 	if err := s.ScanItems(t.Context(), func(it store.Item) error {
 		found = append(found, fmt.Sprint(it.ID, " ", it.Held))
-		return s.Update(t.Context(), func(x store.Tx) error { _, err := x.(store.DamageTx).QuarantineDamaged(it, time.Now()); return err })
+		return s.Update(t.Context(), func(x store.Tx) error { _, err := x.QuarantineDamaged(it, time.Now()); return err })
 	}); err != nil || !reflect.DeepEqual(found, []string{"501 false", "1 true"}) {
 		t.Errorf("got %q, %v; want the queued and the held item", found, err)
 	}

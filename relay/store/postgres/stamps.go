@@ -10,14 +10,13 @@ import (
 // adds to the bits of its scope, so the higher bits show that no wider change has happened. A carry only
 // causes extra reads.
 //
-// Releases before 0.11.0, and transfers, set the whole stamp at random. They also compare all of it.
+// A transfer sets the whole stamp at random.
 type hostsStamp int64
 
 // The lowest bits of the parts of a hostsStamp. Below them is the heartbeat's.
 const (
 	someHostsShift = 8
 	allHostsShift  = 28
-	replacedShift  = 48
 )
 
 // after returns the stamp for a commit. The steps are random, so that commits which follow
@@ -47,9 +46,6 @@ func (s hostsStamp) scopeSince(earlier hostsStamp) tables.Scope {
 	}
 	return tables.NoHosts
 }
-
-// wasReplacedSince reports whether something has set the whole stamp since an earlier one.
-func (s hostsStamp) wasReplacedSince(earlier hostsStamp) bool { return (s^earlier)>>replacedShift != 0 }
 
 // version is the stamp without the heartbeats.
 func (s hostsStamp) version() uint64 { return uint64(s) >> someHostsShift }

@@ -8,17 +8,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-var (
-	_ store.HostVersioner       = (*Store)(nil)
-	_ store.RecentHostVersioner = (*Store)(nil)
-)
-
 // isWatching reports whether the watcher follows other processes' commits.
 func (s *Store) isWatching() bool {
 	return s.member.Load() != nil && s.watcher.problem.Load() == nil && !s.closed.Load()
 }
 
-// HostVersion implements [store.HostVersioner]. It reads the database, so that a change on
+// HostVersion implements [store.Versions]. It reads the database, so that a change on
 // any replica applies to the next request. Concurrent calls share a round trip.
 func (s *Store) HostVersion() (version uint64, stable bool) {
 	if !s.isWatching() {
@@ -33,7 +28,7 @@ func (s *Store) HostVersion() (version uint64, stable bool) {
 	}
 }
 
-// RecentHostVersion implements [store.RecentHostVersioner].
+// RecentHostVersion implements [store.Versions].
 func (s *Store) RecentHostVersion() (version uint64, stable bool) {
 	p := s.watcher.recent.Load()
 	if p == nil {
@@ -69,10 +64,6 @@ func (s *Store) VersionOfQueue(key wire.PublicKey) (version uint64, stable bool)
 	version, stable = s.versions.OfQueue(key)
 	return version, stable && s.isWatching()
 }
-
-// OlderChanges returns a number that changes when a release before 0.11.0 has written to the tables of
-// hosts. Such a release does not wake the peers of a host that it revokes or rotates.
-func (s *Store) OlderChanges() uint64 { return s.olderChanges.Load() }
 
 // PeersDigest returns a value that changes when a key in a host's sender list is rotated, revoked or marked as stolen.
 func (s *Store) PeersDigest(ctx context.Context, host wire.PublicKey) (digest string, err error) {

@@ -96,9 +96,6 @@ func (w *watcher) outdateHosts(stamp hostsStamp, woken []wire.PublicKey) {
 			w.store.versions.OutdateHost(key)
 		}
 	}
-	if stamp.wasReplacedSince(w.hostsStamp) {
-		w.store.olderChanges.Add(1)
-	}
 	w.hostsStamp = stamp
 }
 

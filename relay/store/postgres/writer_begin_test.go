@@ -31,7 +31,7 @@ func TestOneCallDoesNotDiscardThePrefetchOfItsGroup(t *testing.T) {
 	w := newWriter(s, func() int64 { return 0 })
 	now := time.Now()
 	setPolicy := func(tx store.Tx) error {
-		return tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: store.PolicyEvidence, Value: []byte("{}"), ChangedAt: now})
+		return tx.SetPolicy(store.Policy{Kind: store.PolicyEvidence, Value: []byte("{}"), ChangedAt: now})
 	}
 	for name, tt := range map[string]struct {
 		first call
@@ -95,7 +95,7 @@ func TestStampShowsTheWidestChange(t *testing.T) {
 		if got < widest || widest >= tables.SomeHosts && stamp.version() == first.version() {
 			t.Fatalf("from %x to %x: got scope %d; want at least %d, and a new version", first, stamp, got, widest)
 		}
-		if got == widest && !stamp.wasReplacedSince(first) {
+		if got == widest {
 			exact++
 		}
 	}

@@ -50,7 +50,7 @@ func TestAcksNeverRemoveUnseenItems(t *testing.T) {
 		view(t, stores[len(pulled)%3], func(r store.Reader) (bool, error) {
 			return true, r.Page(bob, 0, 1000, func(it store.Item) bool { pulled[it.ID]++; last, seen = it.Seq, seen+1; return true })
 		})
-		ctx := store.WithPrefetch(t.Context(), func(r store.Reader) { r.(store.AckPrefetcher).PrefetchAck(bob, last) })
+		ctx := store.WithPrefetch(t.Context(), func(r store.Reader) { r.PrefetchAck(bob, last) })
 		var deleted int64
 		err := stores[0].Update(ctx, func(tx store.Tx) (err error) { deleted, err = tx.AckThrough(bob, last); return err })
 		if err != nil || deleted != seen {
@@ -149,9 +149,9 @@ func randomStep(rnd *rand.Rand, keys []wire.PublicKey, ids []string) step {
 		var out strings.Builder
 		note := func(results ...any) { fmt.Fprintln(&out, results...) }
 		note(r.Dedup(b, id, a))
-		note(r.(store.RedeliveryReader).WasAcked(store.DedupKey{Sender: b, ItemID: id, Target: a}))
+		note(r.WasAcked(store.DedupKey{Sender: b, ItemID: id, Target: a}))
 		note(r.ShareUsage(a, b))
-		note(r.(store.LineageReader).FormerShareUsage(a, b))
+		note(r.FormerShareUsage(a, b))
 		note(r.RotatedFrom(a, 9))
 		note(r.RotatedTo(a, 9))
 		note(r.Accepts(a, b))
@@ -160,7 +160,7 @@ func randomStep(rnd *rand.Rand, keys []wire.PublicKey, ids []string) step {
 	}
 	reads := func(r store.Reader) {
 		lookUp(r)
-		r.(store.AckPrefetcher).PrefetchAck(a, seq)
+		r.PrefetchAck(a, seq)
 	}
 	insert := func(tx store.Tx) (int64, error) {
 		if d, err := tx.Dedup(b, id, a); !errors.Is(err, store.ErrNotFound) {
@@ -189,7 +189,7 @@ func randomStep(rnd *rand.Rand, keys []wire.PublicKey, ids []string) step {
 			return tx.Forget([]store.DedupKey{{Sender: b, ItemID: id, Target: a}}, at.AddDate(99, 0, 0))
 		},
 		func(tx store.Tx) (int64, error) {
-			return 0, tx.(store.RedeliveryTx).ForgetAcked(store.DedupKey{Sender: b, ItemID: id, Target: a})
+			return 0, tx.ForgetAcked(store.DedupKey{Sender: b, ItemID: id, Target: a})
 		},
 		func(tx store.Tx) (int64, error) {
 			from, _ := tx.Enrolment(a)

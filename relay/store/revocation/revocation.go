@@ -3,8 +3,7 @@
 // restored or has gone back in time, so that a revoked host stays out.
 //
 // Each backend returns its whole record from its RevocationRecord method. The functions of this
-// package work on a transaction of either backend, and return [errors.ErrUnsupported] for any
-// other store.
+// package work on a transaction of either backend.
 package revocation
 
 import (
@@ -12,7 +11,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 )
@@ -47,19 +45,11 @@ type (
 // keys or subjects of policies, and the denials whose ID exceeds afterDenial. Its cost does not
 // depend on the size of the record.
 func ReadChanges(r store.Reader, subjects []string, afterDenial int64) (Record, error) {
-	backend, err := capability.Require[tables.BackendReader](r)
-	if err != nil {
-		return Record{}, err
-	}
-	return revrecord.ReadChanges(backend.TableReader(), subjects, afterDenial)
+	return revrecord.ReadChanges(tables.ReaderOf(r), subjects, afterDenial)
 }
 
 // Merge merges records, oldest first, into an open store as a restore would. It returns how many
 // of their entries the store lacked, and changes nothing if none.
 func Merge(ctx context.Context, tx store.Tx, records []Record, at time.Time) (lacked int, warnings []string, err error) {
-	backend, err := capability.Require[tables.BackendTx](tx)
-	if err != nil {
-		return 0, nil, err
-	}
-	return revrecord.Merge(ctx, backend.TableTx(), records, at)
+	return revrecord.Merge(ctx, tables.TxOf(tx), records, at)
 }

@@ -104,7 +104,7 @@ func TestRedactedCopyOmitsMail(t *testing.T) {
 	applyChanges(t, restored, pushItem("a", "s", "10"), pushItem("a", "s", "20"), pushItem("a", "s", "80"))
 	mustView(t, restored, func(r store.Reader) error {
 		wantQueue(t, r, "a", "80")
-		acked, err := r.(store.RedeliveryReader).WasAcked(store.DedupKey{Sender: key("s"), ItemID: "10", Target: key("a")})
+		acked, err := r.WasAcked(store.DedupKey{Sender: key("s"), ItemID: "10", Target: key("a")})
 		if acked {
 			t.Error("the held item counts as acked, so its sender could redeliver it")
 		}

@@ -21,8 +21,6 @@ import (
 // because a damaged database may refuse writes, and it is empty to fit on a full disk.
 const damageMarker = "relay.damaged"
 
-var _ store.DamageReporter = (*Store)(nil)
-
 // Damage returns the first corruption error of any read or write, or nil. The error
 // matches ErrDamaged. It persists until a restore, or until the store passes Check when it is opened.
 func (s *Store) Damage() error {
@@ -80,8 +78,6 @@ func (s *Store) recheckDamage(ctx context.Context) error {
 	ClearDamage(s.dir, s.log)
 	return nil
 }
-
-var _ store.ItemScanner = (*Store)(nil)
 
 // scanBytes is how much mail ScanItems reads in one snapshot.
 const scanBytes = 2 << 20

@@ -20,8 +20,6 @@ var cacheKeys = []wire.PublicKey{storetest.Key("a"), storetest.Key("b"), storete
 // hostReader has the lookups that a tx caches, and the counters that it keeps.
 type hostReader interface {
 	store.Reader
-	store.PolicyReader
-	store.LineageReader
 	RecentKeys(wire.PublicKey) ([]wire.PublicKey, error)
 }
 

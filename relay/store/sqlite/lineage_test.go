@@ -26,7 +26,7 @@ func publishRotations(host, prefix string, n int) storeChange {
 	for i := range n {
 		links = append(links, store.Rotation{Old: key(fmt.Sprint(prefix, i)), New: key(host), Record: []byte("{}"), At: early})
 	}
-	return func(tx store.Tx) error { return tx.(store.RotationTx).PublishRotations(key(host), links) }
+	return func(tx store.Tx) error { return tx.PublishRotations(key(host), links) }
 }
 
 func ackedAll(target string) storeChange {
@@ -51,7 +51,7 @@ func wantCount(t *testing.T, s *Store, from string, want int64) {
 
 func wantAcked(t *testing.T, r store.Reader, target, sender, id string, want bool) {
 	t.Helper()
-	got, err := r.(store.RedeliveryReader).WasAcked(store.DedupKey{Sender: key(sender), ItemID: id, Target: key(target)})
+	got, err := r.WasAcked(store.DedupKey{Sender: key(sender), ItemID: id, Target: key(target)})
 	if err != nil || got != want {
 		t.Errorf("WasAcked(%s): got %v, %v; want %v", id, got, err, want)
 	}
@@ -81,8 +81,8 @@ func TestSchema6GainsLineagesAndDiscards(t *testing.T) {
 		for _, id := range []string{"discarded", "acked", "queued"} {
 			wantAcked(t, r, "beta40", "alpha300", id, id == "acked")
 		}
-		current, err := r.(store.LineageReader).CurrentKey(key("alpha"))
-		u, err2 := r.(store.LineageReader).FormerShareUsage(key("beta40"), current)
+		current, err := r.CurrentKey(key("alpha"))
+		u, err2 := r.FormerShareUsage(key("beta40"), current)
 		if current != key("alpha300") || u != (store.Usage{Items: 1, Bytes: 300}) {
 			t.Errorf("got key %v with share %+v; want the last key with the queued item", current, u)
 		}
@@ -102,7 +102,7 @@ func TestRestoreKeepsRotationRecords(t *testing.T) {
 		for _, name := range []string{"alpha", "newcomer"} {
 			for i, old := 1, name; i <= 20; i++ {
 				next := fmt.Sprint(name, i)
-				if got, err := r.(store.RotationReader).RecordedRotation(key(old)); err != nil || string(got.Record) != "rotation "+old+next {
+				if got, err := r.RecordedRotation(key(old)); err != nil || string(got.Record) != "rotation "+old+next {
 					t.Errorf("rotation of %s: got %q, %v; want the one to %s", old, got.Record, err, next)
 				}
 				wantLive(t, r, old, false)
@@ -119,7 +119,7 @@ func TestRestoreAfterRedelivery(t *testing.T) {
 		return func(tx store.Tx) error {
 			it := storetest.Mail(key("beta"), key("alpha"), id, 200)
 			it.AcceptedAt = late
-			err := tx.(store.RedeliveryTx).ForgetAcked(store.DedupKey{Sender: it.Sender, ItemID: id, Target: it.Target})
+			err := tx.ForgetAcked(store.DedupKey{Sender: it.Sender, ItemID: id, Target: it.Target})
 			return errors.Join(err, push(tx, it))
 		}
 	}

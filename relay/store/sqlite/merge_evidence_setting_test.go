@@ -13,7 +13,7 @@ func TestRestoreFollowsNewestEvidenceSetting(t *testing.T) {
 	t.Parallel()
 	turn := func(on bool, at time.Time) storeChange {
 		return func(tx store.Tx) error {
-			return tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: store.PolicyEvidence, Value: fmt.Appendf(nil, `{"on":%v}`, on), ChangedAt: at})
+			return tx.SetPolicy(store.Policy{Kind: store.PolicyEvidence, Value: fmt.Appendf(nil, `{"on":%v}`, on), ChangedAt: at})
 		}
 	}
 	released := putEvent("a", store.EvidenceDelivered, early) // events, but no policy

@@ -15,7 +15,7 @@ func TestMergeKeepsInvitesOnlyWithoutDoubt(t *testing.T) {
 	t.Parallel()
 	value := testkit.Must(json.Marshal(store.Invite{MaxUses: 9, ExpiresAt: restoreTime.Add(time.Hour)}))
 	invite := func(tx store.Tx) error {
-		return tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: store.PolicyInvite, Subject: "ci", Value: value, ChangedAt: early})
+		return tx.SetPolicy(store.Policy{Kind: store.PolicyInvite, Subject: "ci", Value: value, ChangedAt: early})
 	}
 	copied, current := backupAndStore(t, inSequence(enrolThreeHosts, invite), putSenderList("alpha", late, "beta"))
 	replaced, _ := mustRenew(t, copyOfFile(t, copied), current, RestoreOptions{})

@@ -99,7 +99,7 @@ func TestMergeLimitsTheSizeOfMail(t *testing.T) {
 // The replaced store started empty, so it lacks the backup's purge.
 func TestMergeSkipsMailOfPurgedHosts(t *testing.T) {
 	t.Parallel()
-	purge := func(tx store.Tx) error { return tx.(store.AccountTx).MarkPurging(key("gamma"), "acme", late) }
+	purge := func(tx store.Tx) error { return tx.MarkPurging(key("gamma"), "acme", late) }
 	copied, _ := backupAndStore(t, inSequence(enrolThreeHosts, purge), nil)
 	current := unrelatedStore(t, late, inSequence(enrolThreeHosts,
 		pushItem("beta", "gamma", "sent"), pushItem("gamma", "beta", "received"), pushItem("beta", "alpha", "other")))

@@ -15,7 +15,7 @@ func setPolicy(subject, value string) storeChange {
 		if value != "" {
 			p.Value = []byte(value)
 		}
-		return tx.(store.PolicyTx).SetPolicy(p)
+		return tx.SetPolicy(p)
 	}
 }
 
@@ -37,7 +37,7 @@ func TestNewestPolicyChangeSurvivesARestore(t *testing.T) {
 		s, _ := mustRenew(t, copyOfFile(t, tt.backup), tt.current, RestoreOptions{Access: tt.records})
 		got := ""
 		mustView(t, s, func(r store.Reader) error {
-			return r.(store.PolicyReader).Policies("quota", "", func(p store.Policy) bool { got += p.Subject + "=" + string(p.Value) + " "; return true })
+			return r.Policies("quota", "", func(p store.Policy) bool { got += p.Subject + "=" + string(p.Value) + " "; return true })
 		})
 		if want := "back=5 changed=4 new=6 "; got != want {
 			t.Errorf("%s: got %q; want %q", tt.name, got, want)

@@ -11,14 +11,14 @@ import (
 
 func acceptedAt(at time.Time, n int64) storeChange {
 	return func(tx store.Tx) error {
-		return tx.(store.RollupTx).AddRollup(store.Rollup{Step: time.Hour, At: at, Minutes: 1, Stats: store.Stats{Accepted: n}})
+		return tx.AddRollup(store.Rollup{Step: time.Hour, At: at, Minutes: 1, Stats: store.Stats{Accepted: n}})
 	}
 }
 
 func hourlyRollups(t *testing.T, s *Store) (list []store.Rollup) {
 	t.Helper()
 	mustView(t, s, func(r store.Reader) (err error) {
-		list, err = r.(store.RollupReader).Rollups(time.Hour, early.AddDate(-20, 0, 0), early.AddDate(20, 0, 0))
+		list, err = r.Rollups(time.Hour, early.AddDate(-20, 0, 0), early.AddDate(20, 0, 0))
 		return err
 	})
 	return list

@@ -77,7 +77,7 @@ func TestSalvageKeepsDenialsIfTheTableIsIncomplete(t *testing.T) {
 // An index shows that a key is revoked, but not that it was purged.
 func TestSalvageWarnsOfAPurgeThatItCannotRepeat(t *testing.T) {
 	t.Parallel()
-	purge := func(tx store.Tx) error { return tx.(store.AccountTx).MarkPurging(key("gamma"), "acme", late) }
+	purge := func(tx store.Tx) error { return tx.MarkPurging(key("gamma"), "acme", late) }
 	copied, current := backupAndStore(t, enrolThreeHosts, inSequence(purge, appendLog("purge-account", "{}", late)))
 	zeroRoots(t, current, "enrolments")
 	s, done := mustRenew(t, copied, "", RestoreOptions{Salvage: mustSalvage(t, current)})

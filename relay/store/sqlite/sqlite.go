@@ -98,11 +98,7 @@ type Store struct {
 	openReaders int // open readers, busy or idle
 }
 
-var (
-	_ store.Store           = (*Store)(nil)
-	_ tables.OptionalReads  = reader{}
-	_ tables.OptionalWrites = (*tx)(nil)
-)
+var _ store.Store = (*Store)(nil)
 
 const readerConns = 4
 
@@ -423,9 +419,7 @@ func versionAtLeast(have, want string) bool {
 	return errH == nil && errW == nil && slices.Compare(h[:], w[:]) >= 0
 }
 
-var _ store.HostVersioner = (*Store)(nil)
-
-// HostVersion implements [store.HostVersioner].
+// HostVersion implements [store.Versions].
 func (s *Store) HostVersion() (version uint64, stable bool) {
 	version, stable = s.hostVersion.Get()
 	return version, stable && !s.closed.Load()

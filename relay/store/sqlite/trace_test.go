@@ -44,7 +44,7 @@ func upgradedFrom(t *testing.T, s *Store, schema int) *Store {
 func wantCopies(t *testing.T, s *Store, want ...string) {
 	t.Helper()
 	mustView(t, s, func(r store.Reader) error {
-		copies, err := r.(store.TraceReader).CopiesWithPrefix("m", 99)
+		copies, err := r.CopiesWithPrefix("m", 99)
 		var got []string
 		for _, c := range copies {
 			got = append(got, fmt.Sprint(c.ItemID, " ", c.State, " ", c.Dropped))
@@ -59,7 +59,7 @@ func wantCopies(t *testing.T, s *Store, want ...string) {
 
 func expiredAt(target string, seq int64) storeChange {
 	return func(tx store.Tx) error {
-		return tx.(store.TraceTx).DropAs(store.Item{Target: key(target), Seq: seq}, store.CopyExpired, late)
+		return tx.DropAs(store.Item{Target: key(target), Seq: seq}, store.CopyExpired, late)
 	}
 }
 
@@ -109,7 +109,7 @@ func TestImportedRowsAreNeverReportedAsAcked(t *testing.T) {
 	}
 	states := map[string]int{}
 	err := openFile(t, filepath.Join(dir, FileName)).View(func(r store.Reader) error {
-		copies, err := r.(store.TraceReader).CopiesWithPrefix("", 99)
+		copies, err := r.CopiesWithPrefix("", 99)
 		for _, c := range copies {
 			states[c.State]++
 		}

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/merge"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -19,11 +18,7 @@ const selectWaiting = "SELECT " + tables.ItemColumns + ", wire, 0 FROM items WHE
 // WaitingMail calls each for the queued and held items of a target whose seq exceeds after, in order
 // and with their wire bytes, until it returns false.
 func WaitingMail(r store.Reader, target wire.PublicKey, after int64, each func(store.Item) bool) error {
-	backend, err := capability.Require[tables.BackendReader](r)
-	if err != nil {
-		return err
-	}
-	err = backend.TableReader().Conn.Query(func(row tables.Row) error {
+	err := tables.ReaderOf(r).Conn.Query(func(row tables.Row) error {
 		it := tables.ItemWithWireOf(row)
 		if it.Held = row.Int(11) == 1; !each(it) {
 			return tables.ErrStop
@@ -46,11 +41,7 @@ const (
 // FirstExpiry reports whether there are queued or held items other than expiry notices, and returns when
 // the first of them expires. That is the zero time if none does.
 func FirstExpiry(r store.Reader) (first time.Time, waiting bool, err error) {
-	backend, err := capability.Require[tables.BackendReader](r)
-	if err != nil {
-		return first, false, err
-	}
-	err = backend.TableReader().Conn.Query(func(row tables.Row) error {
+	err = tables.ReaderOf(r).Conn.Query(func(row tables.Row) error {
 		first, waiting = row.Time(0), row.Int(1) == 1
 		return nil
 	}, "SELECT ("+selectFirstExpiry+"), ("+selectAnyWaiting+")", store.KindExpired)
@@ -61,9 +52,5 @@ func FirstExpiry(r store.Reader) (first time.Time, waiting bool, err error) {
 // lacked. It skips mail that has expired or was purged, and holds what an operator has held or discarded.
 // It ignores the quotas and the free space. The store must already have the bucket's revocations.
 func MergeMail(tx store.Tx, items []store.Item, at time.Time) (added []store.Item, err error) {
-	backend, err := capability.Require[tables.BackendTx](tx)
-	if err != nil {
-		return nil, err
-	}
-	return merge.IntoOpenStore(backend.TableTx(), items, at)
+	return merge.IntoOpenStore(tables.TxOf(tx), items, at)
 }

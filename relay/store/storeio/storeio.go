@@ -9,17 +9,16 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 )
 
 // View runs fn in a read transaction and returns its result, or the zero value on error.
-func View[T any](ctx context.Context, s capability.Backend, fn func(store.Reader) (T, error)) (T, error) {
+func View[T any](ctx context.Context, s store.Store, fn func(store.Reader) (T, error)) (T, error) {
 	return run(ctx, s.View, fn)
 }
 
 // Update runs fn in a write transaction. It returns fn's result only if the transaction
 // committed, and the zero value otherwise. fn may run more than once.
-func Update[T any](ctx context.Context, s capability.Backend, fn func(store.Tx) (T, error)) (T, error) {
+func Update[T any](ctx context.Context, s store.Store, fn func(store.Tx) (T, error)) (T, error) {
 	return run(ctx, s.Update, fn)
 }
 
@@ -36,7 +35,7 @@ func run[X, T any](ctx context.Context, transact func(context.Context, func(X) e
 
 // Record runs a transaction that records something that has already happened. It
 // therefore continues for a while after ctx ends.
-func Record(ctx context.Context, st capability.Backend, fn func(store.Tx) error) error {
+func Record(ctx context.Context, st store.Store, fn func(store.Tx) error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 	defer cancel()
 	return st.Update(ctx, fn)
@@ -87,7 +86,7 @@ const PruneBatch = 100
 
 // EntryJSON is like [StateJSON] for an entry of a shared store, whether or not it has expired.
 func EntryJSON[T any](r store.Reader, kind, key string) (value T, err error) {
-	e, err := capability.ReaderOf(r).Entry(kind, key)
+	e, err := r.Entry(kind, key)
 	if errors.Is(err, store.ErrNotFound) {
 		return value, nil
 	}
@@ -104,13 +103,12 @@ func PutEntry(tx store.Tx, kind, key string, value any, life time.Duration) erro
 	if err != nil {
 		return err
 	}
-	shared := capability.TxOf(tx)
-	now, err := shared.Now()
+	now, err := tx.Now()
 	if err != nil {
 		return err
 	}
-	if _, err := shared.PruneEntries(kind, now, PruneBatch); err != nil {
+	if _, err := tx.PruneEntries(kind, now, PruneBatch); err != nil {
 		return err
 	}
-	return shared.PutEntry(store.Entry{Kind: kind, Key: key, Value: b, Expires: now.Add(life)})
+	return tx.PutEntry(store.Entry{Kind: kind, Key: key, Value: b, Expires: now.Add(life)})
 }

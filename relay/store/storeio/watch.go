@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 )
 
 // Watch lets a polling loop skip its reads while the store is idle. The zero Watch is due, so
@@ -16,8 +15,8 @@ type Watch struct {
 
 // Due reports whether the caller must read now: the store may have changed or has a problem,
 // or the last read was a minute ago.
-func (w *Watch) Due(st *capability.Store, now time.Time) bool {
-	changes, known := st.CountChanges()
+func (w *Watch) Due(st store.Store, now time.Time) bool {
+	changes, known := CountChanges(st)
 	if !known {
 		return true
 	}
@@ -28,5 +27,8 @@ func (w *Watch) Due(st *capability.Store, now time.Time) bool {
 	return true
 }
 
-// MarkRoutine keeps an Update from making any Watch due; see [store.RoutineTx].
-func MarkRoutine(tx store.Tx) { capability.TxOf(tx).MarkRoutine() }
+// CountChanges returns st.Changes. known is false if the caller must assume a change, because the
+// store is not shared or has a problem.
+func CountChanges(st store.Store) (changes uint64, known bool) {
+	return st.Changes(), st.IsShared() && st.Problem() == nil
+}

@@ -17,6 +17,8 @@ import (
 // model is the reference implementation that backends are compared with. For simplicity, it
 // keeps everything in slices and maps and scans them for each query.
 type model struct {
+	store.Tx // nil, for the methods that only the fixed cases check
+
 	info      store.Info
 	enrol     map[wire.PublicKey]store.Enrolment
 	denials   []store.Denial
@@ -55,8 +57,6 @@ type modelDedup struct {
 	store.Dedup
 	item *modelItem
 }
-
-var _ store.Tx = (*model)(nil)
 
 func newModel(in store.Info, floor func() int64) *model {
 	return &model{

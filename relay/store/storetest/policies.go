@@ -9,7 +9,7 @@ import (
 
 var policyTests = []subtest{
 	{"policies are listed by kind and by subject until they are removed", func(h *Harness) {
-		withOptional(h, func(_ store.Tx, tx store.PolicyTx) error {
+		h.Write(func(tx store.Tx) error {
 			for _, p := range []store.Policy{
 				{Kind: "quota", Subject: "c", Value: []byte("3")},
 				{Kind: "quota", Subject: "a", Value: []byte("1")},
@@ -26,7 +26,7 @@ var policyTests = []subtest{
 			return nil
 		})
 		h.Reopen()
-		withOptional(h, func(_ store.Tx, tx store.PolicyTx) error {
+		h.Write(func(tx store.Tx) error {
 			values := ""
 			if err := tx.Policies("quota", "a", func(p store.Policy) bool { values += string(p.Value); return true }); err != nil {
 				return err
@@ -43,7 +43,7 @@ var policyTests = []subtest{
 		})
 	}},
 	{"the time of a change increases when the clock goes back", func(h *Harness) {
-		withOptional(h, func(_ store.Tx, tx store.PolicyTx) error {
+		h.Write(func(tx store.Tx) error {
 			earlier := epoch0.Add(-time.Hour)
 			err := errors.Join(
 				tx.SetPolicy(store.Policy{Kind: "k", Value: []byte("1"), ChangedAt: epoch0}),

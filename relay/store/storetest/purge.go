@@ -12,10 +12,10 @@ var purgeTests = []subtest{
 		a := Key("a")
 		h.putEnrolment(liveEnrolment(a, "a", "acme"))
 		h.queueItems(a, Key("s"), "1")
-		withOptional(h, func(tx store.Tx, accounts store.AccountTx) error {
-			err := accounts.RemoveEnrolment(a)
-			wantErr(h, "removing it again", accounts.RemoveEnrolment(a), store.ErrNotFound)
-			_, missing := accounts.NextAccount("")
+		h.Write(func(tx store.Tx) error {
+			err := tx.RemoveEnrolment(a)
+			wantErr(h, "removing it again", tx.RemoveEnrolment(a), store.ErrNotFound)
+			_, missing := tx.NextAccount("")
 			wantErr(h, "its account", missing, store.ErrNotFound)
 			seq, insertErr := insert(tx, a, Key("s"), "2")
 			want(h, "next seq", seq, 2)
@@ -24,9 +24,9 @@ var purgeTests = []subtest{
 	}},
 	{"a revoked enrolment cannot be removed", func(h *Harness) {
 		h.putEnrolment(liveEnrolment(Key("a"), "a", ""))
-		withOptional(h, func(tx store.Tx, accounts store.AccountTx) error {
+		h.Write(func(tx store.Tx) error {
 			_, err := tx.Revoke(Key("a"), epoch0)
-			wantErr(h, "removal", accounts.RemoveEnrolment(Key("a")), store.ErrNotFound)
+			wantErr(h, "removal", tx.RemoveEnrolment(Key("a")), store.ErrNotFound)
 			return err
 		})
 	}},
@@ -35,24 +35,24 @@ var purgeTests = []subtest{
 		h.putEnrolment(liveEnrolment(a, "a", "acme"))
 		h.putEnrolment(liveEnrolment(Key("b"), "b", "other"))
 		h.queueItems(a, Key("s"), "1", "2")
-		withOptional(h, func(tx store.Tx, accounts store.AccountTx) error {
-			err := errors.Join(tx.Hold(a, 1, epoch0, "ann", "why"), accounts.MarkPurging(a, "acme", epoch0))
-			account, accountErr := accounts.PurgingAccount()
-			keys, keysErr := accounts.PurgingKeys(account, none, 9)
+		h.Write(func(tx store.Tx) error {
+			err := errors.Join(tx.Hold(a, 1, epoch0, "ann", "why"), tx.MarkPurging(a, "acme", epoch0))
+			account, accountErr := tx.PurgingAccount()
+			keys, keysErr := tx.PurgingKeys(account, none, 9)
 			want(h, "purging keys", keys, []wire.PublicKey{a})
-			want(h, "finishing with mail fails", accounts.FinishPurge(a) != nil, true)
-			items, itemsErr := accounts.QueueItems(a, 0, 9)
+			want(h, "finishing with mail fails", tx.FinishPurge(a) != nil, true)
+			items, itemsErr := tx.QueueItems(a, 0, 9)
 			want(h, "held and queued", []bool{items[0].Held, items[1].Held}, []bool{true, false})
-			return errors.Join(err, accountErr, keysErr, itemsErr, tx.Drop(items[0]), tx.Drop(items[1]), accounts.FinishPurge(a))
+			return errors.Join(err, accountErr, keysErr, itemsErr, tx.Drop(items[0]), tx.Drop(items[1]), tx.FinishPurge(a))
 		})
 		h.Reopen()
-		withOptional(h, func(tx store.Tx, accounts store.AccountTx) error {
+		h.Write(func(tx store.Tx) error {
 			e, err := tx.Enrolment(a)
 			want(h, "enrolment", e, store.Enrolment{Key: a, AuthorizedBy: store.AuthorizedPurged, EnrolledAt: epoch0, RevokedAt: epoch0})
-			_, missing := accounts.PurgingAccount()
+			_, missing := tx.PurgingAccount()
 			wantErr(h, "purging account", missing, store.ErrNotFound)
-			account, accountErr := accounts.NextAccount("")
-			list, listErr := accounts.AccountEnrolments(account, none, 9)
+			account, accountErr := tx.NextAccount("")
+			list, listErr := tx.AccountEnrolments(account, none, 9)
 			want(h, "enrolments left", list, []store.Enrolment{liveEnrolment(Key("b"), "b", "other")})
 			return errors.Join(err, accountErr, listErr)
 		})

@@ -10,7 +10,7 @@ var rollupTests = []subtest{
 	{"rollups of one period add up, and each step has its own", func(h *Harness) {
 		first := store.Stats{Accepted: 1, Acked: 2, Rejected: 3, Expired: 4, Depth: 9, DiskUsed: 10, DiskFree: 50}
 		second := store.Stats{Accepted: 10, Acked: 20, Rejected: 30, Expired: 40, Depth: 5, DiskUsed: 20, DiskFree: 60}
-		withOptional(h, func(_ store.Tx, tx store.RollupTx) error {
+		h.Write(func(tx store.Tx) error {
 			for _, r := range []store.Rollup{
 				{Step: time.Hour, At: epoch0, Minutes: 1, Stats: first},
 				{Step: time.Hour, At: epoch0, Minutes: 1 << 59, Stats: second},
@@ -24,7 +24,7 @@ var rollupTests = []subtest{
 			return nil
 		})
 		h.Reopen()
-		withOptional(h, func(_ store.Tx, tx store.RollupTx) error {
+		h.Write(func(tx store.Tx) error {
 			got, err := tx.Rollups(time.Hour, epoch0, epoch0.Add(time.Hour))
 			want(h, "the first hour", got, []store.Rollup{{Step: time.Hour, At: epoch0, Minutes: 1 | 1<<59, Stats: first.Add(second)}})
 			return err
@@ -32,7 +32,7 @@ var rollupTests = []subtest{
 	}},
 	{"the rollups created first are dropped, whatever their times", func(h *Harness) {
 		kept, future := store.RollupsKept(time.Hour), epoch0.AddDate(10, 0, 0)
-		withOptional(h, func(_ store.Tx, tx store.RollupTx) error {
+		h.Write(func(tx store.Tx) error {
 			err := tx.AddRollup(store.Rollup{Step: time.Hour, At: future, Minutes: 1})
 			for i := 0; err == nil && i <= kept; i++ {
 				err = tx.AddRollup(store.Rollup{Step: time.Hour, At: epoch0.Add(time.Duration(i) * time.Hour), Minutes: 1})

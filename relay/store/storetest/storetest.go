@@ -173,17 +173,6 @@ func collect[T any](h *Harness, list func(r store.Reader, each func(T) bool) err
 	return rows
 }
 
-// withOptional runs fn in an Update, if the backend has the optional interface T.
-func withOptional[T any](h *Harness, fn func(store.Tx, T) error) {
-	h.Helper()
-	h.Write(func(tx store.Tx) error {
-		if optional, ok := tx.(T); ok {
-			return fn(tx, optional)
-		}
-		return nil
-	})
-}
-
 // want fails the test unless got and want print the same with %+v.
 func want[T any](t testing.TB, what string, got, want T) {
 	t.Helper()

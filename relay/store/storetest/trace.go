@@ -14,35 +14,35 @@ var traceTests = []subtest{
 	{"a copy keeps its state when a later ack passes it", func(h *Harness) {
 		a, s := Key("a"), Key("s")
 		h.queueItems(a, s, "m:acked", "m:expired", "m:discarded", "m:dropped", "m:held", "m:released", "m:queued", "n")
-		withOptional(h, func(tx store.Tx, t traceTx) error {
-			err := errors.Join(t.DropAs(store.Item{Target: a, Seq: 2}, store.CopyExpired, epoch0.Add(time.Hour)),
-				tx.Hold(a, 3, epoch0, "ann", "why"), t.DropAs(store.Item{Target: a, Seq: 3, Held: true}, store.CopyDiscarded, epoch0),
+		h.Write(func(tx store.Tx) error {
+			err := errors.Join(tx.DropAs(store.Item{Target: a, Seq: 2}, store.CopyExpired, epoch0.Add(time.Hour)),
+				tx.Hold(a, 3, epoch0, "ann", "why"), tx.DropAs(store.Item{Target: a, Seq: 3, Held: true}, store.CopyDiscarded, epoch0),
 				tx.Drop(store.Item{Target: a, Seq: 4}), tx.Hold(a, 5, epoch0, "ann", "why"), tx.Hold(a, 6, epoch0, "ann", "why"))
 			_, err2 := tx.Release(a, 6)
 			_, err3 := tx.AckThrough(a, 6)
 			return errors.Join(err, err2, err3)
 		})
 		h.Reopen()
-		withOptional(h, func(_ store.Tx, t traceTx) error {
-			all, err := t.CopiesWithPrefix("m:", 99)
+		h.Write(func(tx store.Tx) error {
+			all, err := tx.CopiesWithPrefix("m:", 99)
 			want(h, "states", copyStates(all), []string{"m:acked 1 acked", "m:discarded 3 discarded", "m:dropped 4 unknown",
 				"m:expired 2 expired", "m:held 5 held", "m:queued 7 queued", "m:released 9 queued"})
-			one, err2 := t.Copies("m:expired", 99)
+			one, err2 := tx.Copies("m:expired", 99)
 			want(h, "one copy", one, []store.Copy{{DedupKey: store.DedupKey{Sender: s, ItemID: "m:expired", Target: a},
 				Seq: 2, AcceptedAt: epoch0, State: store.CopyExpired, Dropped: true, DroppedAt: epoch0.Add(time.Hour)}})
-			none, err3 := t.Copies("m:", 99)
-			two, err4 := t.CopiesWithPrefix("m:", 2)
+			none, err3 := tx.Copies("m:", 99)
+			two, err4 := tx.CopiesWithPrefix("m:", 2)
 			want(h, "copies of a prefix, and with a limit", []int{len(none), len(two)}, []int{0, 2})
-			before, err5 := t.QueuedBefore(a, 9, 99)
-			capped, err6 := t.QueuedBefore(a, 9, 1)
+			before, err5 := tx.QueuedBefore(a, 9, 99)
+			capped, err6 := tx.QueuedBefore(a, 9, 1)
 			want(h, "queued before the last, and with a limit", []int{before, capped}, []int{2, 1})
 			return errors.Join(err, err2, err3, err4, err5, err6)
 		})
-		withOptional(h, func(_ store.Tx, s store.CopyScanner) (err error) {
+		h.Write(func(tx store.Tx) (err error) {
 			var all []store.Copy
 			next := store.CopyCursor{AcceptedAt: epoch0.Add(time.Millisecond)}
 			for range 9 { // one more than there are copies, which all have the same time
-				err = errors.Join(err, s.CopiesBefore(next, epoch0, func(c store.Copy, at store.CopyCursor) bool {
+				err = errors.Join(err, tx.CopiesBefore(next, epoch0, func(c store.Copy, at store.CopyCursor) bool {
 					all, next = append(all, c), at
 					return false
 				}))
@@ -62,24 +62,19 @@ var traceTests = []subtest{
 		for ; batches == 0 || after != (store.DedupKey{}); batches++ {
 			var n int64
 			var next store.DedupKey
-			withOptional(h, func(_ store.Tx, t traceTx) (err error) {
-				n, next, err = t.PurgeDedup(map[wire.PublicKey]bool{purged: true}, after, 2)
+			h.Write(func(tx store.Tx) (err error) {
+				n, next, err = tx.PurgeDedup(map[wire.PublicKey]bool{purged: true}, after, 2)
 				return err
 			})
 			deleted, after = deleted+n, next
 		}
 		want(h, "rows deleted, and batches", []int64{deleted, batches}, []int64{5, 4})
-		withOptional(h, func(_ store.Tx, t traceTx) error {
-			left, err := t.CopiesWithPrefix("", 99)
+		h.Write(func(tx store.Tx) error {
+			left, err := tx.CopiesWithPrefix("", 99)
 			want(h, "left", copyStates(left), []string{"1 1 queued", "4 2 queued"})
 			return err
 		})
 	}},
-}
-
-type traceTx interface {
-	store.TraceReader
-	store.TraceTx
 }
 
 func copyStates(copies []store.Copy) (list []string) {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -16,7 +15,7 @@ import (
 
 // mergeBucket calls [admin.MergeBucket] if there is a bucket. It must precede every read of the
 // store's policies. began is a time before the store was opened.
-func (s *starter) mergeBucket(ctx context.Context, st storage.Store, key wire.PrivateKey, began time.Time, keySource string, log *slog.Logger) error {
+func (s *starter) mergeBucket(ctx context.Context, st admin.Store, key wire.PrivateKey, began time.Time, keySource string, log *slog.Logger) error {
 	bucket := s.settings.Offsite(key.Public())
 	if bucket == nil {
 		return nil

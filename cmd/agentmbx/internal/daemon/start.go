@@ -74,7 +74,7 @@ type starter struct {
 // liveRelay is a relay with its admin service, ready to serve.
 type liveRelay struct {
 	*starter
-	store      storage.Store
+	store      admin.Store
 	relay      *relay.Relay
 	admin      *admin.Local
 	dispatcher *delivery.Dispatcher

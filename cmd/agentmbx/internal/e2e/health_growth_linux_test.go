@@ -7,18 +7,17 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // serveWithPast starts a relay on a store that write has given a history.
-func (r *watchedRelay) serveWithPast(write func(capability.Tx) error) {
+func (r *watchedRelay) serveWithPast(write func(store.Tx) error) {
 	r.serveHosts()
 	r.Stop()
 	st := testkit.Must(sqlite.Open(r.t.Context(), sqlite.Options{Dir: r.dir}))
-	testkit.NoError(r.t, st.Update(r.t.Context(), func(tx store.Tx) error { return write(capability.TxOf(tx)) }))
+	testkit.NoError(r.t, st.Update(r.t.Context(), func(tx store.Tx) error { return write(tx) }))
 	testkit.NoError(r.t, st.Close())
 	r.serve()
 }
@@ -28,7 +27,7 @@ func (r *watchedRelay) serveWithPast(write func(capability.Tx) error) {
 func (r *watchedRelay) serveAfterTraffic(hours int) {
 	r.dir = filepath.Join(testkit.SmallVolume(r.t, 256), "store")
 	began := time.Now().Truncate(time.Hour).Add(-48 * time.Hour)
-	r.serveWithPast(func(tx capability.Tx) error {
+	r.serveWithPast(func(tx store.Tx) error {
 		for i := range hours {
 			hour := store.Rollup{Step: time.Hour, At: began.Add(time.Duration(i) * time.Hour), Minutes: 1, Stats: store.Stats{Accepted: 1000, Acked: 1000}}
 			if err := tx.AddRollup(hour); err != nil {
@@ -47,7 +46,7 @@ func outgrowVolume(r *watchedRelay) (repair func()) {
 
 // serveAfterOutage starts a relay with more outdated dedup rows than one round of a sweep removes.
 func serveAfterOutage(r *watchedRelay) {
-	r.serveWithPast(func(tx capability.Tx) error {
+	r.serveWithPast(func(tx store.Tx) error {
 		body, accepted := []byte("{}"), time.Now().AddDate(0, 0, -22)
 		for i := range 12_000 {
 			seq, err := tx.Insert(store.Item{Sender: r.key, Target: r.key, Kind: store.KindReceipt, ID: fmt.Sprint("old-", i), Wire: body, Hash: wire.Hash(body), AcceptedAt: accepted})

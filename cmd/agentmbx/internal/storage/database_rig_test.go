@@ -127,7 +127,7 @@ func (r *fixtureRelay) info() (in store.Info) {
 func (r *fixtureRelay) setReplica(d time.Duration) {
 	r.t.Helper()
 	r.editDatabase(func(tx store.Tx) error {
-		return tx.(store.SharedTx).PutEntry(store.Entry{Kind: store.EntryReplica, Key: "a", Value: []byte("{}"), Expires: time.Now().Add(d)})
+		return tx.PutEntry(store.Entry{Kind: store.EntryReplica, Key: "a", Value: []byte("{}"), Expires: time.Now().Add(d)})
 	})
 }
 

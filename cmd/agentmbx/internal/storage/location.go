@@ -28,10 +28,10 @@ type Location interface {
 
 	// Open restores a backup if the settings ask for it, and opens or creates the store with
 	// the relay's key. It also returns where the key was found.
-	Open(ctx context.Context, o OpenOptions) (st Store, key wire.PrivateKey, keySource string, err error)
+	Open(ctx context.Context, o OpenOptions) (st admin.Store, key wire.PrivateKey, keySource string, err error)
 	// OpenExisting opens the store for a command, whatever its key. The error matches
 	// sqlite.ErrNoStore if there is none.
-	OpenExisting(ctx context.Context) (Store, error)
+	OpenExisting(ctx context.Context) (admin.Store, error)
 	// RecordKeyMismatch stores an alert about a start with the given key, unless the store is
 	// bound to that key.
 	RecordKeyMismatch(ctx context.Context, given wire.PublicKey) error

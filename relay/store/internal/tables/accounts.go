@@ -12,11 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-var (
-	_ store.AccountReader = Reader{}
-	_ store.AccountTx     = (*Tx)(nil)
-)
-
 func (r Reader) NextAccount(after string) (string, error) {
 	return findOne(r.Conn, TextOf, "SELECT account FROM enrolments WHERE account > ? ORDER BY account LIMIT 1", after)
 }

@@ -9,8 +9,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-var _ store.AckPrefetcher = (*Tx)(nil)
-
 const fromAckedItems = " FROM items WHERE target_pubkey = ? AND seq <= ?"
 
 // selectAckPlan returns, for each sender, what an ack would remove and what the sender has queued.
@@ -28,7 +26,10 @@ type ackPlan struct {
 	next    time.Time                      // when the first remaining item was accepted; zero if none is known
 }
 
-// PrefetchAck implements [store.AckPrefetcher]. None of its lookups in the mail tables depends on another.
+// PrefetchAck implements [store.Prefetcher]. A View prepares no ack.
+func (Reader) PrefetchAck(wire.PublicKey, int64) {}
+
+// PrefetchAck implements [store.Prefetcher]. None of its lookups in the mail tables depends on another.
 func (t *Tx) PrefetchAck(target wire.PublicKey, seq int64) {
 	p := t.Conn.prefetched
 	if p == nil {

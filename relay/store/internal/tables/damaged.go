@@ -8,8 +8,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-var _ store.DamageTx = (*Tx)(nil)
-
 func (t *Tx) QuarantineDamaged(it store.Item, at time.Time) (damaged bool, err error) {
 	// The writer's cache may still hold the pages as they were before the damage.
 	if t.Conn.remote == nil {

@@ -146,11 +146,6 @@ func (t *Tx) updateDedup(it store.Item, seq int64, outcome string, droppedAt tim
 	return n > 0, err
 }
 
-var (
-	_ store.RedeliveryReader = Reader{}
-	_ store.RedeliveryTx     = (*Tx)(nil)
-)
-
 func (r Reader) WasAcked(k store.DedupKey) (bool, error) {
 	_, acked, err := r.FindAcked(k, r.RecentKeys)
 	return acked, err

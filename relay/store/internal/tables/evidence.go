@@ -126,8 +126,6 @@ func (r Reader) PoisonEvidence(before int64, limit int) ([]store.Evidence, error
 	return r.listEvidence(SelectEvidence+"state = 'poison' AND id < ? ORDER BY id DESC LIMIT ?", upperBound(before), limit)
 }
 
-var _ store.EvidenceHistory = Reader{}
-
 func (r Reader) DeliveredEvidence(before int64, limit int) ([]store.Evidence, error) {
 	// Without this check the scan would read a whole backlog of undelivered events.
 	if some, err := r.Conn.Exists("SELECT 1 FROM evidence_outbox WHERE state = 'delivered' LIMIT 1"); !some {

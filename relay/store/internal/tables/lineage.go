@@ -5,8 +5,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-var _ store.LineageReader = Reader{}
-
 // lineage is a host with all its keys. Its id is 0 if it has never rotated.
 type lineage struct {
 	id      int64

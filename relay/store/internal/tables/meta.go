@@ -80,14 +80,9 @@ func MetaValue(k string, v driver.Value) driver.Value {
 }
 
 func (r Reader) State(name string) (value []byte, err error) {
-	if name == store.StateHasPolicies {
-		return r.anyPolicy()
-	}
 	ok, err := r.Conn.One(func(row Row) { value = []byte(row.Text(0)) }, "SELECT value FROM state WHERE name = ?", name)
 	return value, requireFound(ok, err)
 }
-
-var _ store.StateLister = Reader{}
 
 func (r Reader) StateNames(prefix, after string, limit int) ([]string, error) {
 	return Collect(r.Conn, func(row Row) string { return row.Text(0) },

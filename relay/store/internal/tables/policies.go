@@ -6,8 +6,6 @@ import (
 	"time"
 )
 
-var _ store.PolicyTx = (*Tx)(nil)
-
 // PolicyColumns are the columns of the policies table.
 const PolicyColumns = "kind, subject, value, changed_at"
 
@@ -54,12 +52,4 @@ func (t *Tx) PruneWithheld(before time.Time) error {
 	// The range covers the prefix, because "!" follows the space.
 	return t.Conn.Run("DELETE FROM policies WHERE subject > ? AND subject < ? AND kind = ? AND changed_at < ?",
 		store.WithheldPrefix, strings.TrimSpace(store.WithheldPrefix)+"!", store.PolicyWithheld, before)
-}
-
-// anyPolicy computes the value of [store.StateHasPolicies].
-func (r Reader) anyPolicy() ([]byte, error) {
-	if !r.hasSchema(8) {
-		return nil, store.ErrNotFound
-	}
-	return findOne(r.Conn, func(Row) []byte { return []byte("true") }, "SELECT kind FROM policies WHERE value IS NOT NULL LIMIT 1")
 }

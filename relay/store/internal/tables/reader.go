@@ -64,7 +64,10 @@ func InOrder(steps ...func() error) error {
 }
 
 // Reader implements [store.Reader] on one connection.
-type Reader struct{ Conn *Conn }
+type Reader struct {
+	unshared
+	Conn *Conn
+}
 
 // hasSchema reports whether the database has the tables of a schema version.
 func (r Reader) hasSchema(version int) bool { return r.Conn.Schema == 0 || r.Conn.Schema >= version }

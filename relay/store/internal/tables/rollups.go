@@ -6,8 +6,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-var _ store.RollupTx = (*Tx)(nil)
-
 // RollupColumns are the columns that RollupOf reads.
 const RollupColumns = "step, at, minutes, accepted, acked, rejected, expired, depth, disk_used, disk_free"
 

@@ -9,8 +9,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-var _ store.LateRotationTx = (*Tx)(nil)
-
 func (t *Tx) Rotate(r store.Rotation) (moved int64, err error) { return t.RotateInto(r.New, r) }
 
 // RotateInto moves a host from its old key to current. The old key must release the name

@@ -10,11 +10,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-var (
-	_ store.RotationReader = Reader{}
-	_ store.RotationTx     = (*Tx)(nil)
-)
-
 // RotationColumns are the columns that RotationOf reads.
 const RotationColumns = "old_pubkey, new_pubkey, host_name, record, at"
 

@@ -8,12 +8,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-var (
-	_ store.TraceReader = Reader{}
-	_ store.CopyScanner = Reader{}
-	_ store.TraceTx     = (*Tx)(nil)
-)
-
 // orphanPrefix starts the ID of the dedup row that records the end of an item that had
 // no row, such as a damaged one. No host can push such an ID, so it blocks no retry.
 const orphanPrefix = "dropped:"

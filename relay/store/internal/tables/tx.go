@@ -26,16 +26,27 @@ var _ store.Tx = (*Tx)(nil)
 // NewTx returns a Tx on c. freeSpace returns the free bytes for new mail, and seqNow the lowest
 // sequence number that may be allocated.
 func NewTx(c *Conn, freeSpace, seqNow func() int64) *Tx {
-	t := &Tx{Reader: Reader{c}, freeSpace: freeSpace, seqNow: seqNow}
+	t := &Tx{Reader: Reader{Conn: c}, freeSpace: freeSpace, seqNow: seqNow}
 	t.counters = newCounters(t.Reader)
 	return t
 }
 
-// TableTx returns t. It gives a merge access to the tables behind a backend's transaction.
-func (t *Tx) TableTx() *Tx { return t }
+// Backend implements [store.Reader]; see [TxOf].
+func (t *Tx) Backend() store.Reader { return t }
 
-// TableReader is like [Tx.TableTx] for a snapshot.
-func (r Reader) TableReader() Reader { return r }
+// Backend implements [store.Reader]; see [ReaderOf].
+func (r Reader) Backend() store.Reader { return r }
+
+// TxOf returns the tables behind a write transaction of either backend.
+func TxOf(tx store.Tx) *Tx { return tx.Backend().(*Tx) }
+
+// ReaderOf is like [TxOf] for any transaction.
+func ReaderOf(r store.Reader) Reader {
+	if t, ok := r.Backend().(*Tx); ok {
+		return t.Reader
+	}
+	return r.Backend().(Reader)
+}
 
 // Begin prepares t for a new transaction. It always checks the free space, so that even a
 // heartbeat notices a change.

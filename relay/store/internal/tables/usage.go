@@ -91,8 +91,6 @@ func (t *Tx) AccountUsage(account string) (store.Usage, error) {
 	return currentValue(t.counters.loadAccount(account))
 }
 
-var _ store.AccountQueueReader = Reader{}
-
 // accountQueues has subqueries instead of joins, so that PostgreSQL looks up each row by its
 // key whatever the size of the tables was when it made the plan.
 const (
