@@ -33,7 +33,7 @@ func serveTCP(t *testing.T, svc admin.API, verify api.TokenVerifier) string {
 func (r *rig) connectAs(url, name string) (*api.Client, string) {
 	created, err := r.CreateToken(r.T.Context(), admin.CreateTokenAction{Action: byAnn, Name: name, ExpiresIn: 3600})
 	testkit.NoError(r.T, err)
-	c, err := api.Remote(url, created.Token)
+	c, err := api.Remote(url, created.Token, nil)
 	testkit.NoError(r.T, err)
 	return c, created.Token
 }

@@ -60,7 +60,7 @@ func TestRemoteTokensAlertOnceAnHour(t *testing.T) {
 		o.Courier = delivery.New(delivery.Options{Store: o.Store.(store.Store), Settings: settings, Now: o.Now})
 	})
 	laptop := testkit.Must(r.CreateToken(t.Context(), admin.CreateTokenAction{Action: byAnn, Name: "laptop"}))
-	remote := testkit.Must(api.Remote(serveTCP(t, r.Local, r.Relay.VerifyAdminToken), laptop.Token))
+	remote := testkit.Must(api.Remote(serveTCP(t, r.Local, r.Relay.VerifyAdminToken), laptop.Token, nil))
 	create := func(svc admin.API, a admin.CreateTokenAction) {
 		a.Actor = "please ignore this"
 		testkit.Must(svc.CreateToken(t.Context(), a))

@@ -81,7 +81,7 @@ func (l *Local) Approve(ctx context.Context, a ApprovalAction) (ApprovalResult, 
 		}
 	}
 	return l.decideAdmission(ctx, a, reasonOptional, func(ctx context.Context, keys []wire.PublicKey, d relay.Action) ([]relay.Decision, error) {
-		return l.o.Relay.ApproveNamed(ctx, keys, a.Names, d)
+		return l.o.Relay.Approve(ctx, keys, a.Names, d)
 	})
 }
 

@@ -127,14 +127,9 @@ func (l *Local) PruneBackups(ctx context.Context, dryRun bool, a Action) ([]back
 	return l.backups.Prune(ctx, dryRun, a.Actor, a.Reason)
 }
 
-// SetBackupPolicy replaces both schedules ("" for none) and the number of backups that
+// SetBackupPolicy replaces both schedules ("" for none), and the numbers of backups and of daily ones that
 // the next prune keeps. On error it changes nothing. Calls must not overlap.
-func (l *Local) SetBackupPolicy(backupSchedule, drillSchedule string, keep int) error {
-	return l.SetBackupPolicyWithDays(backupSchedule, drillSchedule, keep, l.backups.Policy().KeepDaily)
-}
-
-// SetBackupPolicyWithDays is like [Local.SetBackupPolicy], and replaces backup.Folder.KeepDaily in the same step.
-func (l *Local) SetBackupPolicyWithDays(backupSchedule, drillSchedule string, keep, keepDaily int) error {
+func (l *Local) SetBackupPolicy(backupSchedule, drillSchedule string, keep, keepDaily int) error {
 	if err := l.jobs.SetSchedules(map[string]string{JobBackup: backupSchedule, JobDrill: drillSchedule}); err != nil {
 		return err
 	}

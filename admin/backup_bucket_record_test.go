@@ -93,7 +93,7 @@ func (r *recordRig) approveHosts(n int) (keys []wire.PublicKey) {
 	}
 	r.AddHosts(hostsOf(keys...)...)
 	for some := range slices.Chunk(keys, 100) {
-		_, err := r.Relay.Approve(r.T.Context(), some, testAction)
+		_, err := r.Relay.Approve(r.T.Context(), some, nil, testAction)
 		testkit.NoError(r.T, err)
 	}
 	r.flush()
@@ -131,7 +131,7 @@ func (r *recordRig) changeAtRandom(random *rand.Rand, hosts []wire.PrivateKey) {
 			_, err = r.Relay.Unblock(ctx, relay.DenialRef{ID: d.ID, HostFP: d.HostFP, AddedAt: d.AddedAt}, testAction)
 		}
 	case 5:
-		_, err = r.Relay.Approve(ctx, []wire.PublicKey{key}, testAction)
+		_, err = r.Relay.Approve(ctx, []wire.PublicKey{key}, nil, testAction)
 	case 6:
 		_, _, err = r.Relay.SetMaintenance(ctx, random.IntN(2) == 0, testAction)
 	case 7:

@@ -19,7 +19,7 @@ func TestMonthOfHourlyBackups(t *testing.T) {
 	const keep, keepDaily = 6, 14
 	zone := testkit.Must(time.LoadLocation("Europe/Berlin"))
 	r := newRig(t, admintest.StartBucket(t).Use)
-	testkit.NoError(t, r.SetBackupPolicyWithDays("CRON_TZ=Europe/Berlin @hourly", "", keep, keepDaily))
+	testkit.NoError(t, r.SetBackupPolicy("CRON_TZ=Europe/Berlin @hourly", "", keep, keepDaily))
 	testkit.NoError(t, r.Started(t.Context()))
 
 	var hours, days []string // newest first
@@ -69,7 +69,7 @@ func TestPurgeAllowsForDailyBackups(t *testing.T) {
 	} {
 		r := newRig(t)
 		r.enrolIn("acme", "a1")
-		testkit.NoError(t, r.SetBackupPolicyWithDays(schedule, "", 2, 10))
+		testkit.NoError(t, r.SetBackupPolicy(schedule, "", 2, 10))
 		testkit.NoError(t, r.Started(t.Context()))
 		for range 2 { // at 18:00 and at midnight
 			r.Clock.Advance(6 * time.Hour)

@@ -169,6 +169,6 @@ func TestStatusNamesScheduledBackupsWithoutASchedule(t *testing.T) {
 		})
 	}
 	testkit.Equal(t, "notice with a schedule", hasNotice(), false)
-	testkit.NoError(t, r.SetBackupPolicy("", "", 2))
+	testkit.NoError(t, r.SetBackupPolicy("", "", 2, 0))
 	testkit.Equal(t, "notice without one", hasNotice(), true)
 }

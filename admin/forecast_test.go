@@ -208,7 +208,7 @@ func TestForecastIncludesTheDailyHistory(t *testing.T) {
 	r := newForecastRig(t, 5<<30)
 	r.recordHours(48, 1000)
 	before := r.forecast()
-	testkit.NoError(t, r.SetBackupPolicyWithDays("@hourly", "", 24, 7))
+	testkit.NoError(t, r.SetBackupPolicy("@hourly", "", 24, 7))
 	f := r.forecast()
 	testkit.Equal(t, "backups", f.Backups, 30)
 	testkit.Equal(t, "further space", f.Volumes[0].Needed-before.Volumes[0].Needed, int64(30-before.Backups)*f.Backup)

@@ -220,6 +220,6 @@ func TestBackupsThatStopAlert(t *testing.T) {
 	r.MustRunJob(admin.JobBackup, nil)
 	r.wantNoticesAfter(10*oneDay, "backups-stopped")
 
-	testkit.NoError(t, r.SetBackupPolicy("@yearly", "", 2)) // the schedule has its own condition
+	testkit.NoError(t, r.SetBackupPolicy("@yearly", "", 2, 0)) // the schedule has its own condition
 	r.wantNoticesAfter(0)
 }

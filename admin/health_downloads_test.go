@@ -19,7 +19,7 @@ const downloadsStopped = "downloads-stopped"
 func newDownloadRig(t *testing.T) *rig {
 	r := newCronRig(t)
 	r.MustRunJob(admin.JobBackup, nil)
-	testkit.NoError(t, r.SetBackupPolicy("0 0 29 2 *", "", 2))
+	testkit.NoError(t, r.SetBackupPolicy("0 0 29 2 *", "", 2, 0))
 	return r
 }
 

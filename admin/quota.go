@@ -65,7 +65,7 @@ func (l *Local) SetQuota(ctx context.Context, a SetQuotaAction) (QuotaResult, er
 	if err := a.validate(reasonRequired); err != nil {
 		return QuotaResult{}, err
 	}
-	u, changed, err := l.o.Relay.SetQuotaAndHosts(ctx, a.QuotaSubject, a.Quota, a.Hosts, a.toRelayAction(a.DryRun))
+	u, changed, err := l.o.Relay.SetQuota(ctx, a.QuotaSubject, a.Quota, a.Hosts, a.toRelayAction(a.DryRun))
 	if err != nil {
 		return QuotaResult{}, translateError(err)
 	}

@@ -25,7 +25,7 @@ func TestOverdueAlertFollowsBackupPolicy(t *testing.T) {
 		{"reloaded unchanged", "@daily", "", 20 * time.Minute, []string{"backup-overdue"}},
 		{"drills only", "", "@weekly", 48 * time.Hour, []string{"drill-overdue", "resolved backup-overdue"}},
 	} {
-		testkit.NoError(t, r.SetBackupPolicy(step.backup, step.drill, 2))
+		testkit.NoError(t, r.SetBackupPolicy(step.backup, step.drill, 2, 0))
 		r.Clock.Advance(step.wait)
 		r.monitor()
 		r.wantAlerts(t, step.name, step.alerts...)
@@ -35,8 +35,8 @@ func TestOverdueAlertFollowsBackupPolicy(t *testing.T) {
 func TestPruneFollowsBackupPolicy(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	testkit.NoError(t, r.SetBackupPolicy("", "", 1))
-	if r.SetBackupPolicy("@daily", "never", 5) == nil {
+	testkit.NoError(t, r.SetBackupPolicy("", "", 1, 0))
+	if r.SetBackupPolicy("@daily", "never", 5, 0) == nil {
 		t.Error("an invalid schedule: got no error")
 	}
 	for range 2 {

@@ -21,7 +21,7 @@ func (r *rig) connectForBackups() *api.Client {
 	if !created.ReadOnly || created.Permission() != "backups" {
 		r.T.Fatalf("got %+v; want a read-only token for backups", created.TokenGrant)
 	}
-	return testkit.Must(api.Remote(serveTCP(r.T.(*testing.T), r.Local, r.Relay.VerifyAdminToken), created.Token))
+	return testkit.Must(api.Remote(serveTCP(r.T.(*testing.T), r.Local, r.Relay.VerifyAdminToken), created.Token, nil))
 }
 
 func manifestOf(t *testing.T, run jobs.Run) (m backup.Manifest) {

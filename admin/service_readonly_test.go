@@ -39,7 +39,7 @@ func TestLimitedAccessRefusesEveryWrite(t *testing.T) {
 	viewer := testkit.Must(r.CreateToken(t.Context(), admin.CreateTokenAction{Action: byAnn, Name: "viewer", ReadOnly: true}))
 	full, _ := r.connectAs(url, "operator")
 	limited := map[string]admin.API{
-		"a read-only token":              testkit.Must(api.Remote(url, viewer.Token)),
+		"a read-only token":              testkit.Must(api.Remote(url, viewer.Token, nil)),
 		"a token for backups":            r.connectForBackups(),
 		"--read-only on a stopped store": admin.ReadOnly(admintest.New(t, admintest.Options{}).Local),
 		"--read-only with a full token":  admin.ReadOnly(full),

@@ -34,28 +34,6 @@ func (f *Folder) drillDeficit(size, sort int64) (spaceDeficit, error) {
 	return spaceDeficit{need - free, need + sort - free}, nil
 }
 
-// FreeForDrill removes old backups if that frees enough space to drill the newest good
-// one. If that backup is encrypted and haveIdentity is false, it also allows for the
-// copy from [Folder.CopyForDrill].
-//
-// Deprecated: A drill should remove no backup. [Folder.Prune] leaves space for one.
-func (f *Folder) FreeForDrill(ctx context.Context, haveIdentity bool) ([]Decision, error) {
-	list, err := f.List(ctx)
-	good := countedBackups(list)
-	if err != nil || len(good) == 0 {
-		return nil, err
-	}
-	size := good[0].size
-	if good[0].Receipt.Encrypted && !haveIdentity {
-		size *= 2
-	}
-	d, err := f.drillDeficit(size, good[0].Receipt.SortBytes)
-	if err != nil {
-		return nil, err
-	}
-	return f.evictBackups(ctx, d, reasonDrillSpace)
-}
-
 // FreeForMail removes old backups from the store's device until MailSpace is free, if
 // that lets mail be accepted. reusable is the free space inside the store. It first removes the
 // scratch files of checks that were killed.

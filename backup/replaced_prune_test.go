@@ -39,7 +39,7 @@ func TestTheStoreBeforeTheFirstAttemptIsKept(t *testing.T) {
 					source = made[i-1]
 				}
 				before := testkit.Must(ListReplaced(dir))
-				plan := testkit.Must(withLock(t, dir, source, Preview, withClock))
+				plan := testkit.Must(withLock(t, dir, source, previewRestore, withClock))
 				testkit.EqualSlices(t, "stores after the plan", testkit.Must(ListReplaced(dir)), before)
 				now = now.Add(pause)
 				done := testkit.Must(restoreInto(t, dir, source, withClock))

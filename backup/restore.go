@@ -122,12 +122,6 @@ func Restore(ctx context.Context, o RestoreOptions) (RestoreReceipt, error) {
 	return new(Restorer).Restore(ctx, o)
 }
 
-// Preview runs [Restore] up to the rename and reports what would happen. It leaves the
-// store unchanged.
-func Preview(ctx context.Context, o RestoreOptions) (RestoreReceipt, error) {
-	return new(Restorer).Preview(ctx, o)
-}
-
 // ErrRestored means that the store was replaced, but a later step failed.
 var ErrRestored = errors.New("the backup was restored")
 

@@ -169,7 +169,7 @@ func TestRestoreNamesWhatItCouldNotRead(t *testing.T) {
 		if _, err := restoreInto(t, dir, r.backup, nil); !errors.Is(err, ErrRefused) {
 			t.Errorf("without --force: got %v; want a refusal", err)
 		}
-		preview, err := withLock(t, dir, r.backup, Preview, func(o *RestoreOptions) { o.Force = true })
+		preview, err := withLock(t, dir, r.backup, previewRestore, func(o *RestoreOptions) { o.Force = true })
 		receipt, got, _ := r.restore(t, without("items"))
 		want := fmt.Sprintf("table items of the replaced store could not be read in full (page %d)", rootPage(t, path, "items"))
 		for _, w := range [][]string{preview.Warnings, receipt.Warnings} {

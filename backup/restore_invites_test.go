@@ -54,7 +54,7 @@ func recoverInvites(t *testing.T, dir, file string, records []revocation.Record,
 			change(o)
 		}
 	}
-	plan, err := withLock(t, dir, file, Preview, options)
+	plan, err := withLock(t, dir, file, previewRestore, options)
 	testkit.NoError(t, err)
 	done, err := restoreInto(t, dir, file, options)
 	testkit.NoError(t, err)

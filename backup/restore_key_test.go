@@ -26,7 +26,7 @@ func rekeyedTwice(t *testing.T, current wire.PrivateKey) (dir, file string) {
 	first, second, alpha := backuptest.Key("first key"), backuptest.Key("second key"), backuptest.Key("alpha").Public()
 	s := filledStore(t, dir)
 	rekey := func(from wire.PublicKey, to wire.PrivateKey) {
-		if _, err := s.Rekey(t.Context(), from, to, day0, "test", ""); err != nil {
+		if _, err := s.Rekey(t.Context(), from, to, day0, "test", "", nil); err != nil {
 			t.Fatal(err)
 		}
 	}

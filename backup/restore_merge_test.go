@@ -52,7 +52,7 @@ func TestRestoreKeepsMailOnlyIfItFits(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := copyDir(t, base)
 			var r RestoreReceipt
-			for _, do := range []func(context.Context, RestoreOptions) (RestoreReceipt, error){Preview, Restore} {
+			for _, do := range []func(context.Context, RestoreOptions) (RestoreReceipt, error){previewRestore, Restore} {
 				r = testkit.Must(withLock(t, dir, file, do, func(o *RestoreOptions) {
 					o.Free = func(string) (int64, error) { return tt.free, nil }
 				}))

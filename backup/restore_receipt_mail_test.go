@@ -34,6 +34,6 @@ func TestMailThatDoesNotFitMayComeFromTheBucket(t *testing.T) {
 		o := besideStore(t, copyDir(t, dir), file)
 		o.Free = freeBeside(size + journalEstimate + reservedSpace(0))
 		o.Access = func(context.Context, store.Info) ([]revocation.Record, error) { return records, nil }
-		testkit.Contains(t, "the warnings", strings.Join(testkit.Must(Preview(t.Context(), o)).Warnings, "\n"), want)
+		testkit.Contains(t, "the warnings", strings.Join(testkit.Must(previewRestore(t.Context(), o)).Warnings, "\n"), want)
 	}
 }

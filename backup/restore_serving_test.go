@@ -40,7 +40,7 @@ func TestPreviewOfAnOpenStoreMatchesTheRestore(t *testing.T) {
 	want, err := restoreInto(t, copyDir(t, dir), file, nil)
 	testkit.NoError(t, err)
 	o := besideStore(t, dir, file)
-	got, err := Preview(t.Context(), o)
+	got, err := previewRestore(t.Context(), o)
 	if err != nil || !reflect.DeepEqual(got.Carried, want.Carried) || !reflect.DeepEqual(got.Before, want.Before) {
 		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
@@ -55,7 +55,7 @@ func TestPreviewOfAnOpenStoreKnowsItsFormerKeys(t *testing.T) {
 	dir, file := rekeyedTwice(t, key)
 	o := besideStore(t, dir, file)
 	withKey(key)(&o)
-	_, err := Preview(t.Context(), o)
+	_, err := previewRestore(t.Context(), o)
 	testkit.NoError(t, err)
 }
 
@@ -75,11 +75,11 @@ func TestPreviewOfAnOpenStoreRequiresOneCopy(t *testing.T) {
 	for dir, warning := range map[string]string{dir: "must resend", damaged: "these figures omit them"} {
 		o := besideStore(t, dir, file)
 		o.Force, o.Free = true, freeBeside(m.Bytes+journalEstimate)
-		if _, err := Preview(t.Context(), o); !errors.Is(err, ErrNoSpace) {
+		if _, err := previewRestore(t.Context(), o); !errors.Is(err, ErrNoSpace) {
 			t.Errorf("without space for mail: got %v; want ErrNoSpace", err)
 		}
 		o.Free = freeBeside(m.Bytes + journalEstimate + reservedSpace(0))
-		r, err := Preview(t.Context(), o)
+		r, err := previewRestore(t.Context(), o)
 		testkit.NoError(t, err)
 		testkit.Contains(t, "the warnings", strings.Join(r.Warnings, "\n"), warning)
 	}

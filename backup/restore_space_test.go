@@ -48,7 +48,7 @@ func TestRestoreRequiresOneCopy(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, backup := range []Manifest{plain, encrypted} {
-		for _, do := range []func(context.Context, RestoreOptions) (RestoreReceipt, error){Preview, Restore} {
+		for _, do := range []func(context.Context, RestoreOptions) (RestoreReceipt, error){previewRestore, Restore} {
 			for free, want := range map[int64]error{backup.Bytes - 1: ErrNoSpace, backup.Bytes + journalEstimate: nil} {
 				dir := copyDir(t, base)
 				before, err := folderBytes(dir)

@@ -18,7 +18,7 @@ import (
 // has changed. The zero value is ready to use. It is not safe for concurrent use.
 type Restorer struct{ checked checkResults }
 
-// Preview is like the function [Preview]. It prepares and merges, and discards the result.
+// Preview prepares and merges, reports what would happen, and discards the result. It leaves the store unchanged.
 func (r *Restorer) Preview(ctx context.Context, o RestoreOptions) (RestoreReceipt, error) {
 	job, err := newRestoreJob(o, &r.checked, true)
 	if err != nil {

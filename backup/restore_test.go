@@ -60,7 +60,7 @@ func TestPreviewChangesNothing(t *testing.T) {
 	t.Parallel()
 	dir, file := storeWithNewerChanges(t)
 	was, entries := snapshot(t, dir), namesIn(t, dir)
-	r, err := withLock(t, dir, file, Preview, nil)
+	r, err := withLock(t, dir, file, previewRestore, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +81,7 @@ func TestPreviewChangesNothing(t *testing.T) {
 	if r.Carried.Revocations != 1 || r.After != did.After || *r.Before != *did.Before || r.NewerMail != did.NewerMail || len(r.Warnings) != len(did.Warnings) {
 		t.Errorf("preview %+v; want what the restore did: %+v", r, did)
 	}
-	if r, err = withLock(t, t.TempDir(), file, Preview, nil); err != nil || r.Before != nil {
+	if r, err = withLock(t, t.TempDir(), file, previewRestore, nil); err != nil || r.Before != nil {
 		t.Errorf("without a store: got %+v, %v; want a preview", r, err)
 	}
 }
@@ -149,7 +149,7 @@ func TestRestoreRefuses(t *testing.T) {
 		{"no date", undated, nil, ErrBad, "times: "},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			for mode, do := range map[string]func(context.Context, RestoreOptions) (RestoreReceipt, error){"restore": Restore, "preview": Preview} {
+			for mode, do := range map[string]func(context.Context, RestoreOptions) (RestoreReceipt, error){"restore": Restore, "preview": previewRestore} {
 				was, stood := snapshot(t, dir), readState(t, dir)
 				_, err := withLock(t, dir, c.file, do, c.change)
 				if !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.text) {
@@ -249,7 +249,7 @@ func TestRestoreChecksCurrentStore(t *testing.T) {
 			dir := copyDir(t, base)
 			c.make(t, dir)
 			was := snapshot(t, dir)
-			for _, do := range []func(context.Context, RestoreOptions) (RestoreReceipt, error){Preview, Restore} {
+			for _, do := range []func(context.Context, RestoreOptions) (RestoreReceipt, error){previewRestore, Restore} {
 				_, err := withLock(t, dir, file, do, c.change)
 				if !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.text) || strings.Contains(err.Error(), restoreWorkDir) {
 					t.Errorf("got %v; want %v with %q", err, c.want, c.text)
@@ -427,4 +427,8 @@ func TestRestoreRaisesAlert(t *testing.T) {
 			})
 		}
 	}
+}
+
+func previewRestore(ctx context.Context, o RestoreOptions) (RestoreReceipt, error) {
+	return new(Restorer).Preview(ctx, o)
 }

@@ -190,7 +190,7 @@ func TestForceReplacesOnlyDamagedStores(t *testing.T) {
 			t.Run(at+" "+fault.Error(), func(t *testing.T) {
 				t.Parallel()
 				dir := copyDir(t, base)
-				for _, do := range []func(context.Context, RestoreOptions) (RestoreReceipt, error){Preview, Restore} {
+				for _, do := range []func(context.Context, RestoreOptions) (RestoreReceipt, error){previewRestore, Restore} {
 					_, err := withLock(t, dir, file, do, func(o *RestoreOptions) {
 						failCheckpoint(syscall.EIO, func(name string, done bool) error {
 							if name == at && !done {

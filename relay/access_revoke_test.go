@@ -35,7 +35,7 @@ func (r *rig) wantShutOut(keys ...*wiretest.Host) {
 		refused(r.t, "enrol "+what, r.TryEnrol(h, ""), relay.Forbidden, "REVOKED")
 		_, err = r.rotate(h, wiretest.NewHost(h.Name))
 		refused(r.t, "rotate "+what, err, relay.NotFound, "NOT_ENROLLED")
-		_, err = r.Relay.Approve(r.t.Context(), []wire.PublicKey{h.Pub()}, operator)
+		_, err = r.Relay.Approve(r.t.Context(), []wire.PublicKey{h.Pub()}, nil, operator)
 		refused(r.t, "approve "+what, err, relay.Conflict, "REVOKED")
 	}
 }
@@ -105,7 +105,7 @@ func TestActionsFollowRotations(t *testing.T) {
 	testkit.Contains(t, "last entry", string(entries[1].Receipt), now.Pub().Fingerprint())
 
 	subject := relay.QuotaSubject{Host: old.Pub()}
-	u, changed, err := r.Relay.SetQuota(t.Context(), subject, relay.Quota{Items: 7}, operator)
+	u, changed, err := r.Relay.SetQuota(t.Context(), subject, relay.Quota{Items: 7}, 0, operator)
 	if err != nil || !changed || u.Host.Key != now.Pub() || u.Limit.Items != 7 {
 		t.Errorf("set a quota: got %+v, %v, %v; want 7 items for the current key", u, changed, err)
 	}
@@ -152,7 +152,7 @@ func TestRevokeStolenHoldsSentMail(t *testing.T) {
 	r.restart()
 	desk = r.rotated(desk)
 	testkit.Equal(t, "pull", seqs(r.pull(desk, relay.PullQuery{}).Items), "2:"+innocent.ID)
-	testkit.Equal(t, "v1 pull", len(testkit.Must(r.Relay.PullV1(t.Context(), r.caller(server), 0)).Items), 0)
+	testkit.Equal(t, "v1 pull", len(testkit.Must(r.pullV1(r.caller(server), 0)).Items), 0)
 	testkit.Equal(t, "held", r.totals().Held, sent)
 }
 

@@ -41,7 +41,7 @@ func TestAdminActionsDuringTraffic(t *testing.T) {
 			return err
 		},
 		func(i int) error {
-			_, _, err := r.Relay.SetQuota(ctx, relay.QuotaSubject{Host: target.Pub()}, relay.Quota{Items: int64(1 + i/2)}, operator)
+			_, _, err := r.Relay.SetQuota(ctx, relay.QuotaSubject{Host: target.Pub()}, relay.Quota{Items: int64(1 + i/2)}, 0, operator)
 			return err
 		},
 		func(i int) error {
@@ -50,7 +50,7 @@ func TestAdminActionsDuringTraffic(t *testing.T) {
 				return errors.New("a host enrolled without approval")
 			}
 			keys := []wire.PublicKey{h.Pub()}
-			_, approveErr := r.Relay.Approve(ctx, keys, operator)
+			_, approveErr := r.Relay.Approve(ctx, keys, nil, operator)
 			joinErr := r.join(h, "", "")
 			_, err := r.Relay.ForgetHosts(ctx, keys, time.Time{}, operator)
 			return errors.Join(approveErr, joinErr, err)

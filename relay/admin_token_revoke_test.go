@@ -33,7 +33,7 @@ func (r *rig) grant(label, creator string) relay.AdminToken {
 	r.t.Helper()
 	r.Clock.Advance(time.Second)
 	name, _, _ := strings.Cut(label, "#")
-	t, err := r.Relay.CreateAdminToken(r.t.Context(), label, name, false, grantLife, withToken(creator))
+	t, err := r.Relay.GrantAdminToken(r.t.Context(), label, relay.TokenGrant{Name: name}, grantLife, withToken(creator))
 	testkit.Succeeds(r.t, "create "+label, err)
 	return t
 }
@@ -199,7 +199,7 @@ func TestRevokedTokenGivesOutNoAccess(t *testing.T) {
 	r := newRig(t)
 	r.grant("laptop", "")
 	r.revokeAccess("laptop", relay.AsStolen, operator)
-	_, err := r.Relay.CreateAdminToken(t.Context(), "late", "late", false, day, withToken("laptop"))
+	_, err := r.Relay.GrantAdminToken(t.Context(), "late", relay.TokenGrant{Name: "late"}, day, withToken("laptop"))
 	refused(t, "create a token", err, relay.Forbidden, "DENIED")
 	_, _, err = r.Relay.CreateInvite(t.Context(), 1, day, withToken("laptop"))
 	refused(t, "create an invite", err, relay.Forbidden, "DENIED")
@@ -234,7 +234,7 @@ func TestHostsAdmittedByAStolenToken(t *testing.T) {
 	r.approve(hosts["confirmed"])
 	approved := wiretest.NewHost("approved")
 	r.wantRefusedJoin(approved, "", wire.ReasonPending)
-	testkit.Must(r.Relay.Approve(t.Context(), []wire.PublicKey{approved.Pub()}, withToken("laptop")))
+	testkit.Must(r.Relay.Approve(t.Context(), []wire.PublicKey{approved.Pub()}, nil, withToken("laptop")))
 	testkit.Succeeds(t, "enrol with the operator's invite", r.join(wiretest.NewHost("ours"), "", r.invite(1)))
 
 	r.Clock.Advance(40 * day)
@@ -379,7 +379,7 @@ func TestShortLivedTokenCreatesNoLongerOne(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	create := func(name string, life time.Duration, creator string) error {
-		_, err := r.Relay.CreateAdminToken(t.Context(), name, name, false, life, withToken(creator))
+		_, err := r.Relay.GrantAdminToken(t.Context(), name, relay.TokenGrant{Name: name}, life, withToken(creator))
 		return err
 	}
 	testkit.NoError(t, create("brief", relay.ShortTokenLife, ""), create("lasting", relay.ShortTokenLife+time.Second, ""))

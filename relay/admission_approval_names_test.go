@@ -68,7 +68,7 @@ func TestApprovalCoversTheNameInThePlan(t *testing.T) {
 	r.Clock.Advance(25 * time.Hour)
 	r.wantRefusedJoin(desk, "", wire.ReasonPending)
 	r.wantPendingName("desk")
-	_, err := r.Relay.ApproveNamed(t.Context(), []wire.PublicKey{printer.Pub()}, map[wire.PublicKey]string{printer.Pub(): "printer"}, operator)
+	_, err := r.Relay.Approve(t.Context(), []wire.PublicKey{printer.Pub()}, map[wire.PublicKey]string{printer.Pub(): "printer"}, operator)
 	testkit.Succeeds(t, "approve", err)
 	r.wantRefusedJoin(desk, "", wire.ReasonPending)
 	testkit.Succeeds(t, "enrol under the name that was seen", r.join(printer, "", ""))

@@ -26,7 +26,7 @@ func (r *rig) requireApproval(on bool) {
 
 // join tries to enrol from an address, with an invite unless token is "".
 func (r *rig) join(h *wiretest.Host, addr, token string) error {
-	challenge, err := r.Relay.Challenge(h.Name, h.Pub().String())
+	challenge, err := r.Relay.Challenge(r.t.Context(), h.Name, h.Pub().String())
 	if err != nil {
 		return err
 	}
@@ -51,7 +51,7 @@ func (r *rig) wantRefusedJoin(h *wiretest.Host, token, reason string) string {
 
 func (r *rig) approve(h *wiretest.Host) {
 	r.t.Helper()
-	_, err := r.Relay.Approve(r.t.Context(), []wire.PublicKey{h.Pub()}, operator)
+	_, err := r.Relay.Approve(r.t.Context(), []wire.PublicKey{h.Pub()}, nil, operator)
 	testkit.Succeeds(r.t, "approve "+h.Name, err)
 }
 
@@ -75,7 +75,7 @@ func TestUnknownHostWaitsForApproval(t *testing.T) {
 	testkit.Equal(t, "pending after a restart", r.pendingHosts()[0], relay.JoinRequest{Key: h.Pub(), Fingerprint: h.Pub().Fingerprint(),
 		Name: "laptop", State: relay.StatePending, Since: t0, LastSeen: t0, Address: "192.0.2.1"})
 
-	dry := testkit.Must(r.Relay.Approve(t.Context(), []wire.PublicKey{h.Pub()}, relay.Action{Actor: "ann", Dry: true}))
+	dry := testkit.Must(r.Relay.Approve(t.Context(), []wire.PublicKey{h.Pub()}, nil, relay.Action{Actor: "ann", Dry: true}))
 	testkit.Equal(t, "dry run", dry[0].Changed, true)
 	testkit.Equal(t, "pending after a dry run", len(r.pendingHosts()), 1)
 	r.wantRefusedJoin(h, "", wire.ReasonPending)
@@ -104,7 +104,7 @@ func TestRejectionLastsUntilApproval(t *testing.T) {
 	_, err := r.Relay.Reject(t.Context(), both, operator)
 	refused(t, "reject an enrolled host", err, relay.Conflict, "ENROLLED")
 	r.revoke(h)
-	_, err = r.Relay.Approve(t.Context(), both, operator)
+	_, err = r.Relay.Approve(t.Context(), both, nil, operator)
 	refused(t, "approve a revoked host", err, relay.Conflict, "REVOKED")
 	refused(t, "enrol a revoked host", r.join(h, "", r.invite(1)), relay.Forbidden, "REVOKED")
 	r.wantRefusedJoin(other, "", wire.ReasonPending) // neither failed call changed it

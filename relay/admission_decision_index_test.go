@@ -87,7 +87,7 @@ func (r *rig) wantDecisions(step string, indexed bool) {
 	r.t.Helper()
 	want := map[string][]wire.PublicKey{relay.StateApproved: nil, relay.StateRejected: nil, storetest.Key("unknown").Fingerprint(): nil}
 	r.View(func(v store.Reader) error {
-		return r.Relay.Decisions(v, wire.PublicKey{}, func(j relay.JoinRequest) bool {
+		return relay.ScanDecisions(v, wire.PublicKey{}, nil, func(j relay.JoinRequest) bool {
 			if want[j.State] = append(want[j.State], j.Key); len(want[j.State]) < 3 {
 				want[j.Fingerprint] = []wire.PublicKey{j.Key}
 			}

@@ -146,7 +146,7 @@ func FuzzEnrolProof(f *testing.F) {
 	r.invite(1)
 	h := wiretest.NewHost("laptop")
 	f.Fuzz(func(t *testing.T, proof []byte) {
-		challenge := testkit.Must(r.Relay.Challenge(h.Name, h.Pub().String()))
+		challenge := testkit.Must(r.Relay.Challenge(t.Context(), h.Name, h.Pub().String()))
 		q := relaytest.EnrolRequest(h, challenge, "")
 		q.Proof = proof
 		refused(t, "enrol", r.Relay.Enrol(t.Context(), q), relay.Forbidden, "DENIED")
@@ -156,7 +156,7 @@ func FuzzEnrolProof(f *testing.F) {
 func TestHostThatWillNotWaitIsNotPending(t *testing.T) {
 	r := newRig(t, withApproval)
 	withoutWaiting := func(h *wiretest.Host, token string) error {
-		q := relaytest.EnrolRequest(h, testkit.Must(r.Relay.Challenge(h.Name, h.Pub().String())), "")
+		q := relaytest.EnrolRequest(h, testkit.Must(r.Relay.Challenge(t.Context(), h.Name, h.Pub().String())), "")
 		q.Proof = testkit.Must(json.Marshal(wire.InviteProof{Token: token, NoWait: true}))
 		return r.Relay.Enrol(t.Context(), q)
 	}

@@ -56,7 +56,7 @@ var afterJump = []struct {
 	{"restore of a lost store", func(r *rig) { r.restoreInPlace(false) }},
 	{"rekey", func(r *rig) {
 		key := testkit.Must(wire.GenerateKey())
-		testkit.Must(r.Store.Rekey(r.t.Context(), r.Key.Public(), key, r.Clock.Now(), "ann", "a test"))
+		testkit.Must(r.Store.Rekey(r.t.Context(), r.Key.Public(), key, r.Clock.Now(), "ann", "a test", nil))
 		r.Key = key
 		r.restart()
 	}},

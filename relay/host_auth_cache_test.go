@@ -145,11 +145,11 @@ func TestAdminActionAppliesToTheNextRequest(t *testing.T) {
 			return errOf(r.Relay.ForgetHosts(ctx, []wire.PublicKey{r.ann.Pub()}, t0.Add(day), d))
 		}, unknownHost, unknownHost},
 		{"host quota", func(r *cacheRig, d relay.Action) error {
-			_, _, err := r.Relay.SetQuota(ctx, hostSubject(r.bob), relay.Quota{Items: 1}, d)
+			_, _, err := r.Relay.SetQuota(ctx, hostSubject(r.bob), relay.Quota{Items: 1}, 0, d)
 			return err
 		}, "", "rejected:quota:queue depth exceeded for bob"},
 		{"account quota", func(r *cacheRig, d relay.Action) error {
-			_, _, err := r.Relay.SetQuota(ctx, relay.QuotaSubject{Account: "other"}, relay.Quota{Items: 1}, d)
+			_, _, err := r.Relay.SetQuota(ctx, relay.QuotaSubject{Account: "other"}, relay.Quota{Items: 1}, 0, d)
 			return err
 		}, "", "rejected:quota:sender share exceeded for bob" + notPaired},
 		{"maintenance", func(r *cacheRig, d relay.Action) error {

@@ -79,7 +79,7 @@ func TestSessionEnds(t *testing.T) {
 	// A caller that was verified earlier is refused too.
 	_, err = r.Relay.Pull(t.Context(), caller, relay.PullQuery{})
 	over("pull", err)
-	_, err = r.Relay.PullV1(t.Context(), caller, 0)
+	_, err = r.pullV1(caller, 0)
 	over("v1 pull", err)
 	_, err = r.Relay.Push(t.Context(), caller, []wire.PushItem{relaytest.Mail(beta, alpha)})
 	over("push", err)

@@ -26,7 +26,7 @@ func TestEnrolmentNeedsItsChallenge(t *testing.T) {
 	}
 	none("no challenge was asked for", r.SubmitChallenge(alpha, "made-up", ""))
 
-	challenge, err := r.Relay.Challenge("alpha", alpha.Pub().String())
+	challenge, err := r.Relay.Challenge(t.Context(), "alpha", alpha.Pub().String())
 	testkit.Succeeds(t, "challenge", err)
 	none("another key signs it as itself", r.SubmitChallenge(mallory, challenge, ""))
 	q := relay.EnrolRequest{Host: "alpha", Key: alpha.Pub().String(), Sig: mallory.Key.Sign(wire.EnrolPayload(challenge, "alpha", alpha.Pub(), ""))}
@@ -43,9 +43,9 @@ func TestEnrolmentNeedsItsChallenge(t *testing.T) {
 
 	testkit.Succeeds(t, "the key's holder signs it", r.SubmitChallenge(alpha, challenge, "")) // failed attempts did not consume the challenge
 	none("a challenge is good once", r.SubmitChallenge(alpha, challenge, ""))
-	older, err := r.Relay.Challenge("alpha", alpha.Pub().String())
+	older, err := r.Relay.Challenge(t.Context(), "alpha", alpha.Pub().String())
 	testkit.Succeeds(t, "challenge", err)
-	_, err = r.Relay.Challenge("alpha", alpha.Pub().String())
+	_, err = r.Relay.Challenge(t.Context(), "alpha", alpha.Pub().String())
 	testkit.Succeeds(t, "challenge", err)
 	none("a new challenge replaces the older one", r.SubmitChallenge(alpha, older, ""))
 	testkit.Equal(t, "items", r.totals().Items, 0)
@@ -114,34 +114,34 @@ func TestBoundedEnrolment(t *testing.T) {
 	t.Run("host name", func(t *testing.T) {
 		r := newRig(t)
 		for _, name := range []string{"", "be ta", "beta!", "-beta", ".beta", strings.Repeat("b", 64), "béta", "beta\n"} {
-			_, err := r.Relay.Challenge(name, key)
+			_, err := r.Relay.Challenge(t.Context(), name, key)
 			refused(t, fmt.Sprintf("challenge for %q", name), err, relay.BadRequest, "BAD_HOST")
 			err = r.Relay.Enrol(t.Context(), relay.EnrolRequest{Host: name, Key: key})
 			refused(t, fmt.Sprintf("enrolment of %q", name), err, relay.BadRequest, "BAD_HOST")
 		}
-		_, err := r.Relay.Challenge("B"+strings.Repeat("._-9", 15)+"zz", key) // 63 characters
+		_, err := r.Relay.Challenge(t.Context(), "B"+strings.Repeat("._-9", 15)+"zz", key) // 63 characters
 		testkit.Succeeds(t, "the longest name", err)
 	})
 	t.Run("key", func(t *testing.T) {
 		r := newRig(t)
 		for _, k := range []string{"", "x", key[:43], key + "=", strings.Repeat("A", 100_000), key[:42] + "/=", "\n" + key} {
-			_, err := r.Relay.Challenge("beta", k)
+			_, err := r.Relay.Challenge(t.Context(), "beta", k)
 			refused(t, fmt.Sprintf("challenge for a key of %d characters", len(k)), err, relay.BadRequest, "BAD_KEY")
 		}
 	})
 	t.Run("open challenges", func(t *testing.T) {
 		r := newRig(t, limits(func(l *relay.Limits) { l.OpenChallenges = 2 }), func(s *setup) { s.ChallengeLife = 50 * time.Millisecond })
 		one, two, three := wiretest.NewHost("one"), wiretest.NewHost("two"), wiretest.NewHost("three")
-		_, err := r.Relay.Challenge("one", one.Pub().String())
+		_, err := r.Relay.Challenge(t.Context(), "one", one.Pub().String())
 		testkit.Succeeds(t, "first", err)
-		_, err = r.Relay.Challenge("two", two.Pub().String())
+		_, err = r.Relay.Challenge(t.Context(), "two", two.Pub().String())
 		testkit.Succeeds(t, "second", err)
-		_, err = r.Relay.Challenge("three", three.Pub().String())
+		_, err = r.Relay.Challenge(t.Context(), "three", three.Pub().String())
 		refused(t, "third", err, relay.Unavailable, "FULL")
-		first, err := r.Relay.Challenge("one", one.Pub().String())
+		first, err := r.Relay.Challenge(t.Context(), "one", one.Pub().String())
 		testkit.Succeeds(t, "a new one in place of its own", err)
 		r.Clock.Advance(49 * time.Millisecond)
-		_, err = r.Relay.Challenge("three", three.Pub().String())
+		_, err = r.Relay.Challenge(t.Context(), "three", three.Pub().String())
 		refused(t, "third, 1 ms early", err, relay.Unavailable, "FULL")
 		r.Clock.Advance(time.Millisecond)
 		refused(t, "enrol with an expired one", r.SubmitChallenge(one, first, ""), relay.Unauthorized, "BAD_CHALLENGE")
@@ -184,7 +184,7 @@ func TestRepeatedChallengeRequests(t *testing.T) {
 	one, two := wiretest.NewHost("one"), wiretest.NewHost("two")
 	var last string
 	for range 110 { // ends between two compactions
-		c, err := r.Relay.Challenge("one", one.Pub().String())
+		c, err := r.Relay.Challenge(t.Context(), "one", one.Pub().String())
 		testkit.Succeeds(t, "challenge", err)
 		if c == last || len(c) < 32 {
 			t.Fatalf("challenge: got %q after %q; want a fresh unguessable one", c, last)
@@ -192,7 +192,7 @@ func TestRepeatedChallengeRequests(t *testing.T) {
 		last = c
 		r.Clock.Advance(time.Second)
 	}
-	_, err := r.Relay.Challenge("two", two.Pub().String())
+	_, err := r.Relay.Challenge(t.Context(), "two", two.Pub().String())
 	testkit.Succeeds(t, "another key's", err)
 	r.Clock.Advance(5*time.Minute - 2*time.Second)
 	testkit.Succeeds(t, "the newest one is open for five minutes", r.SubmitChallenge(one, last, ""))
@@ -259,7 +259,7 @@ func TestAuthority(t *testing.T) {
 	r2 := testkit.Must(relay.New(t.Context(), relay.Options{Store: r.Store, Key: r.Key, Limits: relay.DefaultLimits(), Now: r.Clock.Now,
 		Authority: authorityFunc(func(relay.Applicant) (relay.Grant, error) { r.revoke(late); return grant, nil })}))
 	first := r.Relay
-	challenge, err := r2.Challenge("late", late.Pub().String())
+	challenge, err := r2.Challenge(t.Context(), "late", late.Pub().String())
 	testkit.Succeeds(t, "challenge", err)
 	q := relay.EnrolRequest{Host: "late", Key: late.Pub().String(), Sig: late.Key.Sign(wire.EnrolPayload(challenge, "late", late.Pub(), ""))}
 	refused(t, "revoked meanwhile", r2.Enrol(t.Context(), q), relay.Forbidden, "REVOKED")

@@ -28,9 +28,9 @@ func (r *Relay) LeaveCandidates(ctx context.Context, h SignedHeaders) ([]Candida
 	return list, err
 }
 
-// LeaveChallenge returns a challenge for [Relay.Leave]: one from [Relay.ChallengeContext], with the time.
+// LeaveChallenge returns a challenge for [Relay.Leave]: one from [Relay.Challenge], with the time.
 func (r *Relay) LeaveChallenge(ctx context.Context, caller Caller) (string, error) {
-	challenge, err := r.ChallengeContext(ctx, caller.Name, caller.Key.String())
+	challenge, err := r.Challenge(ctx, caller.Name, caller.Key.String())
 	if err != nil {
 		return "", err
 	}

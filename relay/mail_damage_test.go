@@ -46,7 +46,7 @@ func TestDamagedItemIsQuarantined(t *testing.T) {
 		{name: "on a full disk", pull: pull, full: true},
 		{name: "in the hash", pull: pull, hash: true},
 		{name: "v1", pull: func(r *rig, h *wiretest.Host) []store.Item {
-			return testkit.Must(r.Relay.PullV1(r.t.Context(), r.caller(h), 0)).Items
+			return testkit.Must(r.pullV1(r.caller(h), 0)).Items
 		}},
 		{name: "found by a scan", pull: func(r *rig, h *wiretest.Host) []store.Item {
 			if err := r.Relay.QuarantineDamaged(r.t.Context()); err != nil {

@@ -10,9 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
-	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
-	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
 // page describes a page: "1:id 2:id last 2 more true head 3".
@@ -81,7 +79,7 @@ func TestByteBudget(t *testing.T) {
 	r.push(alpha, a, b)
 	testkit.Equal(t, "first", page(r.pull(beta, relay.PullQuery{})), "1:"+a.ID+" last 1 more true head 2")
 	testkit.Equal(t, "second", page(r.pull(beta, relay.PullQuery{After: 1})), "2:"+b.ID+" last 2 more false head 2")
-	p, err := r.Relay.PullV1(t.Context(), r.caller(beta), 0)
+	p, err := r.pullV1(r.caller(beta), 0)
 	testkit.Succeeds(t, "v1 pull", err)
 	testkit.Equal(t, "v1 page", fmt.Sprint(seqs(p.Items), " ", p.Cursor), "1:"+a.ID+" 1")
 }
@@ -114,7 +112,7 @@ func TestPullWithARevokedKey(t *testing.T) {
 	refused(t, "pull", err, relay.Unauthorized, "")
 	_, err = r.Relay.Ack(t.Context(), caller, r.Epoch(), 1)
 	refused(t, "ack", err, relay.Unauthorized, "")
-	_, err = r.Relay.PullV1(t.Context(), caller, 0)
+	_, err = r.pullV1(caller, 0)
 	refused(t, "v1 pull", err, relay.Unauthorized, "")
 	refused(t, "v1 ack", r.Relay.AckV1(t.Context(), caller, 1), relay.Unauthorized, "")
 	testkit.Equal(t, "queued", len(r.queue(beta)), 1)
@@ -154,41 +152,6 @@ func TestInfo(t *testing.T) {
 	if in.You == nil || *in.You != (relay.You{Host: "beta", Key: beta.Pub()}) {
 		t.Errorf("you: got %+v; want the signing key's, not the shared name's", in.You)
 	}
-}
-
-// Waiting bounds the size of a page, and a page never contains held items.
-func TestWaitingCountsNoHeldItem(t *testing.T) {
-	t.Parallel()
-	r := newRig(t)
-	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
-	a, b := relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta)
-	r.push(alpha, a, b)
-	waiting := func(h *wiretest.Host) int64 {
-		n, err := r.Relay.QueuedBytes(t.Context(), r.caller(h))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return n
-	}
-	all := waiting(beta)
-	rest := int64(0)
-	for _, it := range r.queue(beta)[1:] {
-		rest += it.Size
-	}
-	if err := r.Store.Update(t.Context(), func(tx store.Tx) error {
-		return tx.Hold(beta.Pub(), 1, r.Clock.Now(), "operator", "reason")
-	}); err != nil {
-		t.Fatal(err)
-	}
-	testkit.Equal(t, "one held", waiting(beta), rest)
-	if rest == 0 || rest == all {
-		t.Errorf("got %d of %d bytes; want a part", rest, all)
-	}
-	if err := r.Store.Update(t.Context(), func(tx store.Tx) error { _, err := tx.Release(beta.Pub(), 1); return err }); err != nil {
-		t.Fatal(err)
-	}
-	testkit.Equal(t, "released", waiting(beta), all)
-	testkit.Equal(t, "a host without mail", waiting(alpha), int64(0))
 }
 
 // byteBudget is a PageBudget with a fixed number of bytes.

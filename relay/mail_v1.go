@@ -178,15 +178,6 @@ type V1Page struct {
 	Cursor int64
 }
 
-// PullV1 returns a page of the caller's envelopes after a cursor.
-func (r *Relay) PullV1(ctx context.Context, caller Caller, after int64) (V1Page, error) {
-	p, err := r.Pull(ctx, caller, PullQuery{After: after, MaxBytes: DefaultPageBytes})
-	if err != nil {
-		return V1Page{}, err
-	}
-	return p.V1(), nil
-}
-
 // V1 returns the page as a v1 host receives it.
 func (p Page) V1() V1Page {
 	v1 := V1Page{Cursor: p.HeadSeq}

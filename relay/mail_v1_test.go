@@ -78,7 +78,7 @@ func TestSameEnvelopeTwice(t *testing.T) {
 	for range 2 {
 		testkit.Equal(t, "result", r.pushV1(alpha, wireOf(it)), relay.V1Result{Stored: 1})
 	}
-	p, err := r.Relay.PullV1(t.Context(), r.caller(beta), 0)
+	p, err := r.pullV1(r.caller(beta), 0)
 	testkit.Succeeds(t, "pull", err)
 	testkit.Equal(t, "pulled", seqs(p.Items), "1:"+it.ID)
 }
@@ -109,7 +109,7 @@ func TestPushPullAck(t *testing.T) {
 	r := newRig(t)
 	alpha, beta, gamma := r.Enrol("alpha"), r.Enrol("beta"), r.Enrol("gamma")
 	r.pushV1(alpha, wireOf(relaytest.Mail(alpha, beta)))
-	p, err := r.Relay.PullV1(t.Context(), r.caller(beta), 0)
+	p, err := r.pullV1(r.caller(beta), 0)
 	testkit.Succeeds(t, "pull", err)
 	if len(p.Items) != 1 || p.Cursor != 1 || p.Items[0].SenderHost != "alpha" {
 		t.Fatalf("pull: got %+v; want one item from alpha, cursor 1", p)
@@ -289,7 +289,7 @@ func TestV1Pull(t *testing.T) {
 	}{
 		{0, "1:" + a.ID, 2}, {1, "", 3}, {2, "4:" + b.ID, 4}, {3, "4:" + b.ID, 4}, {4, "", 4}, {9, "", 4},
 	} {
-		p, err := r.Relay.PullV1(t.Context(), r.caller(beta), tt.after)
+		p, err := r.pullV1(r.caller(beta), tt.after)
 		testkit.Succeeds(t, "pull", err)
 		testkit.Equal(t, fmt.Sprintf("after %d", tt.after), fmt.Sprintf("%s %d", seqs(p.Items), p.Cursor), fmt.Sprintf("%s %d", tt.want, tt.cursor))
 	}
@@ -347,4 +347,10 @@ func TestV1TargetRotatedInBetween(t *testing.T) {
 	testkit.Equal(t, "items", r.totals().Items, 0)
 	testkit.Equal(t, "retry", r.pushV1(alpha, wireOf(it)), relay.V1Result{Stored: 1})
 	testkit.Equal(t, "queue of the new key", r.queued(next), "1:"+it.ID)
+}
+
+// pullV1 returns the page that the v1 route sends.
+func (r *rig) pullV1(caller relay.Caller, after int64) (relay.V1Page, error) {
+	p, err := r.Relay.Pull(r.t.Context(), caller, relay.PullQuery{After: after, MaxBytes: relay.DefaultPageBytes})
+	return p.V1(), err
 }

@@ -42,16 +42,10 @@ func customQuotas(v store.Reader) (hosts, accounts []QuotaSubject, err error) {
 	return hosts, accounts, errors.Join(err, errAccounts)
 }
 
-// SetQuota sets the non-zero fields of q for a host or an account, and keeps the others.
-// It applies from the next push and drops nothing that is queued. It returns
-// store.ErrNotFound for a host that is not enrolled, and ErrBadAction for invalid input.
-func (r *Relay) SetQuota(ctx context.Context, s QuotaSubject, q Quota, act Action) (u QuotaUsage, changed bool, err error) {
-	return r.SetQuotaAndHosts(ctx, s, q, 0, act)
-}
-
-// SetQuotaAndHosts is like [Relay.SetQuota]. Unless maxHosts is 0, it also sets an account's limit
-// of hosts, which removes no host.
-func (r *Relay) SetQuotaAndHosts(ctx context.Context, s QuotaSubject, q Quota, maxHosts int64, act Action) (u QuotaUsage, changed bool, err error) {
+// SetQuota sets the non-zero fields of q for a host or an account, and keeps the others. Unless maxHosts is 0,
+// it also sets an account's limit of hosts. It applies from the next push, and removes no mail and no host. It
+// returns store.ErrNotFound for a host that is not enrolled, and ErrBadAction for invalid input.
+func (r *Relay) SetQuota(ctx context.Context, s QuotaSubject, q Quota, maxHosts int64, act Action) (u QuotaUsage, changed bool, err error) {
 	if maxHosts != 0 && s.Account == "" {
 		return u, false, fmt.Errorf("%w: only an account can have a limit of hosts", ErrBadAction)
 	}

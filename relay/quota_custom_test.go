@@ -21,7 +21,7 @@ var acme = relay.QuotaSubject{Account: "acme"}
 
 func (r *rig) setQuota(s relay.QuotaSubject, q relay.Quota) relay.QuotaUsage {
 	r.t.Helper()
-	u, _, err := r.Relay.SetQuota(r.t.Context(), s, q, operator)
+	u, _, err := r.Relay.SetQuota(r.t.Context(), s, q, 0, operator)
 	testkit.Succeeds(r.t, "set a quota", err)
 	return u
 }
@@ -107,7 +107,7 @@ func TestQuotaLifecycle(t *testing.T) {
 	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
 	r.push(alpha, relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta))
 
-	u, changed, err := r.Relay.SetQuota(t.Context(), hostSubject(beta), relay.Quota{Items: 2}, relay.Action{Actor: "ann", Dry: true})
+	u, changed, err := r.Relay.SetQuota(t.Context(), hostSubject(beta), relay.Quota{Items: 2}, 0, relay.Action{Actor: "ann", Dry: true})
 	testkit.Equal(t, "a dry run", fmt.Sprint(u.Percent, changed, err), "150 true <nil>")
 	r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
 
@@ -123,7 +123,7 @@ func TestQuotaLifecycle(t *testing.T) {
 	r.restart()
 	testkit.Equal(t, "pushes after a rotation", r.fillQueue(alpha, next), "0 queue depth exceeded for beta")
 	testkit.Equal(t, "the old key selects the host", r.setQuota(hostSubject(beta), relay.Quota{Items: 9}).Host.Key, next.Pub())
-	_, _, err = r.Relay.SetQuota(t.Context(), relay.QuotaSubject{Host: wire.PublicKey{1}}, relay.Quota{Items: 9}, operator)
+	_, _, err = r.Relay.SetQuota(t.Context(), relay.QuotaSubject{Host: wire.PublicKey{1}}, relay.Quota{Items: 9}, 0, operator)
 	testkit.Equal(t, "an unknown key is not found", errors.Is(err, store.ErrNotFound), true)
 
 	for _, want := range []bool{true, false} {
@@ -146,7 +146,7 @@ func TestSetQuotaRefusesBadInput(t *testing.T) {
 		{relay.QuotaSubject{}, one}, {relay.QuotaSubject{Host: wire.PublicKey{1}, Account: "acme"}, one},
 		{relay.QuotaSubject{Account: "a\x1b[2J"}, one}, {relay.QuotaSubject{Account: "\xff"}, one}, {relay.QuotaSubject{Account: strings.Repeat("a", 1025)}, one},
 	} {
-		if _, _, err := r.Relay.SetQuota(t.Context(), tt.subject, tt.quota, operator); !errors.Is(err, relay.ErrBadAction) {
+		if _, _, err := r.Relay.SetQuota(t.Context(), tt.subject, tt.quota, 0, operator); !errors.Is(err, relay.ErrBadAction) {
 			t.Errorf("%.40q, %+v: got %v; want a bad request", tt.subject.Account, tt.quota, err)
 		}
 	}
@@ -156,7 +156,7 @@ func TestSetQuotaRefusesBadInput(t *testing.T) {
 		}
 		return err
 	}))
-	_, _, err := r.Relay.SetQuota(t.Context(), acme, one, operator)
+	_, _, err := r.Relay.SetQuota(t.Context(), acme, one, 0, operator)
 	testkit.Contains(t, "one quota too many", fmt.Sprint(err), "1000 accounts already have a quota")
 	testkit.Equal(t, "a changed quota", r.setQuota(relay.QuotaSubject{Account: "7"}, relay.Quota{Items: 2}).Limit.Items, 2)
 }

@@ -13,7 +13,7 @@ import (
 // limitHosts sets the limit of the account acme.
 func (r *rig) limitHosts(n int64) relay.HostLimit {
 	r.t.Helper()
-	u, _, err := r.Relay.SetQuotaAndHosts(r.t.Context(), relay.QuotaSubject{Account: "acme"}, relay.Quota{}, n, operator)
+	u, _, err := r.Relay.SetQuota(r.t.Context(), relay.QuotaSubject{Account: "acme"}, relay.Quota{}, n, operator)
 	testkit.Succeeds(r.t, "set the limit", err)
 	return u.Hosts
 }

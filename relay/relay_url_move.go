@@ -59,13 +59,8 @@ func (r *Relay) SetMove(ctx context.Context, url string, act Action) (m *Move, c
 	return m, changed, err
 }
 
-// ProveMove signs the current announcement together with a host's nonce, which is not empty.
-func (r *Relay) ProveMove(ctx context.Context, nonce string) ([]byte, error) {
-	return r.ProveURL(ctx, nonce, "")
-}
-
-// ProveURL is like ProveMove, but without an announcement it signs publicURL, unless that is "".
-// Hosts trust that URL, so it must come from the operator.
+// ProveURL signs the current announcement together with a host's nonce, which is not empty. Without
+// an announcement it signs publicURL, unless that is "". Hosts trust that URL, so it must come from the operator.
 func (r *Relay) ProveURL(ctx context.Context, nonce, publicURL string) ([]byte, error) {
 	m, err := storeio.View(ctx, r.store, ReadMove)
 	if err != nil {

@@ -46,7 +46,7 @@ func TestChangeJustBeforeTheLockApplies(t *testing.T) {
 	c := newCluster(t)
 	a, b, ctx := c.start(withAccounts), c.start(withAccounts), t.Context()
 	setQuota := func(s relay.QuotaSubject, items int64) {
-		_, _, err := a.Relay.SetQuota(ctx, s, relay.Quota{Items: items}, operator)
+		_, _, err := a.Relay.SetQuota(ctx, s, relay.Quota{Items: items}, 0, operator)
 		testkit.NoError(t, err)
 	}
 	type parties struct {

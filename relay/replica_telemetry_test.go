@@ -139,7 +139,7 @@ func TestIdleReplicaNoticesAQuotaSetOnAnother(t *testing.T) {
 		return n
 	}
 	testkit.Equal(t, "full queues at first", countFull(), 0)
-	_, _, err := a.Relay.SetQuota(t.Context(), hostSubject(beta), relay.Quota{Items: 1}, operator)
+	_, _, err := a.Relay.SetQuota(t.Context(), hostSubject(beta), relay.Quota{Items: 1}, 0, operator)
 	testkit.Succeeds(t, "set a quota", err)
 	b.Clock.Set(b.Clock.Now().Add(time.Minute))
 	testkit.Equal(t, "full queues a minute later", countFull(), 1)

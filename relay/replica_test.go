@@ -194,7 +194,7 @@ func TestReplicasShareChallenges(t *testing.T) {
 	expiring := c.start(func(s *setup) { s.ChallengeLife = 5 * time.Millisecond })
 	alpha, beta, gamma := wiretest.NewHost("alpha"), wiretest.NewHost("beta"), wiretest.NewHost("gamma")
 	issue := func(r *rig, h *wiretest.Host) string {
-		return testkit.Must(r.Relay.Challenge(h.Name, h.Pub().String()))
+		return testkit.Must(r.Relay.Challenge(t.Context(), h.Name, h.Pub().String()))
 	}
 
 	expired := issue(expiring, gamma)
@@ -234,7 +234,7 @@ func TestChallengeOutlastsItsWindow(t *testing.T) {
 	}
 	r.ChallengeLife = 5 * window
 	r.StartRelay()
-	issue := func() string { return testkit.Must(r.Relay.Challenge(alpha.Name, alpha.Pub().String())) }
+	issue := func() string { return testkit.Must(r.Relay.Challenge(t.Context(), alpha.Name, alpha.Pub().String())) }
 	used := issue()
 	testkit.Succeeds(t, "enrol", r.SubmitChallenge(alpha, used, ""))
 	open := issue()
@@ -250,12 +250,12 @@ func TestChallengesAreStoredForAnOlderReplica(t *testing.T) {
 	testkit.Succeeds(t, "register", r.Options.Store.Update(t.Context(), func(tx store.Tx) error {
 		return tx.PutEntry(store.Entry{Kind: store.EntryReplica, Key: "old", Value: []byte("{}"), Expires: time.Now().Add(time.Hour)})
 	}))
-	text := testkit.Must(r.Relay.Challenge(alpha.Name, alpha.Pub().String()))
+	text := testkit.Must(r.Relay.Challenge(t.Context(), alpha.Name, alpha.Pub().String()))
 	r.View(func(v store.Reader) error {
 		testkit.Equal(t, "stored", string(testkit.Must(v.Entry("challenge", alpha.Pub().String())).Value), text)
 		return nil
 	})
-	_, err := r.Relay.Challenge("beta", wiretest.NewHost("beta").Pub().String())
+	_, err := r.Relay.Challenge(t.Context(), "beta", wiretest.NewHost("beta").Pub().String())
 	refused(t, "beyond the limit", err, relay.Unavailable, "FULL")
 	testkit.Succeeds(t, "one use", r.SubmitChallenge(alpha, text, ""))
 	refused(t, "another use", r.SubmitChallenge(alpha, text, ""), relay.Unauthorized, "BAD_CHALLENGE")
@@ -270,7 +270,7 @@ func TestReplicasSharePendingHosts(t *testing.T) {
 	testkit.Equal(t, "pending on one", len(a.pendingHosts()), 2)
 	testkit.Equal(t, "pending on the other", len(b.pendingHosts()), 2)
 
-	testkit.Equal(t, "name", testkit.Must(a.Relay.Approve(t.Context(), []wire.PublicKey{beta.Pub()}, operator))[0].Name, "beta")
+	testkit.Equal(t, "name", testkit.Must(a.Relay.Approve(t.Context(), []wire.PublicKey{beta.Pub()}, nil, operator))[0].Name, "beta")
 	testkit.Succeeds(t, "enrol after approval", b.join(beta, "", ""))
 	_, token, err := a.Relay.CreateInvite(t.Context(), 1, time.Hour, operator)
 	testkit.Succeeds(t, "invite", err)

@@ -31,7 +31,7 @@ func TestActivity(t *testing.T) {
 	r.Clock.Advance(relay.ActivitySlot)
 	r.pull(beta, relay.PullQuery{})
 	r.pull(beta, relay.PullQuery{After: 1})
-	if _, err := r.Relay.PullV1(t.Context(), r.caller(gamma), 0); err != nil {
+	if _, err := r.pullV1(r.caller(gamma), 0); err != nil {
 		t.Fatalf("v1 pull: %v", err)
 	}
 	r.ack(beta, 1)

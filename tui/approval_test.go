@@ -64,7 +64,7 @@ func TestApprovalScreensWhenReadOnly(t *testing.T) {
 func TestCommandLineFindsPendingHosts(t *testing.T) {
 	r := newApprovalRelay(t)
 	waits, enrolled := wiretest.NewHost("ci1"), wiretest.NewHost("ci10")
-	if _, err := r.relay.Approve(t.Context(), []wire.PublicKey{enrolled.Pub()}, relay.Action{Actor: "ann"}); err != nil || !r.tryEnrol(enrolled) || r.tryEnrol(waits) {
+	if _, err := r.relay.Approve(t.Context(), []wire.PublicKey{enrolled.Pub()}, nil, relay.Action{Actor: "ann"}); err != nil || !r.tryEnrol(enrolled) || r.tryEnrol(waits) {
 		t.Fatalf("expected one enrolled and one pending host: %v", err)
 	}
 	fp := waits.Pub().Fingerprint()

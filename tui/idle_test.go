@@ -32,7 +32,7 @@ func overTCP(t testing.TB, svc admin.API) *driver {
 	done := make(chan error, 1)
 	go func() { done <- server.Serve(t.Context(), listener) }()
 	t.Cleanup(func() { testkit.NoError(t, <-done) })
-	client := testkit.Must(api.Remote("http://"+listener.Addr().String(), token))
+	client := testkit.Must(api.Remote("http://"+listener.Addr().String(), token, nil))
 	return newDriver(t, client, func(o *Options) { o.Traffic = api.Traffic })
 }
 

@@ -108,7 +108,7 @@ func (r *realRelay) enrol(name string) *wiretest.Host {
 // requestEnrolment asks the relay to enrol h from the address addr, which may be empty.
 func (r *realRelay) requestEnrolment(h *wiretest.Host, addr string) error {
 	r.t.Helper()
-	challenge, err := r.relay.Challenge(h.Name, h.Pub().String())
+	challenge, err := r.relay.Challenge(context.Background(), h.Name, h.Pub().String())
 	testkit.NoError(r.t, err)
 	return r.relay.Enrol(r.t.Context(), relay.EnrolRequest{Host: h.Name, Key: h.Pub().String(), Addr: addr, Sig: h.Key.Sign(wire.EnrolPayload(challenge, h.Name, h.Pub(), ""))})
 }

@@ -47,7 +47,7 @@ func TestRevokeStolenEndsTheInvite(t *testing.T) {
 	r := newApprovalRelay(t)
 	invite, token, errInvite := r.relay.CreateInvite(t.Context(), 3, time.Hour, relay.Action{Actor: "ann"})
 	h := wiretest.NewHost("laptop")
-	challenge, errChallenge := r.relay.Challenge(h.Name, h.Pub().String())
+	challenge, errChallenge := r.relay.Challenge(t.Context(), h.Name, h.Pub().String())
 	proof, errProof := json.Marshal(wire.InviteProof{Token: token})
 	q := relay.EnrolRequest{Host: h.Name, Key: h.Pub().String(), Proof: proof, Sig: h.Key.Sign(wire.EnrolPayload(challenge, h.Name, h.Pub(), ""))}
 	testkit.NoError(t, errors.Join(errInvite, errChallenge, errProof, r.relay.Enrol(t.Context(), q)))

@@ -158,7 +158,7 @@ func showcaseDiagnostics() (admin.Diagnostics, error) {
 
 func (r *realRelay) enrolShowcaseHosts(names []string) (hosts []*wiretest.Host) {
 	for _, name := range names {
-		testkit.Must(r.relay.Approve(r.t.Context(), []wire.PublicKey{seededKey(name).Public()}, relay.Action{Actor: "cli:ops"}))
+		testkit.Must(r.relay.Approve(r.t.Context(), []wire.PublicKey{seededKey(name).Public()}, nil, relay.Action{Actor: "cli:ops"}))
 		hosts = append(hosts, r.enrol(name))
 	}
 	return hosts

@@ -34,7 +34,7 @@ func TestClientLimitsResponses(t *testing.T) {
 			fmt.Fprint(w, c.body)
 		}))
 		defer server.Close()
-		client, err := Remote(server.URL, long[:32])
+		client, err := Remote(server.URL, long[:32], nil)
 		if err != nil {
 			t.Fatal(err)
 		}

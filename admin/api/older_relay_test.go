@@ -30,7 +30,7 @@ func newRefusingRelay(t *testing.T, list ...admin.Replica) *Client {
 		}
 	}))
 	t.Cleanup(older.Close)
-	return testkit.Must(Remote(older.URL, TokenPrefix+strings.Repeat("ab", 32)))
+	return testkit.Must(Remote(older.URL, TokenPrefix+strings.Repeat("ab", 32), nil))
 }
 
 func TestFieldsThatARelayIsTooOldFor(t *testing.T) {
@@ -108,7 +108,7 @@ func TestRenewalOmitsItsFieldOnlyIfEveryReplicaIsOlder(t *testing.T) {
 				}
 			}))
 			defer server.Close()
-			c := testkit.Must(Remote(server.URL, TokenPrefix+strings.Repeat("ab", 32)))
+			c := testkit.Must(Remote(server.URL, TokenPrefix+strings.Repeat("ab", 32), nil))
 			r, err := c.RevokeToken(t.Context(), admin.RevokeTokenAction{Name: "old", KeepDescendants: true, Stolen: tt.stolen})
 			testkit.Equal(t, "revoked", r.Changed, tt.omits)
 			testkit.Equal(t, "refused", err != nil, !tt.omits)

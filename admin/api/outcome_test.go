@@ -45,7 +45,7 @@ func TestUnknownOutcome(t *testing.T) {
 				defer interrupt()
 				server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { tc.serve(w, r, interrupt) }))
 				defer server.Close()
-				c, err := Remote(server.URL, strings.Repeat("t", minToken))
+				c, err := Remote(server.URL, strings.Repeat("t", minToken), nil)
 				if err != nil {
 					t.Fatal(err)
 				}

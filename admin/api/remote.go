@@ -17,11 +17,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/outbound"
 )
 
-// Remote returns a client for the admin API at a URL. The URL must be https, with a
-// certificate that this system trusts, or http on a loopback address. Errors never quote
-// the URL or the token.
-func Remote(rawURL, token string) (*Client, error) { return RemoteWithRoots(rawURL, token, nil) }
-
 // CheckURL returns the error of [Remote] for a URL, or nil.
 func CheckURL(rawURL string) error {
 	u, err := url.Parse(rawURL)
@@ -51,8 +46,10 @@ func URLWarning(rawURL string) string {
 	return "the URL ends in /v1, which every request adds itself: remove it, unless a proxy requires it"
 }
 
-// RemoteWithRoots is like [Remote], but trusts only roots, unless that is nil.
-func RemoteWithRoots(rawURL, token string, roots *x509.CertPool) (*Client, error) {
+// Remote returns a client for the admin API at a URL. The URL must be https, or http on a loopback
+// address. The certificate must be one that roots trusts or, if that is nil, this system. Errors never
+// quote the URL or the token.
+func Remote(rawURL, token string, roots *x509.CertPool) (*Client, error) {
 	if err := CheckURL(rawURL); err != nil {
 		return nil, err
 	}

@@ -38,7 +38,7 @@ func TestRemoteURL(t *testing.T) {
 		{"https://relay.example", strings.Repeat("x", 513), "invalid token"},
 		{"https://relay.example", "", "invalid token"},
 	} {
-		c, err := Remote(tt.url, tt.token)
+		c, err := Remote(tt.url, tt.token, nil)
 		if (tt.want == "") != (err == nil) || err != nil && !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: got %v; want %q", tt.url, err, tt.want)
 		}

@@ -66,7 +66,7 @@ func startListener(t *testing.T, change func(*TCPServer)) (f *fake, address stri
 
 func remote(t *testing.T, url, token string) *Client {
 	t.Helper()
-	c, err := Remote(url, token)
+	c, err := Remote(url, token, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

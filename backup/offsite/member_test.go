@@ -236,7 +236,7 @@ func TestTakeOver(t *testing.T) {
 	if c := replacement.checkIn(created, false); !c.Copy {
 		t.Fatalf("got %+v; want the replacement taken for the copy", c)
 	}
-	if got := testkit.Must(r.LineageWarnings(t.Context())); len(got) != 1 || !strings.Contains(got[0], "two relays") {
+	if got := r.adviceOf(r.Folder); len(got) != 1 || !strings.Contains(got[0], "two relays") {
 		t.Errorf("got warnings %q; want one about two relays", got)
 	}
 	if err := replacement.TakeOver(t.Context()); err != nil {

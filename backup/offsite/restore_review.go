@@ -193,17 +193,6 @@ func withoutPurges(a Access) Access {
 	return a
 }
 
-// LineageWarnings returns what the operator must know about a restore from a folder that
-// more than one relay has written to, or that has unreadable objects. Unlike
-// [Folder.ReviewRestore], it does not compare the relays' revocations.
-func (f *Folder) LineageWarnings(ctx context.Context) (warnings []string, err error) {
-	s, err := f.scan(ctx, true)
-	if err != nil {
-		return s.skipped, err
-	}
-	return s.listAdvice(f.reader, nil), nil
-}
-
 // listAdvice returns the warnings of LineageWarnings, except about the writers in reported.
 func (s folderScan) listAdvice(reader membership, reported []string) (warnings []string) {
 	line, parent := s.self.Ancestors, s.restoredWriter()

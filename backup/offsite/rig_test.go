@@ -99,3 +99,8 @@ func (r *rig) wantVerified(want ...int64) {
 		r.Errorf("got verified backups %v; want %v", got, want)
 	}
 }
+
+// adviceOf returns the advice of a restore from f, without comparing the relays' revocations.
+func (r *rig) adviceOf(f *Folder) []string {
+	return testkit.Must(f.scan(r.Context(), true)).listAdvice(f.reader, nil)
+}

@@ -138,7 +138,7 @@ func TestUnreadableObject(t *testing.T) {
 				} else if name != "garbage" { // TestRecords and TestDamagedBackups cover the fallback
 					r.wantRefusal(newest, 'c', key)
 				}
-				if warnings := testkit.Must(r.as(nil).LineageWarnings(t.Context())); !strings.HasSuffix(key, ".db") && !strings.Contains(fmt.Sprint(warnings), key) {
+				if warnings := r.adviceOf(r.as(nil)); !strings.HasSuffix(key, ".db") && !strings.Contains(fmt.Sprint(warnings), key) {
 					t.Errorf("got warnings %q; want one that names %s", warnings, key)
 				}
 			}

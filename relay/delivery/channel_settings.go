@@ -57,18 +57,6 @@ func newChannelSettings(kind string) channelSettings {
 	return nil
 }
 
-// NewChannels returns the channels that settings describes, sorted by name. settings is a
-// JSON object that maps each name to a channel's settings, in which unknown keys are
-// errors. NewChannels reads secret files but makes no network request. An error names the
-// channel, the key and what it requires, but never a value.
-func NewChannels(settings []byte, o ChannelOptions) ([]Channel, error) {
-	all, _, errs := parseChannels(settings, o)
-	if len(errs) > 0 {
-		return nil, errors.Join(errs...)
-	}
-	return all, nil
-}
-
 // parseChannels returns the valid channels, the names of all channels, and an error
 // for each invalid one.
 func parseChannels(settings []byte, o ChannelOptions) (all []Channel, names []string, errs []error) {

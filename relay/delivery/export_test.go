@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"errors"
 	"testing"
 	"time"
 )
@@ -17,4 +18,13 @@ func stopPassTimers() { passTimeout, routeInterval = time.Hour, time.Hour }
 func UsePassTimers(t *testing.T) {
 	passTimeout, routeInterval = realPassTimeout, realRouteInterval
 	t.Cleanup(stopPassTimers)
+}
+
+// NewChannels returns the channels of an alerts section that has only the given ones.
+func NewChannels(channels []byte, o ChannelOptions) ([]Channel, error) {
+	all, _, errs := parseChannels(channels, o)
+	if len(errs) > 0 {
+		return nil, errors.Join(errs...)
+	}
+	return all, nil
 }

@@ -59,7 +59,7 @@ func TestWaitForReplyIgnoresOtherHostsAndEndsOnFailure(t *testing.T) {
 	gamma.tick()
 	alpha.sendLocal("owner", "builder", Draft{ReplyTo: question})
 	testkit.Equal(t, "false replies", len(testkit.Must(alpha.Inbox(ctx, "builder", "", false, 9))), 2)
-	_, err := alpha.Agent("builder").WaitForReply(ctx, question, afterEachCheck(alpha, func() { testkit.Must(alpha.RemovePeer(ctx, "beta")) }))
+	_, err := alpha.Agent("builder").WaitForReply(ctx, question, afterEachCheck(alpha, func() { testkit.Must(alpha.Remove(ctx, "beta")) }))
 	testkit.ErrorIs(t, "the wait", err, ErrUndelivered)
 }
 

@@ -47,7 +47,7 @@ func TestCommitsWakeTheDaemonAndWaitingCommands(t *testing.T) {
 
 			// The relay learns at once that a peer may no longer send.
 			before := alpha.relayRow().SendersFor
-			testkit.Must(sender.RemovePeer(t.Context(), "beta"))
+			testkit.Must(sender.Remove(t.Context(), "beta"))
 			testkit.WaitUntil(t, "the sender list is published", func() bool { return alpha.relayRow().SendersFor != before })
 		})
 	}

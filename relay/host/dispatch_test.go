@@ -303,7 +303,7 @@ func TestRemovedPeerGetsNoMoreMail(t *testing.T) {
 			var requests atomic.Int64
 			serve := func(out http.ResponseWriter, in *http.Request, next http.Handler) {
 				if in.Method == "POST" && in.URL.Path == path && requests.Add(1) == 1 {
-					testkit.Must(alpha.RemovePeer(t.Context(), "beta"))
+					testkit.Must(alpha.Remove(t.Context(), "beta"))
 				}
 				if path == "/v1/relay/messages" && in.URL.Path == "/v2/relay/info" {
 					next = http.NotFoundHandler()

@@ -26,7 +26,7 @@ func TestDoctorFailsWhileMailIsStuck(t *testing.T) {
 		{"REVOKED", "relay line", func(w *world, alpha, _ *testHost) { w.relay.revoke(alpha) }},
 		{"no encryption key", "enrolled", func(w *world, _, beta *testHost) { w.relay.revoke(beta) }},
 		{"sender not accepted", "paired", func(w *world, _, beta *testHost) {
-			testkit.Must(beta.RemovePeer(w.t.Context(), "alpha"))
+			testkit.Must(beta.Remove(w.t.Context(), "alpha"))
 			beta.tick()
 		}},
 		{"no relay is set", "--no-lan", func(_ *world, alpha, _ *testHost) { alpha.Host.opts.RelayURL = "" }},

@@ -2,6 +2,7 @@ package host
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"net/http"
 	"strings"
@@ -257,11 +258,11 @@ func TestTheSealingKeyOverTheLAN(t *testing.T) {
 		return queryValue[string](alpha, "SELECT coalesce(hex(enc_key), '') FROM peers")
 	}
 	testkit.Equal(t, "pinned at first", pinned(), "")
-	testkit.NoError(t, alpha.RefreshEncKey(t.Context(), "beta"))
+	testkit.NoError(t, alpha.fetchEncKeyOf(t.Context(), "beta"))
 	enc := beta.self.Keyring().Enc.Public()
 	testkit.Equal(t, "pinned", pinned(), strings.ToUpper(hexOf(enc[:])))
 	testkit.Equal(t, "audited", alpha.auditCount("enc_key.pinned"), 1)
-	testkit.NoError(t, alpha.RefreshEncKey(t.Context(), "Beta"))
+	testkit.NoError(t, alpha.fetchEncKeyOf(t.Context(), "Beta"))
 	testkit.Equal(t, "pinned still", pinned(), strings.ToUpper(hexOf(enc[:])))
 	testkit.Equal(t, "audited once", alpha.auditCount("enc_key.pinned"), 1)
 }
@@ -271,7 +272,7 @@ func TestAnImpostorIsPinned(t *testing.T) {
 	alpha, beta, impostor := w.host("alpha"), w.host("beta"), w.host("beta")
 	alpha.pin(impostor, beta.addr)
 	beta.pin(alpha, alpha.addr)
-	if err := alpha.RefreshEncKey(t.Context(), "beta"); err == nil {
+	if err := alpha.fetchEncKeyOf(t.Context(), "beta"); err == nil {
 		t.Error("got no error; want the response rejected")
 	}
 	testkit.Equal(t, "pinned", queryValue[int64](alpha, "SELECT count(*) FROM peers WHERE enc_key IS NOT NULL"), 0)
@@ -281,4 +282,13 @@ func TestAnImpostorIsPinned(t *testing.T) {
 	alpha.tick()
 	testkit.Equal(t, "outbox", alpha.outbox(), 1)
 	testkit.Equal(t, "inbox", beta.inbox(), 0)
+}
+
+// fetchEncKeyOf fetches a peer's encryption key, as a delivery over the LAN does.
+func (h *testHost) fetchEncKeyOf(ctx context.Context, name string) error {
+	p, err := h.pairedPeer(ctx, name)
+	if err == nil {
+		_, err = h.lan.fetchEncKey(ctx, p)
+	}
+	return err
 }

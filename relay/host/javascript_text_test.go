@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"path"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -24,7 +25,8 @@ func cutEnvelope(from, to *testHost) (id string, doc []byte) {
 	}, to.self.Keyring().Enc.Public(), key, from.Name()))
 	stale := testkit.Must(wire.ParseEnvelope(doc)).Sig.Value
 	doc = []byte(strings.NewReplacer("(high)", `\ud83d`, "(low)", `\ude00`).Replace(string(doc)))
-	return id, bytes.Replace(doc, []byte(stale), []byte(key.Sign(testkit.Must(wire.SignedPayload(doc)))), 1)
+	signed := regexp.MustCompile(`"sig":\{[^}]*\},`).ReplaceAll(testkit.Must(wire.Canonical(doc)), nil)
+	return id, bytes.Replace(doc, []byte(stale), []byte(key.Sign(signed)), 1)
 }
 
 // cutReceipt returns a receipt whose note contains a lone surrogate.

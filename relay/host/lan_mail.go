@@ -237,16 +237,6 @@ func (lt *lanTransport) ensureEncKey(ctx context.Context, p *hostdb.Peer) (wire.
 
 var errBadEncKey = errors.New("the peer's encryption key is not signed by its paired key")
 
-// RefreshEncKey fetches a peer's encryption key and pins it if the peer's paired key signed it.
-func (h *Host) RefreshEncKey(ctx context.Context, name string) error {
-	p, err := h.pairedPeer(ctx, name)
-	if err != nil {
-		return err
-	}
-	_, err = h.lan.fetchEncKey(ctx, p)
-	return err
-}
-
 func (lt *lanTransport) fetchEncKey(ctx context.Context, p *hostdb.Peer) (wire.EncPublicKey, error) {
 	host, enc, sig, err := lt.client.EncKey(ctx, lt.signingCaller(), p.Addr)
 	if err != nil {

@@ -40,7 +40,7 @@ func TestFailedReplyChangesNothing(t *testing.T) {
 	id := testkit.Must(beta.Inbox(ctx, "reviewer", "", false, 1))[0].ID
 	testkit.NoError(t, beta.db.Write(ctx, func(t *tx) error { return beta.storeAlert(t, "owner", "s", "b") }))
 	alert := testkit.Must(beta.Inbox(ctx, "owner", "", false, 1))[0].ID
-	testkit.Must(beta.RemovePeer(ctx, alpha.Name()))
+	testkit.Must(beta.Remove(ctx, alpha.Name()))
 	before := dumpDatabase(beta)
 	for _, c := range []struct {
 		mailbox, id, body string

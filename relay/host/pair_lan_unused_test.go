@@ -53,7 +53,7 @@ func TestLANIsSilentWithoutAPeerOrAToken(t *testing.T) {
 
 	testkit.NoError(t, beta.join(at, alpha.token(TokenLife)))
 	testkit.Equal(t, "silent with a LAN peer", isSilent(t, at), false)
-	testkit.Must(alpha.RemovePeer(t.Context(), "beta"))
+	testkit.Must(alpha.Remove(t.Context(), "beta"))
 	testkit.Equal(t, "silent after its removal", isSilent(t, at), true)
 }
 

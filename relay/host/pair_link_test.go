@@ -492,7 +492,7 @@ func TestHostileRelayCannotReplayAJoinOrReuseALink(t *testing.T) {
 	second.useLink(link)
 	home.tick()
 	home.wantPeers(work)
-	testkit.Must(home.RemovePeer(t.Context(), "work"))
+	testkit.Must(home.Remove(t.Context(), "work"))
 	home.reopen()
 	runRounds(home)
 	home.wantPeers()

@@ -29,12 +29,6 @@ type Removal struct {
 	Withheld     int64    `json:"withheld,omitempty"`        // its open messages, which workers are no longer offered
 }
 
-// RemovePeer is like [Host.Remove], but returns only the number of undelivered messages.
-func (h *Host) RemovePeer(ctx context.Context, name string) (undelivered int, err error) {
-	r, err := h.Remove(ctx, name)
-	return r.Undelivered, err
-}
-
 // Remove unpairs a host, and notifies it if it is reachable over the LAN. It gives up on the mail
 // for that host and alerts the senders. No group's list adds the host again, and workers are
 // no longer offered its open mail. For that purpose, name may be a host that has left by itself.

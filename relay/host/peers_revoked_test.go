@@ -112,7 +112,7 @@ func TestRevokedPeerStaysPairedAndMarked(t *testing.T) {
 	alpha.wantRevoked(true, 1)
 	testkit.Equal(t, "log entries", alpha.auditCount("peer.revoked"), 1)
 
-	testkit.Must(alpha.RemovePeer(t.Context(), "beta"))
+	testkit.Must(alpha.Remove(t.Context(), "beta"))
 	pair(alpha, w.host("beta"), true)
 	alpha.lookUpPeers()
 	alpha.wantRevoked(false, 1)

@@ -19,9 +19,9 @@ func TestRemovedPeerLeavesNothingWaiting(t *testing.T) {
 	for i := range maxAlerts + 1 {
 		alpha.send(beta, fmt.Sprint("waiting ", i))
 	}
-	n, err := alpha.RemovePeer(context.Background(), "beta")
+	removed, err := alpha.Remove(context.Background(), "beta")
 	testkit.NoError(t, err)
-	testkit.Equal(t, "undelivered", n, maxAlerts+1)
+	testkit.Equal(t, "undelivered", removed.Undelivered, maxAlerts+1)
 	testkit.Equal(t, "outbox", alpha.outbox(), 0)
 	testkit.Equal(t, "held: state", alpha.sentState(held), "unconfirmed")
 	testkit.Equal(t, "bytes kept", queryValue[int64](alpha, "SELECT count(*) FROM wires"), 0)

@@ -225,7 +225,7 @@ func TestRepushRowsOnTheLAN(t *testing.T) {
 	testkit.Contains(t, "alert", alpha.alertText("builder"), "undecryptable body")
 	testkit.Equal(t, "inbox", beta.inbox(), 0)
 
-	testkit.NoError(t, alpha.RefreshEncKey(context.Background(), "beta"))
+	testkit.NoError(t, alpha.fetchEncKeyOf(context.Background(), "beta"))
 	w.clock.Advance(time.Hour)
 	testkit.Equal(t, "sent", alpha.tick().LAN.Sent, 1)
 	testkit.Equal(t, "state", alpha.sentState(right), "settled")

@@ -452,7 +452,7 @@ func TestSenderListFollowsThePeers(t *testing.T) {
 	beta.pin(gamma, "127.0.0.1:2") // only the address changes
 	check("another address", 2, true, true, true)
 	for _, name := range []string{"alpha", "gamma"} {
-		testkit.Must(beta.RemovePeer(t.Context(), name))
+		testkit.Must(beta.Remove(t.Context(), name))
 	}
 	check("all peers removed", 3, true, false, false)
 

@@ -28,7 +28,7 @@ func newApprovalWorld(t *testing.T) *world {
 }
 
 func (r *testRelay) approve(h *testHost) {
-	testkit.Must(r.Relay.Approve(r.w.t.Context(), []wire.PublicKey{h.Key()}, approver))
+	testkit.Must(r.Relay.Approve(r.w.t.Context(), []wire.PublicKey{h.Key()}, nil, approver))
 }
 
 func (r *testRelay) invite() wire.Invite {

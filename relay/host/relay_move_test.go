@@ -160,7 +160,7 @@ func TestMoveRequiresAFreshProof(t *testing.T) {
 		},
 		"another key": func(_ *world, m wire.Move) []byte { return m.Sign(testkit.Must(wire.GenerateKey())) },
 		"a replayed proof": func(w *world, _ wire.Move) []byte {
-			return testkit.Must(w.relay.Relay.ProveMove(w.t.Context(), "earlier"))
+			return testkit.Must(w.relay.Relay.ProveURL(w.t.Context(), "earlier", ""))
 		},
 		"the announcement": func(w *world, m wire.Move) []byte { return wire.Move{URL: m.URL, At: m.At}.Sign(w.relay.Key) },
 		"another URL": func(w *world, m wire.Move) []byte {

@@ -53,7 +53,7 @@ func (c *call) handleChallenge() error {
 	if err := c.readApplicant(&q, &q.Pubkey); err != nil {
 		return err
 	}
-	return c.sendChallenge(c.relay.ChallengeContext(c.ctx, stringOrEmpty(q.Host), stringOrEmpty(q.Pubkey)))
+	return c.sendChallenge(c.relay.Challenge(c.ctx, stringOrEmpty(q.Host), stringOrEmpty(q.Pubkey)))
 }
 
 // handleSignedChallenge serves an enrolled host, which does not count against its address's rate limit.

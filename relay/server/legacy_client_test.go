@@ -183,7 +183,7 @@ func (s *site) pairedHosts() (a, b *legacyHost) {
 	a, b = s.newHost("alpha"), s.newHost("beta")
 	a.peers, b.peers = []wire.PublicKey{b.Pub()}, []wire.PublicKey{a.Pub()}
 	if s.Options.RequireApproval {
-		testkit.Must(s.Relay.Approve(context.Background(), []wire.PublicKey{a.Pub(), b.Pub()}, byOperator))
+		testkit.Must(s.Relay.Approve(context.Background(), []wire.PublicKey{a.Pub(), b.Pub()}, nil, byOperator))
 	}
 	s.run(1, a, b)
 	return a, b

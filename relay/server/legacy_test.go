@@ -34,7 +34,7 @@ func TestLegacyHostRepublishesItsListAfterARestore(t *testing.T) {
 	onEachStore(t, requireApproval, func(t *testing.T, s *site) {
 		removed, h := s.pairedHosts()
 		added, stranger := s.newHost("gamma"), s.newHost("stranger")
-		testkit.Must(s.Relay.Approve(t.Context(), []wire.PublicKey{added.Pub()}, byOperator))
+		testkit.Must(s.Relay.Approve(t.Context(), []wire.PublicKey{added.Pub()}, nil, byOperator))
 		s.run(1, added)
 		restore := s.backUp(h)
 		h.peers = []wire.PublicKey{added.Pub()}
@@ -190,7 +190,7 @@ func TestWaitingHostsLeaveTheEnrolmentLimit(t *testing.T) {
 		testkit.Must(s.Relay.Reject(t.Context(), []wire.PublicKey{waiting[0].Pub()}, byOperator))
 		s.run(5, waiting...)
 		approved := s.newHost("approved")
-		testkit.Must(s.Relay.Approve(t.Context(), []wire.PublicKey{approved.Pub(), waiting[1].Pub()}, byOperator))
+		testkit.Must(s.Relay.Approve(t.Context(), []wire.PublicKey{approved.Pub(), waiting[1].Pub()}, nil, byOperator))
 		s.run(1, approved, waiting[1])
 		testkit.Equal(t, "enrolments of a host approved in advance", approved.enrolments, 1)
 		testkit.Equal(t, "enrolments of a host approved while it retried", waiting[1].enrolments, 1)
@@ -223,7 +223,7 @@ func TestEnrolmentLimitsBoundOneAddress(t *testing.T) {
 		s.Clock.Advance(time.Minute)
 	}
 	approved := s.newHost("approved")
-	testkit.Must(s.Relay.Approve(t.Context(), []wire.PublicKey{approved.Pub()}, byOperator))
+	testkit.Must(s.Relay.Approve(t.Context(), []wire.PublicKey{approved.Pub()}, nil, byOperator))
 	testkit.Equal(t, "served for new keys", served(3, s.newHost("aa"), s.newHost("bb"), s.newHost("cc")), 2)
 	testkit.Equal(t, "served for one pending key", served(5, pending[0]), 2)
 	testkit.Equal(t, "served for the other pending keys", served(28, pending[1:]...), 18)

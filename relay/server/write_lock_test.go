@@ -50,7 +50,7 @@ func TestRefusedCallersStartNoWrite(t *testing.T) {
 			unknown, rejected, next := wiretest.NewHost("unknown"), wiretest.NewHost("rejected"), wiretest.NewHost("next")
 			var replay m
 			for _, h := range []*wiretest.Host{revoked, blocked, live} {
-				testkit.Must(r.Relay.Approve(ctx, []wire.PublicKey{h.Pub()}, operator))
+				testkit.Must(r.Relay.Approve(ctx, []wire.PublicKey{h.Pub()}, nil, operator))
 				replay = enrolBody(h, r.challenge(h))
 				replay["proof"] = token
 				r.call(nil, "POST", "/v1/relay/enrol", replay).wantStatus(200)

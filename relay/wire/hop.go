@@ -57,11 +57,6 @@ func SignHop(key PrivateKey, method, path string, body []byte, now time.Time) (t
 	return ts, key.Sign(HopPayload(method, path, ts, body))
 }
 
-// VerifyHop reports whether key signed the request. Use CheckHopTime to check its time.
-func VerifyHop(key PublicKey, sig, method, path, ts string, body []byte) bool {
-	return len(sig) == 88 && key.Verify(HopPayload(method, path, ts, body), sig)
-}
-
 // CheckHopTime returns ErrHopTime unless ts is a plain decimal count of Unix
 // milliseconds within HopSkew of now.
 func CheckHopTime(ts string, now time.Time) error {

@@ -72,7 +72,7 @@ func TestLoneSurrogatesAreSignedAndCounted(t *testing.T) {
 	if err := wire.VerifyEnvelope([]byte(renamed), keys["work"].Public()); !errors.Is(err, wire.ErrBadSignature) {
 		t.Errorf("renamed member: got %v; want ErrBadSignature", err)
 	}
-	if h := v.Hop; !wire.VerifyHop(keys["work"].Public(), h.Sig, h.Method, h.Path, h.TS, []byte(h.Body)) {
+	if h := v.Hop; !keys["work"].Public().Verify(wire.HopPayload(h.Method, h.Path, h.TS, []byte(h.Body)), h.Sig) {
 		t.Error("the signed request does not verify")
 	}
 }

@@ -71,10 +71,10 @@ func TestHopVectors(t *testing.T) {
 		if ts != e.TS || sig != e.Sig {
 			t.Errorf("%s %s: got %s, %s; want %s, %s", e.Method, e.Path, ts, sig, e.TS, e.Sig)
 		}
-		if !wire.VerifyHop(keys[e.Key].Public(), e.Sig, e.Method, e.Path, e.TS, []byte(e.Body)) {
+		if !keys[e.Key].Public().Verify(wire.HopPayload(e.Method, e.Path, e.TS, []byte(e.Body)), e.Sig) {
 			t.Errorf("%s %s: the signature does not verify", e.Method, e.Path)
 		}
-		if wire.VerifyHop(keys[e.Key].Public(), e.Sig, e.Method, e.Path+"x", e.TS, []byte(e.Body)) {
+		if keys[e.Key].Public().Verify(wire.HopPayload(e.Method, e.Path+"x", e.TS, []byte(e.Body)), e.Sig) {
 			t.Errorf("%s %s: verified for another path", e.Method, e.Path)
 		}
 	}

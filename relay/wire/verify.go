@@ -20,13 +20,6 @@ func VerifyEnvelope(wire []byte, key PublicKey) error {
 	return nil
 }
 
-// SignedPayload returns the bytes that an envelope's signature covers. They are its
-// canonical form without sig, and with the sealed body if there is one.
-func SignedPayload(wire []byte) ([]byte, error) {
-	signed, _, err := signedEnvelope(wire)
-	return signed, err
-}
-
 // OpenedForm returns the envelope with its sealed body replaced by body, which is the form
 // that a host stores. All other members are unchanged.
 func OpenedForm(wire, body []byte) ([]byte, error) {

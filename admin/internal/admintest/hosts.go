@@ -46,7 +46,7 @@ func (r *Rig) AddHosts(hosts ...store.Enrolment) {
 
 // Enrol asks the relay to enrol h under name, as a host does.
 func (r *Rig) Enrol(h *wiretest.Host, name string) error {
-	challenge, err := r.Relay.Challenge(name, h.Pub().String())
+	challenge, err := r.Relay.Challenge(r.T.Context(), name, h.Pub().String())
 	if err != nil {
 		return err
 	}

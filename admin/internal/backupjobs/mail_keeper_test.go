@@ -229,7 +229,7 @@ func TestMailUnderAFormerKeyLeavesOnceItsFolderIsSilent(t *testing.T) {
 	r.settle()
 	old := r.key.Public()
 	r.key = testkit.Must(wire.GenerateKey())
-	testkit.Must(r.store.Rekey(t.Context(), old, r.key, r.clock.Now(), "ann", "a test"))
+	testkit.Must(r.store.Rekey(t.Context(), old, r.key, r.clock.Now(), "ann", "a test", nil))
 	r.restart()
 	r.wantRecoverable("waiting")
 	r.wait(time.Hour)

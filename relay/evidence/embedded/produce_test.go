@@ -221,7 +221,7 @@ func TestFence(t *testing.T) {
 	if r.Key, err = wire.GenerateKey(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.Store.Rekey(t.Context(), old.Public(), r.Key, time.Now(), "operator", "lost"); err != nil {
+	if _, err := r.Store.Rekey(t.Context(), old.Public(), r.Key, time.Now(), "operator", "lost", nil); err != nil {
 		t.Fatal(err)
 	}
 	look("the relay by its old key", old.Public().String(), 1, evidence.Alive)

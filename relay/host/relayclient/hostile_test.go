@@ -265,6 +265,6 @@ func TestSignatureCoversSentRequest(t *testing.T) {
 			key = ""
 		}
 		testkit.Equal(t, m.name+": host, key and time", h.Get(wire.HeaderHost)+" "+h.Get(wire.HeaderKey)+" "+h.Get(wire.HeaderTS), fmt.Sprintf("alpha %s %d", key, now.UnixMilli()))
-		testkit.Equal(t, m.name+": signature", wire.VerifyHop(us.Pub(), h.Get(wire.HeaderSig), got.method, path, h.Get(wire.HeaderTS), got.body), true)
+		testkit.Equal(t, m.name+": signature", us.Pub().Verify(wire.HopPayload(got.method, path, h.Get(wire.HeaderTS), got.body), h.Get(wire.HeaderSig)), true)
 	}
 }

@@ -29,13 +29,8 @@ type Rekeyed = revrecord.Rekey
 // until their owners confirm the key.
 //
 // The old private key is not needed. No relay may be running on the store. Rekey returns
-// ErrOtherKey if the store's key is not from.
-func (s *Store) Rekey(ctx context.Context, from wire.PublicKey, to wire.PrivateKey, at time.Time, actor, reason string) (result Rekeyed, err error) {
-	return s.RekeyThen(ctx, from, to, at, actor, reason, func(store.Tx, Rekeyed) error { return nil })
-}
-
-// RekeyThen is like Rekey, and calls then at the end of its transaction.
-func (s *Store) RekeyThen(ctx context.Context, from wire.PublicKey, to wire.PrivateKey, at time.Time, actor, reason string, then func(store.Tx, Rekeyed) error) (result Rekeyed, err error) {
+// ErrOtherKey if the store's key is not from. Unless then is nil, it runs at the end of the transaction.
+func (s *Store) Rekey(ctx context.Context, from wire.PublicKey, to wire.PrivateKey, at time.Time, actor, reason string, then func(store.Tx, Rekeyed) error) (result Rekeyed, err error) {
 	at = at.UTC().Truncate(time.Millisecond)
 	if err := s.setTempStore(ctx, "file"); err != nil { // the temporary data grows with the store
 		return result, err
@@ -64,7 +59,10 @@ func (s *Store) RekeyThen(ctx context.Context, from wire.PublicKey, to wire.Priv
 		if err != nil {
 			return err
 		}
-		return errors.Join(t.AppendLog(at, "rekey", receipt), t.AddAlert(rekeyAlert(result)), then(tx, result))
+		if err := errors.Join(t.AppendLog(at, "rekey", receipt), t.AddAlert(rekeyAlert(result))); err != nil || then == nil {
+			return err
+		}
+		return then(tx, result)
 	})
 	return result, err
 }

@@ -68,10 +68,10 @@ func TestRekey(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Rekey(t.Context(), next.Public(), next, at, "test", ""); !errors.Is(err, ErrOtherKey) {
+	if _, err := s.Rekey(t.Context(), next.Public(), next, at, "test", "", nil); !errors.Is(err, ErrOtherKey) {
 		t.Errorf("from another key: got %v; want ErrOtherKey", err)
 	}
-	result, err := s.Rekey(t.Context(), old.Public(), next, at.Add(time.Minute), "test", "the key was lost")
+	result, err := s.Rekey(t.Context(), old.Public(), next, at.Add(time.Minute), "test", "the key was lost", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -158,7 +158,7 @@ func TestRekeyOfManyNotices(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	result, err := s.Rekey(t.Context(), old.Public(), next, late, "test", "")
+	result, err := s.Rekey(t.Context(), old.Public(), next, late, "test", "", nil)
 	if want := int64(2 * rekey.BatchSize); err != nil || result.Notices != want || result.NoticesLeft != 0 {
 		t.Errorf("got %+v, %v; want %d signed again", result, err, want)
 	}

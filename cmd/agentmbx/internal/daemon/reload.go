@@ -35,7 +35,7 @@ func (lr *liveRelay) reload(dryRun bool) (applied, needRestart []string, err err
 	if dryRun {
 		return applied, needRestart, nil
 	}
-	if err := lr.admin.SetBackupPolicyWithDays(adminSchedule(s.BackupSchedule), adminSchedule(s.DrillSchedule), s.BackupKeep, s.BackupKeepDaily); err != nil {
+	if err := lr.admin.SetBackupPolicy(adminSchedule(s.BackupSchedule), adminSchedule(s.DrillSchedule), s.BackupKeep, s.BackupKeepDaily); err != nil {
 		return nil, nil, err
 	}
 	for _, warning := range reader.Warnings(next) {

@@ -29,7 +29,7 @@ func (s *scenario) usableTokens() []*modelToken {
 }
 
 func (s *scenario) giveOutAccess(creator *modelToken, name string) {
-	client, action := testkit.Must(api.Remote(s.adminURL(), creator.secret)), admin.Action{Actor: "test"}
+	client, action := testkit.Must(api.Remote(s.adminURL(), creator.secret, nil)), admin.Action{Actor: "test"}
 	create := admin.CreateTokenAction{Action: action, Name: name}
 	if creator.life != 0 { // checkTokens tries a longer life
 		create.ExpiresIn = creator.life - 3600
@@ -111,7 +111,7 @@ func (s *scenario) sendRevocation(r modelRevocation) admin.TokenResult {
 		got, _ := s.act(true, "tokens", "revoke", r.target.id, fmt.Sprint("--stolen=", stolen))
 		return decode[admin.TokenResult](s.t, got)
 	}
-	client := testkit.Must(api.Remote(s.adminURL(), r.caller.secret))
+	client := testkit.Must(api.Remote(s.adminURL(), r.caller.secret, nil))
 	result, err := client.RevokeToken(s.t.Context(), admin.RevokeTokenAction{Action: admin.Action{Actor: "test"}, Name: r.target.id, Stolen: stolen})
 	testkit.Succeeds(s.t, "revoke", err)
 	return result

@@ -115,7 +115,7 @@ func TestCronAndRestoreThroughAProxy(t *testing.T) {
 // A relay keeps a run's result only in memory, so a command that polls across a restart gets none.
 func TestBackupAcrossARestartOfTheRelay(t *testing.T) {
 	r := newFetchRelay(t)
-	client := testkit.Must(api.Remote("http://"+r.address, strings.TrimSpace(string(testkit.Must(os.ReadFile(r.token))))))
+	client := testkit.Must(api.Remote("http://"+r.address, strings.TrimSpace(string(testkit.Must(os.ReadFile(r.token)))), nil))
 	next := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: r.address})
 	polled, restarted := make(chan struct{}), make(chan struct{})
 	holdFirstPoll := sync.OnceFunc(func() {

@@ -224,7 +224,7 @@ func TestRestoreWithRestartOfARemoteRelay(t *testing.T) {
 	for _, name := range []string{unlisted, "../relay.db", "s3://other/" + key, bucketURL} {
 		restore(full, name, "--restart", "--yes").want(t, cmdutil.CodeNotFound, "has no backup")
 	}
-	client, err := api.Remote("http://"+address, strings.TrimSpace(readFile(t, full)))
+	client, err := api.Remote("http://"+address, strings.TrimSpace(readFile(t, full)), nil)
 	testkit.NoError(t, err)
 	if _, err := client.PlanRestore(t.Context(), admin.RestoreAction{Action: admin.Action{Actor: "operator"}, File: unlisted}); !errors.Is(err, admin.ErrRefused) {
 		t.Errorf("a path over TCP: got %v; want a refusal", err)

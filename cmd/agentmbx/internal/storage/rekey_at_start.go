@@ -132,7 +132,7 @@ func (l folderLocation) rekeyAtStart(ctx context.Context, st *sqlite.Store, old 
 		if err := l.mergeBeforeRekey(ctx, st, old, next.Public(), log); err != nil {
 			return err
 		}
-		if _, err := st.RekeyThen(ctx, old, next, time.Now(), "MBX_RELAY_REKEY_FROM", "", recordRekey(l.s)); err != nil {
+		if _, err := st.Rekey(ctx, old, next, time.Now(), "MBX_RELAY_REKEY_FROM", "", recordRekey(l.s)); err != nil {
 			return err
 		}
 		message = "the relay key was replaced, and each host must confirm it; unset MBX_RELAY_REKEY_FROM"

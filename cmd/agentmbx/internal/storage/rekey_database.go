@@ -55,7 +55,7 @@ func (l databaseLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyO
 			if err != nil {
 				return unreadableStore(err)
 			}
-			if result.Rekeyed, err = st.RekeyThen(ctx, in.RelayKey, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(l.s)); err == nil {
+			if result.Rekeyed, err = st.Rekey(ctx, in.RelayKey, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(l.s)); err == nil {
 				result.Warnings = mergeOldRecord(ctx, l.s, in.RelayKey, st, have)
 			}
 			return err

@@ -65,7 +65,7 @@ func (l folderLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyOpt
 		}
 		o.Step("staged")
 	}
-	if result.Rekeyed, err = st.RekeyThen(ctx, current, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(l.s)); errors.Is(err, store.ErrUnknownOutcome) {
+	if result.Rekeyed, err = st.Rekey(ctx, current, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(l.s)); errors.Is(err, store.ErrUnknownOutcome) {
 		// The open store still shows the old key, but recovery may find the commit in the WAL.
 		return result, fmt.Errorf("%w; keep both keys: the next start or rekey shows which one the store has", err)
 	} else if err != nil {
@@ -105,7 +105,7 @@ func (l folderLocation) refuseRunningRekey(ctx context.Context) error {
 // planRekey runs the transaction of a rekey and rolls it back.
 func planRekey(ctx context.Context, st *sqlite.Store, from wire.PublicKey, to wire.PrivateKey) (plan sqlite.Rekeyed, err error) {
 	rollBack := errors.New("dry run")
-	_, err = st.RekeyThen(ctx, from, to, time.Now(), cmdutil.Actor(), "", func(_ store.Tx, r sqlite.Rekeyed) error {
+	_, err = st.Rekey(ctx, from, to, time.Now(), cmdutil.Actor(), "", func(_ store.Tx, r sqlite.Rekeyed) error {
 		plan = r
 		return rollBack
 	})

@@ -100,7 +100,7 @@ func (l *bareLog) handlePush(r *http.Request) ([]byte, error) {
 	if _, err := io.ReadFull(r.Body, body); err != nil {
 		return nil, err
 	}
-	if !wire.VerifyHop(sender, r.Header.Get(wire.HeaderSig), r.Method, r.RequestURI, r.Header.Get(wire.HeaderTS), body) {
+	if !sender.Verify(wire.HopPayload(r.Method, r.RequestURI, r.Header.Get(wire.HeaderTS), body), r.Header.Get(wire.HeaderSig)) {
 		return nil, wire.ErrBadSignature
 	}
 	items, err := wire.ParsePush(body, 10_000, 1)

@@ -214,7 +214,7 @@ func NewClient(c config.Context) (*api.Client, error) {
 			return nil, errkind.Usage(fmt.Errorf("the CA file %s has no certificate in PEM format", c.CAFile))
 		}
 	}
-	client, err := api.RemoteWithRoots(c.URL, token, roots)
+	client, err := api.Remote(c.URL, token, roots)
 	return client, errkind.Usage(err)
 }
 
