@@ -3,14 +3,11 @@ package admin
 import (
 	"context"
 	"crypto/sha256"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
@@ -58,18 +55,13 @@ func (l *Local) IsStagingCopy(ctx context.Context, bucket *offsite.Folder, monit
 	if err != nil {
 		return false, err
 	}
-	writerPlace, writerSince := offsite.WriterIn(state)
-	wroteHere := writerPlace == place
-	if wroteHere && !offsite.ConflictIn(state).Copy { // this is production itself
+	if offsite.WriterPlaceIn(state) == place && !offsite.ConflictIn(state).Copy { // this is production itself
 		return false, nil
 	}
 	record := stagingRecord{marksOrNone(monitors), fmt.Sprintf("%x", sha256.Sum256(state))}
 	staging, err := storeio.View(ctx, l.store, func(r store.Reader) (bool, error) {
 		saved, err := storeio.StateJSON[stagingRecord](r, store.StateStagingCopy)
-		if err != nil || saved.Writer == record.Writer {
-			return sharesMark(saved.Monitors, record.Monitors), err
-		}
-		return l.wasReportingCopy(r, writerSince, wroteHere)
+		return saved.Writer == record.Writer && sharesMark(saved.Monitors, record.Monitors), err
 	})
 	if err != nil {
 		return false, err
@@ -87,42 +79,4 @@ func (l *Local) IsStagingCopy(ctx context.Context, bucket *offsite.Folder, monit
 	}
 	err = l.store.Update(ctx, func(tx store.Tx) error { return storeio.SetStateJSON(tx, store.StateStagingCopy, record) })
 	return staging, errors.Join(listErr, err)
-}
-
-// wasReportingCopy reports whether 0.8.0, in which a read-only relay used its monitors, was the
-// last to serve this copy. The starts in the log may be production's, so it requires evidence
-// that the last one came after the copy was made. writerSince is from offsite.WriterIn, and
-// wroteHere is set if the copy wrote to the bucket before it became read-only.
-func (l *Local) wasReportingCopy(r store.Reader, writerSince time.Time, wroteHere bool) (bool, error) {
-	starts, err := r.Log("start", 0, store.LogKeep) // newest first
-	if err != nil || len(starts) == 0 {
-		return false, err
-	}
-	var last, production processLogEntry
-	if err := json.Unmarshal(starts[0].Receipt, &last); err != nil || !strings.HasPrefix(last.Version, "0.8.") {
-		return false, err
-	}
-	restores, err := readLogEntries[backup.RestoreReceipt](r, "restore")
-	if err != nil {
-		return false, err
-	}
-	for _, restore := range restores {
-		if restore.At.After(starts[0].At) {
-			return false, nil
-		}
-		if restore.From == "" && restore.At.After(writerSince) { // a recovery would have become a new writer
-			return true, nil
-		}
-	}
-	if wroteHere {
-		return true, nil
-	}
-	// A snapshot or a dump has no restore, but has started under another name than its writer.
-	for _, start := range starts {
-		if !start.At.After(writerSince) {
-			err := json.Unmarshal(start.Receipt, &production)
-			return last.Replica == l.o.ReplicaName && last.Replica != production.Replica, err
-		}
-	}
-	return false, nil
 }

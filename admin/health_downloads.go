@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"time"
@@ -98,28 +97,7 @@ func (l *Local) findStoppedDownloads(r store.Reader) (health.Condition, error) {
 	if err != nil || !isRegular || now.Sub(h.Last) <= pause {
 		return absent, err
 	}
-	unrecorded, err := lastUnrecordedDownload(r)
-	if err != nil || now.Sub(unrecorded).Abs() <= pause {
-		return absent, err
-	}
-	if unrecorded.After(h.Last) && unrecorded.Before(now) {
-		h.Last = unrecorded
-	}
 	return health.DownloadsStopped.Because("", "the last was at "+display.Time(h.Last)), nil
-}
-
-// lastUnrecordedDownload returns when the latest download began, if a release before 0.12.0 served
-// it, and otherwise zero. Such a release keeps no history, as after a rollback or beside a newer replica.
-func lastUnrecordedDownload(r store.Reader) (time.Time, error) {
-	rows, err := r.Log(opDownload, 0, 1)
-	if err != nil || len(rows) == 0 {
-		return time.Time{}, err
-	}
-	var entry downloadLogEntry
-	if json.Unmarshal(rows[0].Receipt, &entry) != nil || entry.Bytes > 0 { // an imported entry may have another form
-		return time.Time{}, nil
-	}
-	return rows[0].At, nil
 }
 
 // dismissStoppedDownloads ends the condition DownloadsStopped, until a new rhythm forms and stops.

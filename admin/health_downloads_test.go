@@ -9,7 +9,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
-	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -114,18 +113,6 @@ func TestDownloadsWithAWrongClock(t *testing.T) {
 	r.wantNoticesAfter(time.Minute, downloadsStopped)
 	r.download()
 	r.wantNoticesAfter(5 * oneDay)
-}
-
-func TestDownloadsDuringARollbackCount(t *testing.T) {
-	t.Parallel()
-	r := newDownloadRig(t)
-	r.download(oneDay, oneDay)
-	r.Clock.Advance(10 * oneDay)
-	r.Update(func(tx store.Tx) error {
-		return tx.AppendLog(r.Now(), "backup-download", []byte(`{"v":1,"type":"relay-backup-download","actor":"cron","file":"relay.db"}`))
-	})
-	r.wantNoticesAfter(5 * oneDay)
-	r.wantNoticesAfter(time.Minute, downloadsStopped)
 }
 
 // A restarted relay or another replica has only the store to go by.

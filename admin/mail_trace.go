@@ -108,9 +108,9 @@ func recipientOf(id, msg string) string {
 }
 
 func (snap *snapshot) fillTrace(t *Trace, rejections []relay.Rejection) (err error) {
-	copies, errCopies := snap.Reader.Copies(t.ID, maxTraced+1)
-	receipts, errReceipts := snap.Reader.CopiesWithPrefix("receipt:"+t.ID+":", maxTraced+1)
-	notices, errNotices := snap.Reader.CopiesWithPrefix("expired:"+t.ID+":", maxTraced)
+	copies, errCopies := snap.Copies(t.ID, maxTraced+1)
+	receipts, errReceipts := snap.CopiesWithPrefix("receipt:"+t.ID+":", maxTraced+1)
+	notices, errNotices := snap.CopiesWithPrefix("expired:"+t.ID+":", maxTraced)
 	if err := cmp.Or(errCopies, errReceipts, errNotices); err != nil {
 		return err
 	}
@@ -266,7 +266,7 @@ func (snap *snapshot) addPositions(items []TracedItem) error {
 	}
 	for _, it := range queued {
 		limit := max(maxPosition/len(queued), 100)
-		before, err := snap.Reader.QueuedBefore(it.Target.Key, it.Seq, limit)
+		before, err := snap.QueuedBefore(it.Target.Key, it.Seq, limit)
 		if err != nil {
 			return err
 		}

@@ -98,7 +98,7 @@ func (rs *replicaSet) putReplica(tx store.Tx) error {
 	}
 	value, err := json.Marshal(struct {
 		Replica
-		Derives bool `json:"derives_challenges"` // package relay stores challenges while a replica lacks this
+		Derives bool `json:"derives_challenges"` // without this, a replica of 0.12.0 issues challenges that this one rejects
 	}{rs.describeSelf(now), true})
 	if err != nil {
 		return err

@@ -5,19 +5,6 @@
 # started as root, this changes no owner and no user.
 set -eu
 
-# Earlier releases started with these GODEBUG settings, but Go's runtime now exits if it
-# finds one, before the relay can act. Drop them, and keep the other settings.
-for removed in asynctimerchan=1 asynctimerchan=2 gotypesalias=0 tls10server=1 tls3des=1 \
-	tlskyber=0 tlsrsakex=1 tlsunsafeekm=1 x509keypairleaf=0 x509sha1=1; do
-	settings=,${GODEBUG:-},
-	while [ "${settings#*,"$removed",}" != "$settings" ]; do
-		echo "notice: ignoring $removed in GODEBUG, because Go has removed that setting" >&2
-		settings=${settings%%,"$removed",*},${settings#*,"$removed",}
-		GODEBUG=${settings#,}
-		GODEBUG=${GODEBUG%,}
-	done
-done
-
 if [ "$(id -u)" -ne 0 ]; then
 	exec "$@"
 fi

@@ -129,36 +129,3 @@ func TestEntrypoint(t *testing.T) {
 		})
 	}
 }
-
-// A deployment that has a GODEBUG setting that Go has removed still starts, and keeps its
-// other settings. The test program stands in for the relay, because it has the same runtime.
-func TestEntrypointDropsRemovedGoSettings(t *testing.T) {
-	program := testkit.Must(os.Executable())
-	fake := t.TempDir()
-	testkit.NoError(t, os.WriteFile(filepath.Join(fake, "su-exec"), []byte("#!/bin/sh\nshift\nexec \"$@\"\n"), 0o755))
-	tests := []struct {
-		given, want string
-		notices     int
-	}{
-		{"", "", 0},
-		{"tlskyber=0", "", 1},
-		{"http2client=0,tlsrsakex=1,netdns=go", "http2client=0,netdns=go", 1},
-		{"tls3des=1,tls3des=1,netdns=go,tls3des=1", "netdns=go", 3},
-		{"asynctimerchan=1,asynctimerchan=2,gotypesalias=0,tls10server=1,tlsunsafeekm=1,x509keypairleaf=0,x509sha1=1", "", 7},
-		{"tlsrsakex=0,mytls3des=1,tls3des=10,a=* $b", "tlsrsakex=0,mytls3des=1,tls3des=10,a=* $b", 0},
-	}
-	for name, path := range shells(t) {
-		for _, test := range tests {
-			cmd := exec.Command("/bin/sh", "-c", `exec sh entrypoint.sh "$@"`, "sh",
-				"sh", "-c", `"$0" -test.list '^$' && echo "$GODEBUG"`, program)
-			cmd.Env = []string{"PATH=" + fake + ":" + path, "GODEBUG=" + test.given}
-			var stderr strings.Builder
-			cmd.Stderr = &stderr
-			out, err := cmd.Output()
-			if err != nil || string(out) != test.want+"\n" || strings.Count(stderr.String(), "notice: ") != test.notices {
-				t.Errorf("%s, GODEBUG=%s: got %q, %v, stderr %q; want %q and %d notices",
-					name, test.given, out, err, stderr.String(), test.want, test.notices)
-			}
-		}
-	}
-}

@@ -35,7 +35,7 @@ func (c *callerCache) list(name callerName, version uint64, now time.Time) []Can
 	return nil
 }
 
-// callerVersion returns the version for the cache entry of h: that of its key if the store has one,
+// callerVersion returns the version for the cache entry of h: that of its key if it names one,
 // and otherwise that of all hosts.
 func (r *Relay) callerVersion(h SignedHeaders, ofAllHosts func() (uint64, bool)) (version uint64, stable bool) {
 	if h.Key == "" {

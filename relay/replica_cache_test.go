@@ -47,13 +47,13 @@ func TestIdleHostCausesNoReadOnAReplica(t *testing.T) {
 		testkit.Must(firstRead(t, b.Relay, b.caller(idle), idlePoll)).PeersTag)
 }
 
-// commitAsOlderRelease runs a statement as 0.10.0 changes hosts, but sends no notification.
-func (c cluster) commitAsOlderRelease(statement string, args ...any) {
+// commitSilently runs a statement and replaces the whole stamp, as a transfer does. It sends no notification.
+func (c cluster) commitSilently(statement string, args ...any) {
 	testkit.Must(c.connect().Exec(c.t.Context(), "WITH change AS ("+statement+`) UPDATE writer SET commits = commits + 1,
 		stamp = ~stamp, hosts_stamp = ~hosts_stamp`, args...))
 }
 
-func TestReplicaFollowsARevocationByAnOlderRelease(t *testing.T) {
+func TestReplicaFollowsARevocationWithoutANotification(t *testing.T) {
 	c := newCluster(t)
 	r := c.start()
 	lister, peer := r.Enrol("lister"), r.Enrol("peer")
@@ -61,29 +61,18 @@ func TestReplicaFollowsARevocationByAnOlderRelease(t *testing.T) {
 	r.pushed(peer, relaytest.Mail(peer, peer), relay.StatusAccepted)
 	peerCaller, after := r.caller(peer), idlePoll
 	after.After = testkit.Must(firstRead(t, r.Relay, peerCaller, idlePoll)).LastSeq
-	poll := r.Relay.StartPoll(r.caller(lister), idlePoll)
-	defer poll.Close()
-	_, done, err := readPoll(t, poll)
-	testkit.Equal(t, "done at first", done || err != nil, false)
 
 	key := peer.Pub()
-	c.commitAsOlderRelease("UPDATE enrolments SET revoked_at = 1 WHERE host_pubkey = $1", key[:])
+	c.commitSilently("UPDATE enrolments SET revoked_at = 1 WHERE host_pubkey = $1", key[:])
 	own := r.Relay.StartPoll(peerCaller, after)
 	defer own.Close()
 	own.Expire()
-	_, _, err = readPoll(t, own)
+	_, _, err := readPoll(t, own)
 	refused(t, "a poll", err, relay.Unauthorized, "")
 	_, err = r.Relay.Push(t.Context(), peerCaller, []wire.PushItem{relaytest.Mail(peer, lister)})
 	refused(t, "a push", err, relay.Unauthorized, "")
 	_, err = r.authenticate(peer)
 	refused(t, "another request", err, relay.Unauthorized, "")
-
-	woken := make(chan struct{}, 8)
-	poll.Notify(func() { woken <- struct{}{} })
-	poll.RecordKeepAlive()
-	testkit.Equal(t, "the keep-alive wakes the lister", len(woken) > 0, true)
-	_, done, err = readPoll(t, poll)
-	testkit.Equal(t, "the lister's poll ends", done && err == nil, true)
 }
 
 func TestReplicaWakesTheListersOfAChangedPeer(t *testing.T) {

@@ -245,22 +245,6 @@ func TestChallengeOutlastsItsWindow(t *testing.T) {
 	testkit.Succeeds(t, "the open one", r.SubmitChallenge(alpha, open, ""))
 }
 
-func TestChallengesAreStoredForAnOlderReplica(t *testing.T) {
-	r, alpha := newCluster(t).start(limits(func(l *relay.Limits) { l.OpenChallenges = 1 })), wiretest.NewHost("alpha")
-	testkit.Succeeds(t, "register", r.Options.Store.Update(t.Context(), func(tx store.Tx) error {
-		return tx.PutEntry(store.Entry{Kind: store.EntryReplica, Key: "old", Value: []byte("{}"), Expires: time.Now().Add(time.Hour)})
-	}))
-	text := testkit.Must(r.Relay.Challenge(t.Context(), alpha.Name, alpha.Pub().String()))
-	r.View(func(v store.Reader) error {
-		testkit.Equal(t, "stored", string(testkit.Must(v.Entry("challenge", alpha.Pub().String())).Value), text)
-		return nil
-	})
-	_, err := r.Relay.Challenge(t.Context(), "beta", wiretest.NewHost("beta").Pub().String())
-	refused(t, "beyond the limit", err, relay.Unavailable, "FULL")
-	testkit.Succeeds(t, "one use", r.SubmitChallenge(alpha, text, ""))
-	refused(t, "another use", r.SubmitChallenge(alpha, text, ""), relay.Unauthorized, "BAD_CHALLENGE")
-}
-
 func TestReplicasSharePendingHosts(t *testing.T) {
 	a, b := twoReplicas(t, withApproval)
 	alpha, beta := wiretest.NewHost("alpha"), wiretest.NewHost("beta")

@@ -59,7 +59,7 @@ func TestGlobalKeys(t *testing.T) {
 		t.Error("q in the help: quit instead of going back")
 	}
 	s.lacks("Everywhere")
-	s.press("x")
+	s.press("n")
 	if quits(s, keyNamed("q")) || s.app.isTyping() {
 		t.Error("q in a dialog: want it closed without quitting")
 	}
@@ -92,7 +92,7 @@ func TestKeyBurstsAndPastes(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
 	s := newDriver(t, f)
-	s.press("6").press("jjx")
+	s.press("6").press("jjn")
 	s.sees("Run backup now?")
 	s.send(tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune("y"), Paste: true})
 	s.sees("Run backup now?")
@@ -191,7 +191,7 @@ func TestResponseReachesHiddenTab(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
 	s := newDriver(t, f)
-	s.showTab(atJobs).press("j", "j", "x")
+	s.showTab(atJobs).press("j", "j", "n")
 	next, cmd := s.app.handleMsg(keyNamed("y"))
 	s.app = next
 	s.press("1")
@@ -209,7 +209,7 @@ func TestSuspendedSweepRequiresTypedName(t *testing.T) {
 	f := newFullService()
 	f.overview.Clock = heldClock()
 	s := newDriver(t, f)
-	s.showTab(atJobs).press("j", "x").sees("The sweep is suspended", "1,200", "To confirm, type sweep")
+	s.showTab(atJobs).press("j", "n").sees("The sweep is suspended", "1,200", "To confirm, type sweep")
 	s.press("y", "enter").sees("type sweep to confirm")
 	s.press("ctrl+u").types("sweep")
 	f.mu.Lock() // move the rows behind the dialog
@@ -225,7 +225,7 @@ func TestReadOnlyRunsNothing(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
 	s := newDriver(t, f, readOnly)
-	s.showTab(atJobs).press("x", "y", "enter").sees("read-only")
+	s.showTab(atJobs).press("n", "y", "enter").sees("read-only")
 	if got := f.recordedCalls(); len(got) != 0 || s.offers("run now") {
 		t.Errorf("got %q, offered %v; want nothing", got, s.offers("run now"))
 	}
@@ -337,11 +337,9 @@ func TestOnce(t *testing.T) {
 	}
 }
 
-func TestRunNowKeys(t *testing.T) {
+func TestRunNowKey(t *testing.T) {
 	t.Parallel()
-	for _, k := range []string{"n", "x"} {
-		newDriver(t, newFullService()).showTab(atJobs).sees("n run now").press(k).sees("runs once now")
-	}
+	newDriver(t, newFullService()).showTab(atJobs).sees("n run now").press("n").sees("runs once now")
 }
 
 func TestCancelledDialogSaysSo(t *testing.T) {

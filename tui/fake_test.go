@@ -32,7 +32,7 @@ func isDisconnected(err error) bool { return errors.Is(err, errDisconnected) }
 // methods are safe for concurrent use. A test that changes fields while the program runs
 // must hold mu.
 type fakeService struct {
-	admin.API // nil, for the calls that the tests of a real relay cover
+	admin.API // nil, for the writes that the tests of a real relay cover
 
 	mu        sync.Mutex
 	err       error    // returned by every call
@@ -321,10 +321,11 @@ func (f *fakeService) Quarantine(_ context.Context, q admin.QuarantineFilter) (p
 	if err != nil {
 		return p, err
 	}
-	if q.BySender { // like a relay before 0.9.0
-		return p, fmt.Errorf("%w: unknown parameter by_sender", admin.ErrBadRequest)
-	}
-	return pageOf(filterSlice(f.quarantine, func(v admin.Quarantined) bool { return q.Kind == "" || q.Kind == v.Kind }), q.Paging)
+	list := filterSlice(f.quarantine, func(v admin.Quarantined) bool {
+		isOtherSender := v.Item != nil && !q.Sender.IsZero() && v.Item.Sender.Key != q.Sender
+		return allows(q.Kind, v.Kind) && !isOtherSender
+	})
+	return pageOf(list, q.Paging) // without counts, which the TUI adds up by sender
 }
 
 func (f *fakeService) Deliveries(_ context.Context, q admin.DeliveryFilter) (p admin.Page[admin.Delivery], err error) {

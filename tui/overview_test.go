@@ -33,7 +33,6 @@ func (withoutStats) Stats(context.Context, admin.StatsFilter) (relay.StatsReport
 
 func TestOverviewWithoutHistory(t *testing.T) {
 	t.Parallel()
-	newDriver(t, newFullService()).press("1").sees("Mail, last 10 minutes", "1,0").lacks("no history") // an older relay
 	newDriver(t, withoutStats{newRealRelay(t).local}).press("1").sees("Mail, last 10 minutes", "no history: damaged page", "Recovery")
 }
 

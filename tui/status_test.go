@@ -42,7 +42,7 @@ func TestDialogWaitsForTheRelay(t *testing.T) {
 	}{
 		{"hold", atQueues, []string{"enter", "h"}, "odd", []string{"enter", "y"}, "hold 1 by cli:test: odd"},
 		{"revoke", atHosts, []string{"x"}, "lost", []string{"enter", "s", "t", "u", "d", "i", "o", "enter"}, "revoke studio 1 by cli:test: lost"},
-		{"a job", atJobs, []string{"j", "j", "x"}, "", []string{"y"}, "start backup by cli:test confirm=false args="},
+		{"a job", atJobs, []string{"j", "j", "n"}, "", []string{"y"}, "start backup by cli:test confirm=false args="},
 	} {
 		f := newFullService()
 		s := newDriver(t, f).showTab(tt.at).press(tt.open...).types(tt.typed)
@@ -61,7 +61,7 @@ func TestDialogWaitsForTheRelay(t *testing.T) {
 // clears on reconnection.
 func TestDisconnectDuringWrite(t *testing.T) {
 	t.Parallel()
-	for _, way := range [][]string{{"2", "enter", "h", "o", "enter", "y"}, {"6", "j", "j", "x", "y"}} {
+	for _, way := range [][]string{{"2", "enter", "h", "o", "enter", "y"}, {"6", "j", "j", "n", "y"}} {
 		f := newFullService()
 		s := newDriver(t, f, func(o *Options) { o.Unsent = isDisconnected }).press(way[:len(way)-1]...)
 		f.fail(errDisconnected)

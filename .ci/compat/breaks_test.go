@@ -61,6 +61,11 @@ var intendedBreaks = []intendedBreak{
 	{what: "a daemon that does not use the LAN responds with 404", phrase: "/v1/status"},
 	{what: "send --join waits for the relay", phrase: "send --join"},
 	{what: "a relay's pin applies to every spelling of its URL", phrase: "every spelling"},
+	{what: "replicas before 0.12.0 cannot serve beside this version", phrase: "must go through 0.12.0"},
+	{what: "the CLI does not work around a relay before 0.12.0", phrase: "together with the CLI"},
+	{what: "a read-only copy that last ran 0.8.0 loses its monitors", phrase: "last ran 0.8.0"},
+	{what: "the image does not filter GODEBUG", phrase: "GODEBUG"},
+	{what: "the CLI needs the Content-Encoding of a response", phrase: "Content-Encoding"},
 }
 
 // requireIntended reports the differences from the release that no intended break explains. It also

@@ -143,15 +143,15 @@ func newStoredProduction(t *testing.T, m *monitor) *sandbox {
 	return f.sandbox
 }
 
-// Version 0.8.0 has no MBX_RELAY_STAGING. It has served both copies, each under its folder's name.
+// Version 0.8.0, which has served both copies, names no monitors in its marker.
 func TestStagingCopyKeepsItsMonitors(t *testing.T) {
 	t.Parallel()
 	m := newMonitor(t)
 	production := newStoredProduction(t, m)
 	for _, folder := range []string{"restored", "snapshot"} {
 		own := newMonitor(t)
-		production.readOnlyCopy(folder, own).with("RAILWAY_REPLICA_ID=" + folder).wantReporting(own)
 		production.readOnlyCopy(folder, m).wantSilent(m)
+		production.readOnlyCopy(folder, own).with("MBX_RELAY_STAGING=true").wantReporting(own)
 	}
 
 	// Production is upgraded, and gets monitors that are newer than its last backup.

@@ -3,6 +3,7 @@ package compat
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"path/filepath"
 	"reflect"
@@ -18,22 +19,20 @@ import (
 // rawRefusal matches the words with which a release's decoders and router refuse what they do not know.
 var rawRefusal = regexp.MustCompile(`unknown (object member|parameter|field)|no parameter|no such (call|admin API endpoint)`)
 
-// TestReleaseRefusesNewFeaturesPlainly sends each field of each admin call to the release. A
-// failure means that addedFields in admin/api lacks the field.
-func TestReleaseRefusesNewFeaturesPlainly(t *testing.T) {
+// TestReleaseRefusalSuggestsAnUpgrade sends each field of each admin call to the release. A
+// failure means that lastAddedField in admin/api must be raised.
+func TestReleaseRefusalSuggestsAnUpgrade(t *testing.T) {
 	t.Parallel()
 	s := newSandbox(t, release)
 	s.startRelay()
 	client := reflect.ValueOf(api.At(filepath.Join(s.dir, "relay")))
 	sent := 0
 	for method := range reflect.TypeFor[admin.API]().Methods() {
-		if !method.IsExported() {
-			continue
-		}
 		for field, args := range argumentsByField(t.Context(), method.Type) {
 			results := client.MethodByName(method.Name).Call(args)
-			if err, failed := results[len(results)-1].Interface().(error); failed && rawRefusal.MatchString(err.Error()) {
-				t.Errorf("%s with %s: got %q; want plain words", method.Name, field, err)
+			text := fmt.Sprint(results[len(results)-1].Interface())
+			if rawRefusal.MatchString(text) && !strings.Contains(text, "upgrade the relay") {
+				t.Errorf("%s with %s: got %q; want the advice to upgrade", method.Name, field, text)
 			}
 			sent++
 		}

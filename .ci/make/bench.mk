@@ -1,6 +1,6 @@
 # Benchmarks. The Makefile includes this file.
 
-.PHONY: bench bench-release bench-build bench-relay bench-replicas bench-cluster bench-fleet bench-check bench-turn bench-host bench-backup bench-restore bench-bucket bench-desk bench-admin bench-trace bench-accounts bench-metrics bench-evidence bench-alerts
+.PHONY: bench bench-release bench-build bench-relay bench-replicas bench-cluster bench-fleet bench-check bench-turn bench-host bench-backup bench-restore bench-bucket bench-admin bench-trace bench-accounts bench-metrics bench-evidence bench-alerts
 
 bench: ## run every benchmark: relay, replicas, fleet, host, backups, bucket, admin API, traces, accounts, metrics, alerts, evidence
 	$(MAKE) bench-relay
@@ -71,8 +71,6 @@ bench-backup: bench-restore ## make bench-restore; measure backup, verify, drill
 
 bench-bucket: build bench-release ## compare pushes and 1,000 hosts with the release when both have a bucket, and recover 100,000 waiting items (BENCH_FLAGS='-only recovery')
 	$(GO) run -trimpath ./relay/bench -bucket -window 15s -fleet-hosts 1000 -fleet-settle 5s -fleet-load 25s -bin bin/agentmbx $(RELEASE_BINARY:%=-other %) $(BENCH_FLAGS)
-
-bench-desk: bench-admin # the released name of this target
 
 bench-admin: ## measure admin lists with a million items, holding a message to many hosts, the TUI's response to a key, and its idle traffic
 	$(GO) test -run '^$$' -bench HoldBroadcast -benchtime 1x ./relay

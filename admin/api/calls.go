@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
@@ -162,18 +161,10 @@ func (c *Client) JoinRequests(ctx context.Context, f admin.JoinFilter) (admin.Pa
 }
 
 func (c *Client) Approve(ctx context.Context, a admin.ApprovalAction) (admin.ApprovalResult, error) {
-	r, err := invoke(ctx, c, approve, a)
-	if a.Names != nil && errors.Is(err, admin.ErrBadRequest) {
-		// An older relay rejects the field. A relay that knows it rejects the retry too,
-		// because it never reports a bad name as a bad request.
-		a.Names = nil
-		return invoke(ctx, c, approve, a)
-	}
-	return r, err
+	return invoke(ctx, c, approve, a)
 }
 
 func (c *Client) Reject(ctx context.Context, a admin.ApprovalAction) (admin.ApprovalResult, error) {
-	a.Names = nil // a rejection covers every name, and an older relay rejects the field
 	return invoke(ctx, c, reject, a)
 }
 
@@ -293,9 +284,6 @@ func (c *Client) Runs(ctx context.Context, f admin.RunFilter) ([]jobs.Run, error
 }
 
 func (c *Client) StartJob(ctx context.Context, q jobs.Request) (jobs.Run, error) {
-	if err := c.checkFields(ctx, addedJobArguments, startJob.path, q.Args); err != nil {
-		return jobs.Run{}, err
-	}
 	return invoke(ctx, c, startJob, q)
 }
 
@@ -316,41 +304,19 @@ func (c *Client) PruneBackups(ctx context.Context, dryRun bool, a admin.Action) 
 }
 
 func (c *Client) RemoveBackups(ctx context.Context, a admin.RemoveBackupsAction) ([]backup.Decision, error) {
-	done, err := invoke(ctx, c, removeBackups, a)
-	if errors.Is(err, errUnknownRoute) {
-		err = fmt.Errorf("%w: this relay's version cannot remove backups by name: upgrade and restart it, or delete the files in its backup folder", admin.ErrRefused)
-	}
-	return done, err
+	return invoke(ctx, c, removeBackups, a)
 }
 
-var errNoReplacedCalls = fmt.Errorf("%w: this relay's version cannot list or remove replaced stores: "+
-	"upgrade and restart it, or delete the files in the rollback folder inside its store's folder", admin.ErrRefused)
-
 func (c *Client) ReplacedStores(ctx context.Context) ([]backup.ReplacedStore, error) {
-	list, err := invoke(ctx, c, replacedStores, noArgs{})
-	if errors.Is(err, errUnknownRoute) {
-		err = errNoReplacedCalls
-	}
-	return list, err
+	return invoke(ctx, c, replacedStores, noArgs{})
 }
 
 func (c *Client) PruneReplaced(ctx context.Context, a admin.PruneReplacedAction) ([]backup.Decision, error) {
-	done, err := invoke(ctx, c, pruneReplaced, a)
-	if errors.Is(err, errUnknownRoute) {
-		err = errNoReplacedCalls
-	}
-	return done, err
+	return invoke(ctx, c, pruneReplaced, a)
 }
 
-var errCannotRestart = fmt.Errorf("%w: RELAY_RUNNING: a relay older than 0.10.0 cannot check or restore a backup while it runs: "+
-	"upgrade it, or restart it with MBX_RELAY_RESTORE_FROM set to the backup's full path or s3:// URL", admin.ErrRefused)
-
 func (c *Client) PlanRestore(ctx context.Context, a admin.RestoreAction) (admin.RestoreState, error) {
-	state, err := invoke(ctx, c, planRestore, a)
-	if errors.Is(err, errUnknownRoute) {
-		err = errCannotRestart
-	}
-	return state, err
+	return invoke(ctx, c, planRestore, a)
 }
 
 func (c *Client) ConfirmRestore(ctx context.Context, a admin.RestoreDecision) (admin.RestoreState, error) {

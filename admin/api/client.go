@@ -94,7 +94,10 @@ func invoke[Q, A any](ctx context.Context, c *Client, rt *route[Q, A], q Q) (a A
 	if !definite && isChange(rt.method, path, body) {
 		err = outcomeError{err}
 	}
-	return a, c.explainBadRequest(ctx, path, body, err)
+	if path == replicas.path { // the explanation makes this call
+		return a, err
+	}
+	return a, c.explainBadRequest(ctx, err)
 }
 
 // fetchJSON sends a request under ctx and decodes the response into out. It uses caller,
@@ -130,11 +133,7 @@ func readResponse(resp *http.Response) ([]byte, error) {
 	if resp.StatusCode != http.StatusOK {
 		return io.ReadAll(io.LimitReader(resp.Body, maxSmallResponse))
 	}
-	body, err := decompressUnlabelled(resp.Body)
-	if err != nil {
-		return nil, err
-	}
-	return io.ReadAll(io.LimitReader(body, maxResponse+1))
+	return io.ReadAll(io.LimitReader(resp.Body, maxResponse+1))
 }
 
 // sendRequest is sendStream for a body in memory.
@@ -159,7 +158,7 @@ func (c *Client) sendStream(ctx context.Context, method, path string, body io.Re
 	if c.token != "" {
 		req.Header.Set("Authorization", "Bearer "+c.token)
 	}
-	req.Header.Set(headerGzip, "1")
+	req.Header.Set("User-Agent", "agentmbx") // 0.12.0 compresses nothing for Go's default
 	client := c.http
 	client.Transport = redirectHostOnly{client.Transport}
 	resp, err := client.Do(req)
@@ -267,7 +266,7 @@ func (c *Client) copyResponse(ctx context.Context, method, path string, body []b
 		if err != nil {
 			return c.transportError(ctx, err)
 		}
-		return c.explainBadRequest(ctx, path, body, c.responseError(resp, b))
+		return c.explainBadRequest(ctx, c.responseError(resp, b))
 	}
 	content := bufio.NewReader(resp.Body)
 	if isHTML(resp) {

@@ -1,10 +1,8 @@
 package api
 
 import (
-	"bufio"
 	"bytes"
 	"compress/gzip"
-	"io"
 	"net/http"
 	"strconv"
 	"strings"
@@ -24,21 +22,12 @@ var (
 func (h *handler) writeCompressible(w http.ResponseWriter, r *http.Request, v any) {
 	status, doc := encodeResponse(http.StatusOK, v)
 	w.Header().Set("Vary", "Accept-Encoding")
-	if len(doc) >= minCompressed && acceptsGzip(r.Header) && !mayBeOlderClient(r) {
+	if len(doc) >= minCompressed && acceptsGzip(r.Header) {
 		w.Header().Set("Content-Encoding", "gzip")
 		doc = compress(doc)
 	}
 	h.setResponseDeadline(w)
 	writeDocument(w, status, doc)
-}
-
-// headerGzip marks a Client that decompresses a result even if a proxy has dropped its Content-Encoding.
-const headerGzip = "Agentmbx-Gzip"
-
-// mayBeOlderClient reports whether r may come from a Client before 0.12.0. net/http makes those
-// accept gzip, but they would fail behind such a proxy.
-func mayBeOlderClient(r *http.Request) bool {
-	return strings.HasPrefix(r.UserAgent(), "Go-http-client/") && r.Header.Get(headerGzip) == ""
 }
 
 func compress(doc []byte) []byte {
@@ -51,21 +40,6 @@ func compress(doc []byte) []byte {
 	_, _ = z.Write(doc) // a bytes.Buffer never fails
 	_ = z.Close()
 	return out.Bytes()
-}
-
-// decompressUnlabelled decompresses a result whose Content-Encoding a proxy has dropped. No JSON
-// begins as gzip does.
-func decompressUnlabelled(body io.Reader) (io.Reader, error) {
-	const gzipStart = "\x1f\x8b"
-	r := bufio.NewReader(body)
-	start, err := r.Peek(len(gzipStart))
-	if string(start) == gzipStart {
-		return gzip.NewReader(r)
-	}
-	if err == io.EOF {
-		err = nil
-	}
-	return r, err
 }
 
 // acceptsGzip reports whether Accept-Encoding allows gzip, by name or else as "*".

@@ -23,7 +23,7 @@ import (
 func exchange(t *testing.T, method, url, body string, acceptEncoding ...string) (http.Header, []byte) {
 	t.Helper()
 	req := testkit.Must(http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body)))
-	req.Header = http.Header{"Authorization": {"Bearer " + fullToken}, "Accept-Encoding": acceptEncoding, "User-Agent": {"curl/8"}}
+	req.Header = http.Header{"Authorization": {"Bearer " + fullToken}, "Accept-Encoding": acceptEncoding}
 	client := http.Client{Transport: &http.Transport{DisableCompression: true, DisableKeepAlives: true}}
 	resp := testkit.Must(client.Do(req))
 	defer resp.Body.Close()
@@ -50,19 +50,6 @@ func TestCompressionIsNegotiated(t *testing.T) {
 		if !bytes.Equal(body, plain) {
 			t.Errorf("%q: got %s; want %s", accept, body, plain)
 		}
-	}
-}
-
-func TestOlderClientGetsNoCompression(t *testing.T) {
-	t.Parallel()
-	_, address := startListener(t, nil)
-	for mark, want := range map[string]bool{"": false, "1": true} {
-		req := testkit.Must(http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+address+status.path, nil))
-		req.Header, req.Close = http.Header{"Authorization": {"Bearer " + fullToken}, headerGzip: {mark}}, true
-		resp := testkit.Must(http.DefaultClient.Do(req))
-		testkit.NoError(t, resp.Body.Close())
-		testkit.Equal(t, "status", resp.StatusCode, http.StatusOK)
-		testkit.Equal(t, "compressed with the mark "+mark, resp.Uncompressed, want)
 	}
 }
 
@@ -151,16 +138,6 @@ func TestResponseLimitAppliesAfterDecompression(t *testing.T) {
 	if _, err := remote(t, server.URL, fullToken).Status(t.Context()); err == nil || !strings.Contains(err.Error(), "too large") {
 		t.Errorf("got %v for %d bytes; want the response refused", err, len(body))
 	}
-}
-
-func TestResultOutlastsAProxyThatDropsItsEncoding(t *testing.T) {
-	t.Parallel()
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = w.Write(compress([]byte(`{"items":[{"name":"owner"}]}`)))
-	}))
-	defer server.Close()
-	page := testkit.Must(remote(t, server.URL, fullToken).Tokens(t.Context(), admin.Paging{Limit: 1}))
-	testkit.Equal(t, "the token", page.Items[0].Name, "owner")
 }
 
 // This test is not parallel, because Traffic counts for the whole process.

@@ -46,8 +46,7 @@ func (c *Client) OverSocket() bool { return c.token == "" }
 
 // SharesPath reports whether path names the same file or folder for the relay as for this
 // process, and the relay may read that file or write to that folder. That is not so if
-// it has a private /tmp, runs in a container or lacks the permission. The error is
-// [errors.ErrUnsupported] over TCP, and for a relay older than 0.8.0.
+// it has a private /tmp, runs in a container or lacks the permission. Only the socket serves this call.
 func (c *Client) SharesPath(ctx context.Context, path string) (shared bool, err error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -69,7 +68,8 @@ func (c *Client) SharesPath(ctx context.Context, path string) (shared bool, err 
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return false, errors.ErrUnsupported
+		text, err := readResponse(resp)
+		return false, errors.Join(c.responseError(resp, text), err)
 	}
 	err = json.NewDecoder(io.LimitReader(resp.Body, maxSmallResponse)).Decode(&shared)
 	return shared, err

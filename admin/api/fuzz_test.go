@@ -1,9 +1,7 @@
 package api
 
 import (
-	"bytes"
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 	"testing"
@@ -22,27 +20,6 @@ func FuzzAcceptsGzip(f *testing.F) {
 			testkit.Equal(t, "before gzip", accepts(value, "gzip"), true)
 		}
 		testkit.Equal(t, "after a refusal", accepts("gzip;q=0", value), false)
-	})
-}
-
-func FuzzDecompressUnlabelled(f *testing.F) {
-	for _, body := range []string{"", "{}", "\x1f", "\x1f\x8b", string(compress([]byte("{}")))} {
-		f.Add([]byte(body))
-	}
-	read := func(body []byte) ([]byte, error) {
-		r, err := decompressUnlabelled(bytes.NewReader(body))
-		if err != nil {
-			return nil, err
-		}
-		return io.ReadAll(r)
-	}
-	f.Fuzz(func(t *testing.T, body []byte) {
-		got, err := read(body)
-		if !bytes.HasPrefix(body, []byte("\x1f\x8b")) {
-			testkit.NoError(t, err)
-			testkit.Equal(t, "a plain body", string(got), string(body))
-		}
-		testkit.Equal(t, "a compressed body", string(testkit.Must(read(compress(body)))), string(body))
 	})
 }
 

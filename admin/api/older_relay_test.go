@@ -1,7 +1,6 @@
 package api
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -10,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -33,49 +31,29 @@ func newRefusingRelay(t *testing.T, list ...admin.Replica) *Client {
 	return testkit.Must(Remote(older.URL, TokenPrefix+strings.Repeat("ab", 32), nil))
 }
 
-func TestFieldsThatARelayIsTooOldFor(t *testing.T) {
+func TestBadRequestNamesAnOlderRelay(t *testing.T) {
 	live := func(version string) admin.Replica { return admin.Replica{Version: version, Live: true} }
-	createToken := func(backups bool) func(context.Context, *Client) error {
-		return func(ctx context.Context, c *Client) error {
-			_, err := c.CreateToken(ctx, admin.CreateTokenAction{Backups: backups})
-			return err
-		}
-	}
-	const noBackupTokens = "this relay's version does not support tokens for backups: upgrade it to 0.11.0 or later"
+	const hint = "; if the request is right, upgrade the relay from 0.12.0 to " + lastAddedField
 	for _, tt := range []struct {
 		name     string
 		replicas []admin.Replica
-		call     func(context.Context, *Client) error
-		want     string
+		hint     string
 	}{
-		{"the previous release", []admin.Replica{live("0.10.0")}, createToken(true), noBackupTokens},
-		{"a version that sorts later as text", []admin.Replica{live("0.9.0")}, createToken(true), noBackupTokens},
-		{"the first release", nil, createToken(true), noBackupTokens},
-		{"one older replica", []admin.Replica{live("0.11.0"), live("0.10.0")}, createToken(true), noBackupTokens},
-		{"an older replica that has stopped", []admin.Replica{live("0.11.0"), {Version: "0.10.0"}}, createToken(true), decoderRefusal},
-		{"a pre-release with the field", []admin.Replica{live("0.11.0-rc.1")}, createToken(true), decoderRefusal},
-		{"a malformed version", []admin.Replica{live("test")}, createToken(true), decoderRefusal},
-		{"a request without the field", []admin.Replica{live("0.10.0")}, createToken(false), decoderRefusal},
-		{"a limit on hosts", []admin.Replica{live("0.9.0")}, func(ctx context.Context, c *Client) error {
-			_, err := c.SetQuota(ctx, admin.SetQuotaAction{Hosts: 5})
-			return err
-		}, "a limit on an account's hosts: upgrade it to 0.10.0"},
-		{"a query parameter", []admin.Replica{live("0.7.0")}, func(ctx context.Context, c *Client) error {
-			_, err := c.Log(ctx, admin.LogFilter{Actor: "cron"})
-			return err
-		}, "filtering the log by actor: upgrade it to 0.8.0"},
-		{"a download", []admin.Replica{live("0.10.0")}, func(ctx context.Context, c *Client) error {
-			return c.DownloadBackup(ctx, admin.DownloadAction{Offset: 1}, io.Discard)
-		}, "resuming a download: upgrade it to 0.11.0"},
-		{"a job's argument", []admin.Replica{live("0.7.0")}, func(ctx context.Context, c *Client) error {
-			_, err := c.StartJob(ctx, jobs.Request{Job: admin.JobBackup, Args: []byte(`{"take_over":true}`)})
-			return err
-		}, "taking over a bucket: upgrade it to 0.8.0"},
+		{"the previous release", []admin.Replica{live("0.12.0")}, hint},
+		{"one older replica", []admin.Replica{live(lastAddedField), live("0.12.0")}, hint},
+		{"a version that sorts earlier as text", []admin.Replica{live("0.100.0")}, ""},
+		{"an older replica that has stopped", []admin.Replica{live(lastAddedField), {Version: "0.12.0"}}, ""},
+		{"a pre-release", []admin.Replica{live(lastAddedField + "-rc.1")}, ""},
+		{"a malformed version", []admin.Replica{live("test")}, ""},
+		{"no list of replicas", nil, ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			err := tt.call(t.Context(), newRefusingRelay(t, tt.replicas...))
-			testkit.Contains(t, "the error", fmt.Sprint(err), tt.want)
-			testkit.Equal(t, "its kind", admin.Kind(err), "BAD_REQUEST")
+			c := newRefusingRelay(t, tt.replicas...)
+			_, callErr := c.CreateToken(t.Context(), admin.CreateTokenAction{})
+			for _, err := range []error{callErr, c.DownloadBackup(t.Context(), admin.DownloadAction{}, io.Discard)} {
+				testkit.Equal(t, "the error", fmt.Sprint(err), decoderRefusal+tt.hint)
+				testkit.Equal(t, "its kind", admin.Kind(err), "BAD_REQUEST")
+			}
 		})
 	}
 }

@@ -58,15 +58,9 @@ func (p partReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-var errNoUploads = fmt.Errorf("%w: a relay older than 0.12.0 accepts no uploads: upgrade it, or copy the file and its manifest to its machine", admin.ErrRefused)
-
 // BeginUpload implements admin.API.
 func (c *Client) BeginUpload(ctx context.Context, a admin.UploadAction) (admin.Upload, error) {
-	state, err := invoke(ctx, c, beginUpload, a)
-	if errors.Is(err, errUnknownRoute) {
-		err = errNoUploads
-	}
-	return state, err
+	return invoke(ctx, c, beginUpload, a)
 }
 
 // WriteUpload implements admin.API. It fails if the transfer makes no progress for a minute.

@@ -3,7 +3,6 @@ package api
 import (
 	"bytes"
 	"context"
-	"errors"
 	"io"
 	"log/slog"
 	"net"
@@ -161,14 +160,6 @@ func TestUploadContinuesAfterAnInterrupt(t *testing.T) {
 	}
 	testkit.NoError(t, sendPattern(t.Context(), c, size, nil))
 	testkit.Equal(t, "bytes sent", sent.Load(), size)
-}
-
-func TestUploadToAnOlderRelay(t *testing.T) {
-	t.Parallel()
-	c := loopbackClient(t, http.StripPrefix("/v1", http.HandlerFunc(rejectUnknownRoute)))
-	if err := sendPattern(t.Context(), c, 1, nil); !errors.Is(err, errNoUploads) {
-		t.Errorf("got %v; want %v", err, errNoUploads)
-	}
 }
 
 // The heap has both the client and the relay. The test is not parallel, so nothing else uses it.

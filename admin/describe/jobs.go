@@ -47,9 +47,8 @@ func Run(r jobs.Run) string {
 	return fmt.Sprintf("%s: run %d %s%s: %s", r.Job, r.ID, r.Outcome, took, cmp.Or(r.Detail, "done"))
 }
 
-// Manifest describes a backup. version is that of the program that shows it, which may be
-// newer than the relay that took the backup.
-func (d Describer) Manifest(m backup.Manifest, version string) (list Facts) {
+// Manifest describes a backup.
+func (d Describer) Manifest(m backup.Manifest) (list Facts) {
 	list.add("backup", m.File)
 	list.add("off-site", m.Offsite)
 	list.add("size", display.Size(m.Bytes))
@@ -77,9 +76,8 @@ func (d Describer) Manifest(m backup.Manifest, version string) (list Facts) {
 	if m.Redacted {
 		list.add("redacted", "yes: alerts were omitted")
 	}
-	mayHaveSubjects := m.Items > 0 || m.Version != version
-	if m.Redacted && mayHaveSubjects {
-		list.addAs(admin.SeverityWarning, "WARNING", "the relay has version "+m.Version+": before 0.8.0, a redacted backup still contains the subjects of mail")
+	if m.Redacted && m.Items > 0 {
+		list.addAs(admin.SeverityWarning, "WARNING", "version "+m.Version+" has kept the subjects of mail in this redacted backup")
 	} else if m.Redacted {
 		list.add("also omitted", "all mail and receipts, with their subjects, tags and notes")
 		list.add("remains", "metadata: host, account and mailbox names, keys, addresses, who wrote to whom and when, and the relay log")

@@ -27,9 +27,7 @@ func (d Describer) Queue(q admin.Queue) (list Facts) {
 	list.add("last seen", d.timeIfSet(q.LastSeen))
 	list.add("head", fmt.Sprint(q.Head))
 	list.add("acked", fmt.Sprint(q.Acked))
-	if q.Limit.Items > 0 { // an older relay has no quotas
-		list.add("quota", fmt.Sprintf("%s, %d%% used", admin.QuotaText(q.Limit), q.Percent))
-	}
+	list.add("quota", fmt.Sprintf("%s, %d%% used", admin.QuotaText(q.Limit), q.Percent))
 	return list
 }
 

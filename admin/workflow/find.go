@@ -132,9 +132,7 @@ func (f Finder) findApproved(ctx context.Context, text string, notFound error) (
 		list, err := listAll(func(p admin.Paging) (admin.Page[relay.JoinRequest], error) {
 			return f.Service.JoinRequests(ctx, admin.JoinFilter{Paging: p, State: state, Text: cmp.Or(fp, text)})
 		})
-		if errors.Is(err, admin.ErrRefused) { // the service has no approvals
-			return key, notFound
-		} else if err != nil {
+		if err != nil {
 			return key, err
 		}
 		found = append(found, list...)

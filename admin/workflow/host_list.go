@@ -12,7 +12,7 @@ import (
 const maxHostPages = 12
 
 // ListHosts is [admin.API.Enrolments] without former keys, so that each host has one row. It
-// filters on the client, and so works with older relays too. A page is short only at the end of
+// filters on the client. A page is short only at the end of
 // the list, or after thousands of rows that were left out.
 //
 // A search that finds nothing else finds a host by a whole former name or fingerprint.

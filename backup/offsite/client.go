@@ -35,9 +35,8 @@ type Client struct {
 	appendOnly bool
 	versioned  atomic.Bool // an upload has returned a version ID
 
-	// Client is comparable in released versions, so it holds no function, map or slice.
-	readTimeout  *func(Location) time.Duration // by object, so that a test can shorten one
-	slowFailures *sync.Map                     // by Location; see readListed
+	readTimeout  func(Location) time.Duration // by object, so that a test can shorten one
+	slowFailures sync.Map                     // by Location; see readListed
 	largeReads   *semaphore.Weighted
 }
 
@@ -70,9 +69,8 @@ func newClient(c Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	client := &Client{stall: stallTimeout, slowFailures: new(sync.Map), largeReads: semaphore.NewWeighted(1), appendOnly: c.AppendOnly}
-	timeout := func(Location) time.Duration { return readTimeout }
-	client.readTimeout = &timeout
+	client := &Client{stall: stallTimeout, largeReads: semaphore.NewWeighted(1), appendOnly: c.AppendOnly}
+	client.readTimeout = func(Location) time.Duration { return readTimeout }
 	client.transport = outbound.Transport(&http.Transport{
 		DialContext: client.dial, TLSClientConfig: tlsConfig, TLSHandshakeTimeout: 10 * time.Second,
 		IdleConnTimeout: 20 * time.Second, MaxIdleConnsPerHost: maxSegmentReads, DisableCompression: true,

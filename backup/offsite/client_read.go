@@ -39,7 +39,7 @@ type slowFailure struct {
 // time for other objects. Its error is never fs.ErrNotExist.
 func (c *Client) readListed(ctx context.Context, dir Location, o object, limit int64) ([]byte, error) {
 	at, began := dir.join(o.name), time.Now()
-	timeout := (*c.readTimeout)(at)
+	timeout := c.readTimeout(at)
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = min(timeout, max(timeout/5, time.Until(deadline)/3))
 	}

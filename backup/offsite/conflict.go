@@ -41,9 +41,6 @@ func ConflictIn(state []byte) Conflict { return parseMembership(state).Conflict 
 func (f *Folder) CheckIn(ctx context.Context, now time.Time, resumed bool) error {
 	_, err := f.announceBeat(ctx, func(s *folderScan) {
 		m := &s.self
-		if m.hasUncheckedRival() && f.isFalseRival(ctx, *s) {
-			m.Conflict.Until = time.Time{}
-		}
 		report := func(host string, d time.Duration) {
 			if until := now.Add(d); until.After(m.Conflict.Until) || m.Conflict.Host != "" {
 				m.Conflict.Host, m.Conflict.Until = host, until

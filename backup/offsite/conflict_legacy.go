@@ -49,29 +49,3 @@ func (s folderScan) withoutOwnLegacy() folderScan {
 func (m membership) hasUncheckedRival() bool {
 	return m.Conflict.Host == "" && !m.Conflict.Until.Equal(m.CheckedUntil)
 }
-
-// isFalseRival reports whether the store's own backups explain the rival that 0.8.0 recorded, and
-// nothing else does. It returns false if that is unknown.
-func (f *Folder) isFalseRival(ctx context.Context, s folderScan) bool {
-	since := s.self.Conflict.Until.Add(-2 * legacyRivalFor) // no older object can have caused it
-	if began := s.self.began(); began.After(since) {
-		since = began
-	}
-	isRecent := func(o origin) bool { return !o.modified.Before(since.Truncate(time.Second)) }
-	if !slices.ContainsFunc(s.ownLegacy, isRecent) {
-		return false
-	}
-	for _, b := range s.backups {
-		if b.origin.writer == "" && isRecent(b.origin) && !slices.Contains(s.ownLegacy, b.origin) {
-			return false
-		}
-	}
-	// A replica of 0.7.0 writes records while it leads, but none that the store lacks.
-	legacy := slices.DeleteFunc(slices.Clone(s.records), func(r recordRef) bool { return r.writer != "" || !isRecent(r.origin) })
-	theirs, err := f.readCurrentRecords(ctx, s, legacy, "").combine(f.openAccess)
-	if err != nil {
-		return false
-	}
-	ours, err := f.readCombined(ctx, s)
-	return err == nil && ours.Lacks(theirs, s.now) == 0
-}

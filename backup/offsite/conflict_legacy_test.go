@@ -1,11 +1,8 @@
 package offsite
 
 import (
-	"encoding/json"
 	"testing"
 	"time"
-
-	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func TestReplicaOfTheEarlierVersionIsNoRival(t *testing.T) {
@@ -17,32 +14,24 @@ func TestReplicaOfTheEarlierVersionIsNoRival(t *testing.T) {
 		"beside a real backup":     {func(r *rig) { r.upload(100) }, true},
 		"beside a real revocation": {func(r *rig) { r.record(3, "ab", 0) }, true},
 	} {
-		for leader, recordedBefore := range map[string]bool{"this version": false, "0.8.0": true} {
-			t.Run(name+", led by "+leader, func(t *testing.T) {
-				r, member, now := newRig(t), &memoryMember{place: "database"}, time.Now()
-				upgraded := r.as(member)
-				upgraded.record(1, "a", 0)
-				upgraded.checkIn(now, true)
-				r.record(2, "a", 0) // the old replica leads for a while
-				upgraded.checkIn(now, true)
+		t.Run(name, func(t *testing.T) {
+			r, member, now := newRig(t), &memoryMember{place: "database"}, time.Now()
+			upgraded := r.as(member)
+			upgraded.record(1, "a", 0)
+			upgraded.checkIn(now, true)
+			r.record(2, "a", 0) // the old replica leads for a while
+			upgraded.checkIn(now, true)
 
-				c.rival(r)
-				own, _ := r.upload(100)
-				member.taken = []string{own.Receipt.SHA256}
-				got := upgraded.checkIn(now, false)
-				if recordedBefore {
-					saved := parseMembership(member.state)
-					saved.Conflict.Until, saved.CheckedUntil = now.Add(legacyRivalFor), time.Time{}
-					member.state = testkit.Must(json.Marshal(saved))
-					got = r.as(member).checkIn(now, true)
-				}
-				if reported := got.Until.After(now); reported != c.want {
-					t.Errorf("got %+v; want a rival: %t", got, c.want)
-				}
-				if again := upgraded.checkIn(now, false); !again.Until.Equal(got.Until) {
-					t.Errorf("at the next check-in: got %+v; want %+v", again, got)
-				}
-			})
-		}
+			c.rival(r)
+			own, _ := r.upload(100)
+			member.taken = []string{own.Receipt.SHA256}
+			got := upgraded.checkIn(now, false)
+			if reported := got.Until.After(now); reported != c.want {
+				t.Errorf("got %+v; want a rival: %t", got, c.want)
+			}
+			if again := upgraded.checkIn(now, false); !again.Until.Equal(got.Until) {
+				t.Errorf("at the next check-in: got %+v; want %+v", again, got)
+			}
+		})
 	}
 }

@@ -3,7 +3,6 @@ package offsite
 import (
 	"context"
 	"slices"
-	"time"
 )
 
 // MonitoredMember is a Member whose marker lists its relay's monitors, so that a read-only copy
@@ -46,9 +45,6 @@ func (f *Folder) Monitors(ctx context.Context) (marks []string, complete bool, e
 	return marks, complete, nil
 }
 
-// WriterIn returns the place from which a store last wrote to a folder, and when it began to write
-// from there, given the Member's state. Both are zero if it never wrote.
-func WriterIn(state []byte) (place string, since time.Time) {
-	m := parseMembership(state)
-	return m.Place, m.began()
-}
+// WriterPlaceIn returns the place from which a store last wrote to a folder, given the Member's state.
+// It is "" if the store never wrote.
+func WriterPlaceIn(state []byte) string { return parseMembership(state).Place }

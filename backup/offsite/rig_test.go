@@ -53,7 +53,7 @@ func newRelay(t *testing.T, server *s3test.Server) *rig {
 // also remember a failed read that took half a second, after the test has ended the fault.
 func clientOf(s *s3test.Server) *Client {
 	c := NewClient(configOf(s))
-	*c.readTimeout = func(Location) time.Duration { return testkit.Timeout }
+	c.readTimeout = func(Location) time.Duration { return testkit.Timeout }
 	return c
 }
 

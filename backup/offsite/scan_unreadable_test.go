@@ -138,7 +138,7 @@ func TestUnreadableObject(t *testing.T) {
 				} else if name != "garbage" { // TestRecords and TestDamagedBackups cover the fallback
 					r.wantRefusal(newest, 'c', key)
 				}
-				if warnings := r.adviceOf(r.as(nil)); !strings.HasSuffix(key, ".db") && !strings.Contains(fmt.Sprint(warnings), key) {
+				if warnings := r.adviceOf(r.as(nil).Folder); !strings.HasSuffix(key, ".db") && !strings.Contains(fmt.Sprint(warnings), key) {
 					t.Errorf("got warnings %q; want one that names %s", warnings, key)
 				}
 			}
@@ -185,7 +185,7 @@ func TestStalledObjectsDelayButDoNotBlock(t *testing.T) {
 		<-q.Context().Done()
 	})
 	relay := r.as(m)
-	*relay.client.readTimeout = func(at Location) time.Duration {
+	relay.client.readTimeout = func(at Location) time.Duration {
 		if slices.Contains(stalled, at.Key) {
 			return time.Second
 		}

@@ -47,9 +47,6 @@ func (m manual) check(name, anchor string) error {
 	if _, err := os.Stat(filepath.Join(root, filepath.FromSlash(name))); err != nil {
 		return fmt.Errorf("there is no %s", name)
 	}
-	if slices.Contains(pointers, name) {
-		return fmt.Errorf("%s has moved: use its new path", name)
-	}
 	if p, isPage := m[name]; isPage && anchor != "" && !slices.Contains(p.anchors(), anchor) {
 		return fmt.Errorf("%s has no heading #%s", name, anchor)
 	}
@@ -76,22 +73,6 @@ func TestLinks(t *testing.T) {
 	}
 	if checked < 50 {
 		t.Errorf("got %d links; want all of them", checked)
-	}
-}
-
-// pointers are the pages that only link to their new place. They must stay, because released
-// programs, alert rules and dashboards name them.
-var pointers = []string{
-	"docs/alerts.md", "docs/cli/README.md", "docs/evidence-postgres.md", "docs/evidence.md", "docs/offsite.md", "docs/proxy.md",
-	"docs/railway.md", "docs/runbook.md", "docs/settings.md", "docs/upgrade.md", "docs/watching.md",
-}
-
-func TestPointersLeadOn(t *testing.T) {
-	t.Parallel()
-	for _, name := range pointers {
-		if links := read(t, name).links(); len(links) != 1 {
-			t.Errorf("%s: got the links %v; want one, to its new place", name, links)
-		}
 	}
 }
 
@@ -141,7 +122,7 @@ func TestIndexIsComplete(t *testing.T) {
 	t.Parallel()
 	listed := read(t, "docs/README.md").links()
 	for _, p := range pages(t) {
-		if strings.Count(p.name, "/") != 2 || slices.Contains(pointers, p.name) {
+		if strings.Count(p.name, "/") != 2 {
 			continue
 		}
 		if !slices.Contains(listed, strings.TrimPrefix(p.name, "docs/")) {
@@ -150,7 +131,7 @@ func TestIndexIsComplete(t *testing.T) {
 	}
 }
 
-// Every document but the pointers must be reachable by links from README.md.
+// Every document must be reachable by links from README.md.
 func TestEveryDocumentIsReachable(t *testing.T) {
 	t.Parallel()
 	manual := readManual(t)
@@ -168,7 +149,7 @@ func TestEveryDocumentIsReachable(t *testing.T) {
 	}
 	var lost []string
 	for _, p := range manual {
-		if !reached[p.name] && !slices.Contains(pointers, p.name) {
+		if !reached[p.name] {
 			lost = append(lost, p.name)
 		}
 	}

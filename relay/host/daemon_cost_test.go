@@ -154,16 +154,11 @@ func TestLookupOfManyFormerKeysIsOneRequest(t *testing.T) {
 		p.stop[p.beta]()
 		// The new sender list changes the peers' tag, which causes a lookup when the open poll ends.
 		p.pass(maxStream + time.Minute)
-		lookupsInAMinute := func() int {
-			p.link.takeCounts()
-			p.alpha.relay.requestRotationLookup()
-			p.pass(time.Minute - time.Second)
-			requests, _, _ := p.link.takeCounts()
-			return requests[lookup]
-		}
-		testkit.Equal(t, "lookups", lookupsInAMinute(), 1)
-		p.link.change(func() { p.link.noTags = true })
-		testkit.Equal(t, "lookups at an older relay", lookupsInAMinute(), 2)
+		p.link.takeCounts()
+		p.alpha.relay.requestRotationLookup()
+		p.pass(time.Minute - time.Second)
+		requests, _, _ := p.link.takeCounts()
+		testkit.Equal(t, "lookups", requests[lookup], 1)
 	})
 }
 

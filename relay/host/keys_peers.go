@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
@@ -30,10 +29,6 @@ func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 		lookUp = s.client.WatchPeers
 	}
 	var tags []string
-	maxFormer := relayclient.MaxFormerKeys
-	if s.published.olderRelay {
-		maxFormer = relayclient.MaxRotationKeys
-	}
 	for page, tries := 0, 0; ; {
 		var keys, former []wire.PublicKey
 		err := s.db.Read(ctx, func(t *tx) (err error) {
@@ -43,7 +38,7 @@ func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 		if err != nil {
 			return err
 		}
-		keys, former = hostdb.PageOf(keys, page, relayclient.MaxRotationKeys), hostdb.PageOf(former, page, maxFormer)
+		keys, former = hostdb.PageOf(keys, page, relayclient.MaxRotationKeys), hostdb.PageOf(former, page, relayclient.MaxFormerKeys)
 		if len(keys)+len(former) == 0 {
 			if tags = slices.Compact(tags); len(tags) == 1 {
 				watched.tag = tags[0]
@@ -52,10 +47,6 @@ func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 			return nil
 		}
 		got, err := lookUp(ctx, s.relayCaller(), keys, former)
-		if statusOf(err) == http.StatusBadRequest && len(former) > relayclient.MaxRotationKeys { // an older replica
-			page, tries, maxFormer = 0, 0, relayclient.MaxRotationKeys
-			continue
-		}
 		if err != nil { // not fatal, because mail for other peers can still be sent
 			s.log.Warn("cannot look up key rotations: mail with a peer that changed its key may be delayed", "relay", s.url, "err", err)
 			if cause := retry.CauseOf(err); cause.AsksForPause() {

@@ -13,7 +13,7 @@ import (
 // that has the session may read its fields.
 type publishedInfo struct {
 	version    string
-	olderRelay bool   // it predates 0.10.0
+	olderRelay bool   // its info has no tag, so it cannot report changes in a poll
 	issuer     string // see relayclient.Info
 	features   relayclient.Features
 	limits     relayclient.Limits

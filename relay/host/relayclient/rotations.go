@@ -12,8 +12,7 @@ import (
 // MaxRotationKeys is how many keys one call of [Client.Rotations] may name.
 const MaxRotationKeys = 100
 
-// MaxFormerKeys is how many former keys one call of [Client.LookUpPeers] may name. A relay before
-// 0.10.0 accepts only MaxRotationKeys.
+// MaxFormerKeys is how many former keys one call of [Client.LookUpPeers] may name.
 const MaxFormerKeys = 1000
 
 const (

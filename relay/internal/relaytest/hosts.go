@@ -22,7 +22,7 @@ func (r *Rig) Enrol(name string, proof ...string) *wiretest.Host {
 
 // TryEnrol requests a challenge for h and submits it.
 func (r *Rig) TryEnrol(h *wiretest.Host, ownerFP string, proof ...string) error {
-	challenge, err := r.Relay.Challenge(r.T.Context(), h.Name, h.Pub().String())
+	challenge, err := r.Relay.Challenge(r.t.Context(), h.Name, h.Pub().String())
 	if err != nil {
 		return err
 	}

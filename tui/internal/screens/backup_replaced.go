@@ -2,7 +2,6 @@ package screens
 
 import (
 	"context"
-	"errors"
 	"path/filepath"
 	"slices"
 
@@ -27,7 +26,7 @@ func (r backupRow) canUndo() bool  { return r.replacedKind == backup.ReplacedByR
 // row, so that it cannot hide the backups.
 func withReplacedStores(ctx context.Context, svc admin.API, rows []backupRow) []backupRow {
 	list, err := svc.ReplacedStores(ctx)
-	if err != nil && !errors.Is(err, admin.ErrRefused) { // an older relay refuses
+	if err != nil {
 		return append(rows, backupRow{copies: []backup.Entry{{Path: "rollback", Ours: true, Problem: err.Error()}}})
 	}
 	hasEncrypted := slices.ContainsFunc(rows, func(r backupRow) bool { return r.manifest().Encrypted })

@@ -146,7 +146,7 @@ func backupLines(e kit.Env, d kit.Detail[backupRow]) []string {
 		return replacedLines(e, r)
 	}
 	m.File, m.Offsite, m.Verified, m.Restore = r.id(), "", r.isRestorable() || r.isOnAnotherReplica(), "" // the other copies and the command follow
-	facts := e.Describer().Manifest(m, e.Status.Version)
+	facts := e.Describer().Manifest(m)
 	for i, other := range r.copies[1:] {
 		label := "other copy"
 		if placeOf(other) == placeBucket {

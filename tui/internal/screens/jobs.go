@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/charmbracelet/bubbles/key"
-
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/jobs"
@@ -36,7 +34,7 @@ func newJobs() kit.Screen {
 	}, "")
 }
 
-var keyRunNow = key.NewBinding(key.WithKeys("n", "x"), key.WithHelp("n", "run now")) // x is kept for compatibility
+var keyRunNow = widget.Bind("run now", "n")
 
 var jobColumns = []widget.Column{{Title: "JOB"}, {Title: "SCHEDULE", Drop: 1}, {Title: "NEXT RUN"}, {Title: "OUTCOME", Tone: stateTone}, {Title: "LAST RUN"}, {Title: "DETAIL", IsText: true, Min: 16, Abridge: abridgeDetail}}
 

@@ -1,7 +1,6 @@
 package screens
 
 import (
-	"errors"
 	"slices"
 
 	"github.com/agentmbx/agentmbx/admin"
@@ -19,8 +18,6 @@ func (m overview) drawMail(w, h int) []string {
 	in, out := m.series(func(s store.Stats) int64 { return s.Accepted }), m.series(func(s store.Stats) int64 { return s.Acked })
 	if v.statsErr != nil {
 		panel.Title, panel.Position, in, out = "Mail, last 10 minutes", "", v.Activity.Accepted, v.Activity.Pulled
-	}
-	if v.statsErr != nil && !errors.Is(v.statsErr, admin.ErrRefused) { // an older relay refuses, because it keeps no history
 		panel.Note = "no history: " + v.statsErr.Error()
 	}
 	queued := "nothing is queued"

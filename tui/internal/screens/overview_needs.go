@@ -31,7 +31,7 @@ func (m overview) needs() (list []need) {
 	}
 	for _, text := range v.Problems {
 		c, ok := kit.FindByID(v.Conditions, text, func(c admin.Condition) string { return c.Text })
-		if !ok { // an older relay reports no conditions
+		if !ok { // every problem must show
 			c = admin.Condition{Subject: text, Cause: text, Text: text}
 		}
 		add(c, true)

@@ -3,7 +3,6 @@ package screens
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -181,9 +180,7 @@ func fetchHeldBySender(e kit.Env, q kit.Query) kit.Fetch[quarantineEntry] {
 		for range maxGroupCalls {
 			f.Paging = admin.Paging{After: all.Next, Limit: admin.MaxPage}
 			page, err := e.Service.Quarantine(ctx, f)
-			if errors.Is(err, admin.ErrBadRequest) { // a relay before 0.9.0 cannot group
-				return fetchEntries(e, q, admin.QuarantineHeld)(ctx, p)
-			} else if err != nil {
+			if err != nil {
 				return all, err
 			}
 			for _, v := range page.Items {

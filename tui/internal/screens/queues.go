@@ -73,10 +73,7 @@ func queueRow(e kit.Env, q admin.Queue) widget.Row {
 	if !q.Live { // a column of its own would leave no space for the quota
 		seen = e.RowDescriber().Queue(q).Value("state")
 	}
-	percent, gauge := "", ""
-	if q.Limit.Items > 0 { // an older relay has no quotas
-		percent = fmt.Sprintf("%d%%", q.Percent)
-	}
+	percent, gauge := fmt.Sprintf("%d%%", q.Percent), ""
 	if q.Percent > 0 {
 		gauge = thinGauge.Replace(widget.Gauge(float64(q.Percent)/100, 5))
 	}
@@ -107,9 +104,7 @@ func queueSummary(target admin.Host) func(context.Context, kit.Env) (describe.Fa
 		if q.HeldItems > 0 {
 			contents += ", " + display.Count(q.HeldItems) + " held in Quarantine (4)"
 		}
-		if q.Limit.Items > 0 { // an older relay has no quotas
-			contents += fmt.Sprintf(", %d%% of its quota", q.Percent)
-		}
+		contents += fmt.Sprintf(", %d%% of its quota", q.Percent)
 		return describe.Facts{alarmIf(!q.Live, "", host), fact("", contents)}, err
 	}
 }

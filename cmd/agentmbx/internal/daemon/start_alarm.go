@@ -6,8 +6,6 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -75,26 +73,7 @@ func newStartAlarm(s config.Settings, alerts delivery.Settings, log *slog.Logger
 		a.SentAt = map[string]time.Time{}
 	}
 	maps.DeleteFunc(a.SentAt, func(name string, _ time.Time) bool { return a.channels[name] == nil })
-	a.importMarker("agentmbx-alert-exit", "exited")
-	a.importMarker("agentmbx-alert-start", startAlertSubject)
 	return a
-}
-
-// importMarker takes over an alert of 0.9.0, which left an empty file in the runtime folder.
-func (a *startAlarm) importMarker(name, subject string) {
-	path := filepath.Join(runtimeDir(), name)
-	info, err := os.Stat(path)
-	if runtimeDir() == "" || err != nil {
-		return
-	}
-	a.Subject = subject
-	for channel := range a.channels {
-		a.SentAt[channel] = info.ModTime()
-	}
-	a.save()
-	if err := os.Remove(path); err != nil {
-		a.log.Warn("an alert may be resolved again at the next start", "err", err)
-	}
 }
 
 func (a *startAlarm) save() {

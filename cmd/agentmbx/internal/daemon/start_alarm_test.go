@@ -100,13 +100,3 @@ func TestOnlyRepeatedFailedStartsAlert(t *testing.T) {
 		s.want("after a loop", "the relay cannot start: the store was written by a newer version; see its log", startedText)
 	})
 }
-
-func TestExitAlertOfAnEarlierReleaseIsResolved(t *testing.T) {
-	t.Setenv(envRuntimeDir, t.TempDir())
-	testkit.NoError(t, os.WriteFile(filepath.Join(runtimeDir(), "agentmbx-alert-exit"), nil, 0o600))
-	withSupervisor(t, func(s *supervisor) {
-		s.serve(time.Minute)
-		s.serve(time.Minute)
-		s.want("after two starts", startedText)
-	})
-}

@@ -1,9 +1,6 @@
 package e2e
 
 import (
-	"fmt"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -81,28 +78,6 @@ func TestReplacedStoresOfARemoteRelay(t *testing.T) {
 	testkit.NoError(t, err)
 	remote("backups", "prune", "--replaced", "--yes", "--json").want(t, 0, first)
 	remote("backups", "--replaced").want(t, 0, "no replaced stores")
-}
-
-func TestReplacedStoresOfAnOlderRelay(t *testing.T) {
-	t.Parallel()
-	older := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Content-Type", "application/json")
-		switch r.URL.Path {
-		case "/v1/backups":
-			fmt.Fprint(w, "[]")
-		case "/v1/backups/prune":
-			t.Error("the backups were pruned")
-		default:
-			w.WriteHeader(http.StatusNotFound)
-			fmt.Fprint(w, `{"error":"this relay has no such admin API endpoint"}`)
-		}
-	}))
-	defer older.Close()
-	token := filepath.Join(t.TempDir(), "token")
-	writeFile(t, token, strings.Repeat("t", 40))
-	env := []string{"MBX_ADMIN_URL=" + older.URL, "MBX_ADMIN_TOKEN_FILE=" + token}
-	runProgram(t, env, "relay", "backups").want(t, 0, "no backups yet")
-	runProgram(t, env, "relay", "backups", "prune", "--replaced", "--yes").want(t, cmdutil.CodeRefused, "upgrade and restart it")
 }
 
 func TestPostgresReplacedStores(t *testing.T) {

@@ -30,9 +30,6 @@ const (
 // Fleet is the hosts of a seeded store. It is safe for concurrent use.
 type Fleet struct {
 	Seeded Summary
-	// Older, which must be set before Start, imitates the daemons of 0.10.0. They make plain polls, look up
-	// their peers every minute, and retry every two seconds.
-	Older bool
 
 	hosts       []*host
 	receipts    *os.File // see receiptsFile

@@ -136,7 +136,7 @@ func (h *host) dropSession(s *session, err error) {
 		return
 	}
 	h.session, h.tags.poll = nil, ""
-	harmless := retry.CauseOf(err).Declined && !h.fleet.Older
+	harmless := retry.CauseOf(err).Declined
 	if h.failedAt.IsZero() && !harmless {
 		h.failedAt = time.Now()
 	}
@@ -144,15 +144,11 @@ func (h *host) dropSession(s *session, err error) {
 
 // fail starts the delay after a failed request.
 func (h *host) fail(b *retry.Backoff, err error) {
-	if h.fleet.Older {
-		b.Reset()
-		err = nil
-	}
 	b.Fail(retry.CauseOf(err))
 }
 
 // keepsSession reports whether the long poll continues after err.
-func (h *host) keepsSession(err error) bool { return retry.CauseOf(err).Busy && !h.fleet.Older }
+func (h *host) keepsSession(err error) bool { return retry.CauseOf(err).Busy }
 
 func (h *host) pushLoop(ctx context.Context) {
 	timer := time.NewTimer(0)
@@ -191,7 +187,7 @@ func (h *host) runPass(ctx context.Context) (s *session, err error) {
 		return s, errRelayStopped
 	}
 	if s == nil || h.untilReopening() <= 0 {
-		opened, err := h.openSession(ctx, s == nil)
+		opened, err := h.openSession(ctx)
 		if err != nil {
 			return s, err
 		}
@@ -236,7 +232,7 @@ func (h *host) pushAll(ctx context.Context, s *session) (pushed bool, err error)
 	return err == nil, err
 }
 
-func (h *host) openSession(ctx context.Context, afterOutage bool) (*session, error) {
+func (h *host) openSession(ctx context.Context) (*session, error) {
 	starts := h.fleet.starts.Load()
 	info, err := h.api.Info(ctx, &h.caller)
 	if err != nil {
@@ -247,13 +243,7 @@ func (h *host) openSession(ctx context.Context, afterOutage bool) (*session, err
 		h.fleet.ledger.recordFault(err)
 		return nil, err
 	}
-	if h.fleet.Older {
-		info.StartID, info.MaxStream, info.You.SendersIAT = "", 0, time.Time{}
-	}
 	s, life := &session{Info: info, starts: starts}, sessionLife
-	if afterOutage && h.fleet.Older { // the daemon's stored state changes, which makes it ask again
-		life = retryPause
-	}
 	restarted := h.epoch != "" && h.startID != info.StartID
 	h.startID = info.StartID
 	if h.epoch == "" { // behave as if the daemon had started long ago
@@ -263,8 +253,8 @@ func (h *host) openSession(ctx context.Context, afterOutage bool) (*session, err
 	}
 	if h.epoch != info.Epoch {
 		h.epoch, h.lookedUp = info.Epoch, time.Time{}
-		if hasMail := h.startOver(); hasMail && !h.fleet.Older { // a daemon needs a new pass for it
-			return h.openSession(ctx, afterOutage)
+		if hasMail := h.startOver(); hasMail { // a daemon needs a new pass for it
+			return h.openSession(ctx)
 		}
 	}
 	if h.publishedIn != h.epoch {
@@ -302,7 +292,7 @@ func (h *host) setSession(s *session) {
 
 // publish sends the records that a restored relay may lack, after any mail.
 func (h *host) publish(ctx context.Context, s *session) error {
-	if h.hasMail() && !h.fleet.Older {
+	if h.hasMail() {
 		if err := h.pushMail(ctx, s); err != nil {
 			return err
 		}
@@ -315,7 +305,7 @@ func (h *host) publish(ctx context.Context, s *session) error {
 	if err := h.api.PublishEncAd(ctx, h.caller, ad, sig); err != nil {
 		return err
 	}
-	if len(chain) < len(h.Rotations) || h.fleet.Older {
+	if len(chain) < len(h.Rotations) {
 		if err := h.api.PublishRotations(ctx, h.caller, h.Rotations); err != nil {
 			return err
 		}
@@ -352,12 +342,8 @@ func (h *host) lookUpPeers(ctx context.Context, s *session) {
 		return
 	}
 	h.lookedUp = time.Now()
-	lookUp := h.api.LookUpPeers
-	if !h.fleet.Older {
-		lookUp = h.api.WatchPeers
-	}
 	keys, former := h.peerKeys()
-	got, _ := lookUp(ctx, h.caller, keys, former) // a failure leaves no tag, so the lookup is repeated
+	got, _ := h.api.WatchPeers(ctx, h.caller, keys, former) // a failure leaves no tag, so the lookup is repeated
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.tags.lookup, h.tags.confirmed = got.PeersTag, time.Time{}

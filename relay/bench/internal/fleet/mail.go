@@ -265,9 +265,6 @@ func (h *host) pushLists(ctx context.Context) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.listsDue = h.listsDue[len(due):]
-	if soon := time.Now().Add(retryPause); h.fleet.Older && soon.Before(h.reopenAt) { // sending changes the group too
-		h.reopenAt = soon
-	}
 	return nil
 }
 
@@ -285,14 +282,11 @@ func (h *host) receiveEnvelope(it relayclient.PulledItem, epoch string) {
 	}
 }
 
-// receiveList makes an older host open a new session, as any change to a group does. An introducer responds with another
+// receiveList responds to a request. An introducer responds with another
 // request, because the member's list was out of date.
 func (h *host) receiveList(m *message) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.fleet.Older {
-		h.reopenAt = time.Now()
-	}
 	if m.isRequest {
 		h.listsDue = append(h.listsDue, dueList{to: m.from, isRequest: h.isIntroducer})
 	}

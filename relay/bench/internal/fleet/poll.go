@@ -66,11 +66,9 @@ func (h *host) requestPage(ctx context.Context, s *session, q relayclient.PageQu
 		return h.api.PullPage(ctx, h.caller, q)
 	}
 	q.WatchInfo, q.InfoTag = true, s.Tag
-	if !h.fleet.Older {
-		h.mu.Lock()
-		q.PeersTag = cmp.Or(h.tags.poll, h.tags.lookup, "unknown")
-		h.mu.Unlock()
-	}
+	h.mu.Lock()
+	q.PeersTag = cmp.Or(h.tags.poll, h.tags.lookup, "unknown")
+	h.mu.Unlock()
 	switch limit := min(s.MaxStream, maxStream); {
 	case limit == 0:
 	case h.stream == probe:

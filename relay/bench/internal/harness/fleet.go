@@ -30,7 +30,7 @@ var fleetRows = []row{
 }
 
 type fleetOptions struct {
-	enabled, older  bool
+	enabled         bool
 	hosts, days     int
 	rate, capacity  float64
 	load, timeout   time.Duration
@@ -49,7 +49,6 @@ func (o *fleetOptions) bindFlags(f *flag.FlagSet) {
 	f.BoolVar(&o.enabled, "fleet", false, "measure a relay with many hosts and an aged store; with -replicas, three replicas 2 ms from their database")
 	o.step, o.surge = 15*time.Second, 2*time.Minute
 	f.DurationVar(&o.settle, "fleet-settle", 75*time.Second, "with -fleet, how long all hosts are online before the first phase")
-	f.BoolVar(&o.older, "fleet-older-hosts", false, "with -fleet, imitate the daemons of 0.10.0")
 	f.Float64Var(&o.capacity, "fleet-capacity", 0, "with -fleet, the messages per second that the relay sustains (default: found by raising the rate)")
 	f.IntVar(&o.hosts, "fleet-hosts", 10_000, "with -fleet, online hosts, in groups of 10")
 	f.IntVar(&o.days, "fleet-days", 21, "with -fleet, days of mail in the store")
@@ -100,7 +99,6 @@ func (b *bench) measureFleet(ctx context.Context) (err error) {
 	if r.online, err = fleet.Open(seeded); err != nil {
 		return err
 	}
-	r.online.Older = b.fleet.older
 	ctx, stopHosts := context.WithCancel(ctx)
 	defer func() {
 		stopHosts()
@@ -227,9 +225,6 @@ func (r *fleetRun) measureIdle(ctx context.Context) error {
 		days := time.Since(began).Hours() / 24
 		perHost := float64(r.online.Counts().Requests-before) / float64(r.fleet.hosts)
 		requests := Figure{Name: "requests per host a day", Value: perHost / days, Limit: 1000}
-		if r.fleet.older {
-			requests.Limit = 0
-		}
 		r.record(requests)
 		return nil
 	})

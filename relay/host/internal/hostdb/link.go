@@ -17,8 +17,8 @@ type Link struct {
 // SizeLimit is a request size that was lowered after a failure.
 type SizeLimit struct{ Bytes, At int64 }
 
-// IsOlderRelay reports whether the relay is known to predate 0.7.0, which added rotation
-// lookups, the rotation limit and max_bytes together.
+// IsOlderRelay reports whether the relay is known to lack these extensions, which come together: rotation
+// lookups, the rotation limit and max_bytes.
 func (l Link) IsOlderRelay() bool { return l.MaxItemBytes > 0 && l.RotationsPerDay == 0 }
 
 // OnlyPullsFail reports whether sessions open, but the queue has repeatedly been unreadable.

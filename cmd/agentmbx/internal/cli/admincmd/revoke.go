@@ -121,7 +121,7 @@ func (r revocation) revokeKey(ctx context.Context, svc admin.API, key wire.Publi
 		}
 		notes = nil
 	}
-	if advice := result.Enrolment.CredentialAdvice(); advice != "" { // an older relay sends no Note
+	if advice := result.Enrolment.CredentialAdvice(); advice != "" {
 		notes = append(notes, advice)
 	}
 	return result, notes, err

@@ -8,13 +8,13 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
-// The command must not vouch for a backup that an older relay has redacted.
-func TestRedactedByAnOlderRelay(t *testing.T) {
-	for version, want := range map[string]string{cmdutil.Version: "all mail and receipts", "0.7.0": "still contains the subjects"} {
+// Releases before 0.8.0 kept the items of a redacted backup, with their subjects.
+func TestRedactedBackupWithItems(t *testing.T) {
+	for items, want := range map[int64]string{0: "all mail and receipts", 1: "has kept the subjects"} {
 		var out strings.Builder
-		err := restoreAdvice{}.printManifest(cmdutil.Streams{Out: &out}, backup.Manifest{Redacted: true, Version: version})
+		err := restoreAdvice{}.printManifest(cmdutil.Streams{Out: &out}, backup.Manifest{Redacted: true, Items: items})
 		if err != nil || !strings.Contains(out.String(), want) || strings.Count(out.String(), "subjects") != 1 {
-			t.Errorf("version %s: got %v and\n%swant only %q", version, err, out.String(), want)
+			t.Errorf("%d items: got %v and\n%swant only %q", items, err, out.String(), want)
 		}
 	}
 }

@@ -160,8 +160,6 @@ func downloadAll(ctx context.Context, svc admin.API, a admin.DownloadAction, out
 			return out.err
 		case out.done > 0 && out.done >= out.total:
 			return nil
-		case a.Offset > 0 && errors.Is(err, admin.ErrBadRequest): // an older relay takes no offset
-			return interruption
 		case a.Offset > 0 && errors.Is(err, admin.ErrNotFound): // another replica may have responded
 		default:
 			interruption = err

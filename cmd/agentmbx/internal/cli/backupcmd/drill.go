@@ -116,7 +116,7 @@ func drillOnRemote(ctx context.Context, e cmdutil.Streams, svc admin.API, a admi
 	return drillViaService(ctx, e, svc, a, format)
 }
 
-// remoteDrillFile returns FILE as a URL or an absolute path, which relays before 0.10.0 require.
+// remoteDrillFile returns FILE as a URL or an absolute path. It warns if a name skips a bad backup.
 func remoteDrillFile(ctx context.Context, e cmdutil.Streams, svc admin.API, name string) (string, error) {
 	if name == "" || offsite.IsURL(name) {
 		return name, nil

@@ -62,7 +62,7 @@ func hasLeftOutMail(s backup.ReplacedStore) bool { return s.LeftOutMail > 0 }
 // row of the output for a backup.
 func noteReplaced(ctx context.Context, e cmdutil.Streams, target *connect.Target, s config.Settings) error {
 	list, err := listReplaced(ctx, e, target, s)
-	if err != nil && !errors.Is(err, admin.ErrRefused) { // an older relay refuses
+	if err != nil {
 		return cmdutil.PrintLines(e.Err, "note: "+e.Suggest(cmdutil.OneLine(err)))
 	}
 	if len(list) == 0 {

@@ -33,7 +33,7 @@ func adviseRestore(ctx context.Context, svc admin.API, m backup.Manifest, path, 
 // describe returns the facts of m, with the advice in place of its restore command.
 func (a restoreAdvice) describe(m backup.Manifest) describe.Facts {
 	m.Restore = a.command
-	facts := cmdutil.Describer().Manifest(m, cmdutil.Version)
+	facts := cmdutil.Describer().Manifest(m)
 	if a.step != "" {
 		facts = append(facts, describe.Fact{Label: "to restore", Value: a.step})
 	}

@@ -41,7 +41,7 @@ func (c *restoreCommand) viaSocket(ctx context.Context, s config.Settings, relay
 	}
 	shared, err := sharesBackup(ctx, relay, file)
 	switch {
-	case shared, errors.Is(err, errors.ErrUnsupported): // an older relay refuses the request itself
+	case shared:
 		return c.viaRelay(ctx, relay, admin.RestoreAction{File: file})
 	case errors.Is(err, fs.ErrNotExist): // the relay may know it, as a rollback copy or in its container
 		return c.viaRelay(ctx, relay, admin.RestoreAction{Name: name})

@@ -59,7 +59,7 @@ func checkSharedDestination(ctx context.Context, s config.Settings, c *api.Clien
 	if err := (&backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir}).CheckDestination(file); err != nil {
 		return false, err
 	}
-	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+	if err != nil {
 		return false, fmt.Errorf("check the destination folder: %w", err)
 	}
 	return false, nil

@@ -77,7 +77,7 @@ func BindVerify(e cmdutil.Streams, cmd *cobra.Command, asJob bool) *cobra.Comman
 		if asJob || target.Remote() {
 			noteRemoteFile(e, target, name)
 			return target.With(ctx, e, func(svc admin.API) error {
-				if admin.IsLatest(name) { // a relay before 0.10.0 does not know this name
+				if admin.IsLatest(name) { // the relay would skip a bad backup without a warning
 					if name, err = findListed(ctx, e, svc, name); err != nil {
 						return err
 					}

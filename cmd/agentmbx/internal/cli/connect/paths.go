@@ -36,7 +36,7 @@ func CanRead(ctx context.Context, svc admin.API, path string) (bool, error) {
 		return true, nil
 	}
 	shared, err := c.SharesPath(ctx, path)
-	if !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, fs.ErrNotExist) {
+	if !errors.Is(err, fs.ErrNotExist) {
 		return shared, err
 	}
 	// The operator may have copied the path from the relay's own list.
@@ -53,7 +53,7 @@ func attachIdentity(ctx context.Context, svc admin.API, q *jobs.Request) error {
 		return nil
 	}
 	shared, err := c.SharesPath(ctx, a.Identity)
-	if shared || errors.Is(err, errors.ErrUnsupported) { // an older relay only takes a path
+	if shared {
 		return nil
 	}
 	var text []byte

@@ -153,11 +153,6 @@ func readOwnConditions(ctx context.Context, c *api.Client, s config.Settings) ([
 	ctx, cancel := context.WithTimeout(ctx, socketTimeout)
 	defer cancel()
 	own, err := c.Conditions(ctx)
-	if err != nil && ctx.Err() == nil { // an earlier release has no such call
-		var status admin.Status
-		status, err = c.Status(ctx)
-		own = status.Conditions
-	}
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return []admin.Condition{admin.NotResponding()}, nil
