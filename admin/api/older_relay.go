@@ -20,7 +20,7 @@ const (
 )
 
 // explainBadRequest adds a hint to a bad request if the relay, or any of its live replicas, is older
-// than this program. A relay refuses a field that it does not know like any other bad request.
+// than lastAddedField. A relay refuses a field that it does not know like any other bad request.
 func (c *Client) explainBadRequest(ctx context.Context, err error) error {
 	if !errors.Is(err, admin.ErrBadRequest) {
 		return err

@@ -1,9 +1,21 @@
 package store
 
-import "github.com/agentmbx/agentmbx/relay/wire"
+import (
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
 
 // MaxPublishedRotations is the maximum number of published rotations stored per host.
 const MaxPublishedRotations = 1000
+
+// Rotation is a recorded change of a host's key.
+type Rotation struct {
+	Old, New wire.PublicKey
+	Name     string
+	Record   []byte // {rec, old_sig, new_sig} as canonical JSON
+	At       time.Time
+}
 
 // RotationReader follows hosts across their keys.
 type RotationReader interface {

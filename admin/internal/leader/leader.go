@@ -109,7 +109,7 @@ func (e *Elector) serveTerm(ctx context.Context, t *term, lead func(context.Cont
 func (e *Elector) Update(ctx context.Context, fn func(store.Tx) error) error {
 	ctx, cancel := context.WithTimeout(ctx, e.LeaseTime/2)
 	defer cancel()
-	return e.Store.Update(ctx, func(tx store.Tx) error { return fn(tx) })
+	return e.Store.Update(ctx, fn)
 }
 
 // term is one period as the leader.
@@ -328,7 +328,7 @@ func (e *Elector) resign(ctx context.Context) {
 }
 
 func (e *Elector) releaseOrWarn(ctx context.Context) {
-	err := e.Update(context.WithoutCancel(ctx), func(tx store.Tx) error { return e.releaseLease(tx) })
+	err := e.Update(context.WithoutCancel(ctx), e.releaseLease)
 	if err != nil {
 		e.Log.Warn("cannot release the leader's lease; another replica can take over when it expires", "err", err)
 	}

@@ -1,4 +1,4 @@
-// Package postgres implements [store.Replication] on PostgreSQL 15 or later, for several relay
+// Package postgres implements [store.Store] on PostgreSQL 15 or later, for several relay
 // processes. It needs only a role that may create a schema in the database, and works
 // through a pooler in transaction mode. It shares its statements with package sqlite.
 //

@@ -15,6 +15,9 @@ type sharedReader struct {
 	state *writerRow // zero until the transaction's first round trip
 }
 
+// Without its own method, a transaction would use that of the tables, which is for an unshared store.
+var _ store.SharedReader = sharedReader{}
+
 // tx is the store.Tx of an Update.
 type tx struct {
 	*tables.Tx

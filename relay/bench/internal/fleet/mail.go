@@ -282,8 +282,8 @@ func (h *host) receiveEnvelope(it relayclient.PulledItem, epoch string) {
 	}
 }
 
-// receiveList responds to a request. An introducer responds with another
-// request, because the member's list was out of date.
+// receiveList responds to a request with this host's list. An introducer's is another request, because the
+// member's list was out of date.
 func (h *host) receiveList(m *message) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
