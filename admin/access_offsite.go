@@ -12,7 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // bucketWait is how long AwaitBucket waits. It exceeds the longest pause between two attempts to upload.
@@ -113,7 +112,7 @@ func (l *Local) uploadForCommand(ctx context.Context) error {
 // that has just started reports that only after its first health check.
 func (l *Local) awaitBucketReports(ctx context.Context) error {
 	for l.o.Offsite == nil {
-		if known, err := storeio.View(ctx, l.store, l.knowsPeerBuckets); known || err != nil {
+		if known, err := store.View(ctx, l.store, l.knowsPeerBuckets); known || err != nil {
 			return err
 		}
 		if backoff.Sleep(ctx, 50*time.Millisecond) != nil {

@@ -12,8 +12,8 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -103,7 +103,7 @@ func TestAwaitBucketFollowsTheLeader(t *testing.T) {
 	}
 	for name, r := range callers {
 		testkit.Succeeds(t, name, block(r, name))
-		testkit.Equal(t, "pending changes", testkit.Must(storeio.View(t.Context(), r.Store, relay.PendingAccessChange)).Count, 0)
+		testkit.Equal(t, "pending changes", testkit.Must(store.View(t.Context(), r.Store, relay.PendingAccessChange)).Count, 0)
 	}
 	bucket.SetFault(s3test.Down)
 	for name, r := range callers {

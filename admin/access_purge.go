@@ -12,7 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // JobPurge finishes the purges that were interrupted or that a restore has undone.
@@ -110,7 +109,7 @@ func (l *Local) startPurge(ctx context.Context, a AccountAction, r *AccountResul
 
 // planPurge returns ErrNotFound if the store has nothing of the account.
 func (l *Local) planPurge(ctx context.Context, a Account) (relay.PurgeCounts, error) {
-	plan, err := storeio.View(ctx, l.store, func(reader store.Reader) (relay.PurgeCounts, error) { return relay.PlanPurge(reader, a.Name) })
+	plan, err := store.View(ctx, l.store, func(reader store.Reader) (relay.PurgeCounts, error) { return relay.PlanPurge(reader, a.Name) })
 	if err == nil && plan.Keys == 0 && !a.isListed() {
 		err = fmt.Errorf("%w: there is no account %q: names are case-sensitive; see agentmbx relay admin accounts", ErrNotFound, a.Name)
 	}

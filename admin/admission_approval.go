@@ -13,7 +13,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -237,7 +236,7 @@ func (f *applicantFinder) readDecided() error {
 
 // backfillApprovals runs [relay.Relay.BackfillApprovals] until ctx ends.
 func (l *Local) backfillApprovals(ctx context.Context) {
-	var watch storeio.Watch
+	var watch store.Watch
 	for pause := time.Duration(0); backoff.Sleep(ctx, pause) == nil; {
 		began := time.Now()
 		pause = 10 * time.Second
@@ -249,7 +248,7 @@ func (l *Local) backfillApprovals(ctx context.Context) {
 			fault.Task(l.log, "update the approvals", err)
 		}
 		if more { // leave the store to requests for part of the time
-			watch, pause = storeio.Watch{}, time.Since(began)/2
+			watch, pause = store.Watch{}, time.Since(began)/2
 		}
 	}
 }

@@ -11,17 +11,16 @@ import (
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // followAuthority keeps the relay and the stored authority in step until ctx ends. Enrolments
 // do not wait for it: they read the store themselves.
 func (l *Local) followAuthority(ctx context.Context) {
-	var watch storeio.Watch
+	var watch store.Watch
 	for backoff.Sleep(ctx, time.Second) == nil {
 		if watch.Due(l.store, time.Now()) && !l.syncAuthority(ctx) {
-			watch = storeio.Watch{}
+			watch = store.Watch{}
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -64,7 +64,7 @@ func (l *Local) CreateInvite(ctx context.Context, a CreateInviteAction) (InviteR
 	if err := a.validate(reasonOptional); err != nil {
 		return InviteResult{}, err
 	}
-	move, err := storeio.View(ctx, l.store, relay.ReadMove)
+	move, err := store.View(ctx, l.store, relay.ReadMove)
 	if err != nil {
 		return InviteResult{}, err
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -140,7 +139,7 @@ func deliverySummary(d store.Delivery) Delivery {
 
 // Delivery implements [API].
 func (l *Local) Delivery(ctx context.Context, id string) (Delivery, error) {
-	d, err := storeio.View(ctx, l.store, func(r store.Reader) (store.Delivery, error) { return r.Delivery(id) })
+	d, err := store.View(ctx, l.store, func(r store.Reader) (store.Delivery, error) { return r.Delivery(id) })
 	if err != nil {
 		return Delivery{}, translateNotFound(err, deliveryNotFound(id))
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -99,14 +99,14 @@ type keyMismatch struct {
 // RecordKeyMismatch stores an alert that a start was refused because of a wrong key, at most once
 // a day while that key is tried. It is sent when a relay next serves the store.
 func RecordKeyMismatch(ctx context.Context, st store.Store, given, own wire.PublicKey, now time.Time) error {
-	event := keyMismatch{given.Fingerprint(), storeio.Time(now)}
+	event := keyMismatch{given.Fingerprint(), store.Time(now)}
 	return st.Update(ctx, func(tx store.Tx) error {
-		last, err := storeio.StateJSON[keyMismatch](tx, store.StateKeyMismatch)
+		last, err := store.StateJSON[keyMismatch](tx, state.KeyMismatch)
 		repeated := last.Fingerprint == event.Fingerprint && event.At.Sub(last.At).Abs() < 24*time.Hour
 		if err != nil || repeated {
 			return err
 		}
-		if err := storeio.SetStateJSON(tx, store.StateKeyMismatch, event); err != nil {
+		if err := store.SetStateJSON(tx, state.KeyMismatch, event); err != nil {
 			return err
 		}
 		return tx.AddAlert(store.Alert{At: event.At, Kind: alertKeyMismatch, Subject: event.Fingerprint,

@@ -20,7 +20,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -109,7 +108,7 @@ func (r *recordRig) revoke(key wire.PublicKey) {
 func (r *recordRig) changeAtRandom(random *rand.Rand, hosts []wire.PrivateKey) {
 	ctx, i := r.T.Context(), random.IntN(len(hosts))
 	key := hosts[i].Public()
-	e, err := storeio.View(ctx, r.Store, func(v store.Reader) (store.Enrolment, error) { return v.Enrolment(key) })
+	e, err := store.View(ctx, r.Store, func(v store.Reader) (store.Enrolment, error) { return v.Enrolment(key) })
 	testkit.NoError(r.T, err)
 	if !e.Live() {
 		return

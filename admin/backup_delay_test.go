@@ -10,7 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -61,7 +61,7 @@ func TestBackupAfterARestoreWaitsForHosts(t *testing.T) {
 						return err
 					}
 				}
-				return storeio.SetStateJSON(tx, store.StateJobRequest+admin.JobBackup, c.why) // as a restore writes it
+				return store.SetStateJSON(tx, state.JobRequest+admin.JobBackup, c.why) // as a restore writes it
 			})
 			r.Clock.Advance(8 * 24 * time.Hour) // the drill is overdue
 			due := r.Now().Add(c.delay)

@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -101,7 +102,7 @@ func TestEndOfEncryptionIsLoggedOnlyOnceStored(t *testing.T) {
 		o.Store, o.AllowUnencrypted = fullDisk{o.Store}, true
 		o.Backups.Log = slog.New(slog.NewTextHandler(&logged, nil))
 	})
-	r.Update(func(tx store.Tx) error { return tx.SetState(store.StateBackupsEncrypted, []byte("true")) })
+	r.Update(func(tx store.Tx) error { return tx.SetState(state.BackupsEncrypted, []byte("true")) })
 	if err := r.Started(t.Context()); !errors.Is(err, store.ErrFull) {
 		t.Fatalf("got %v; want the store's error", err)
 	}

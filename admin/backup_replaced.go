@@ -10,7 +10,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // PruneReplacedAction selects the replaced stores to remove.
@@ -120,7 +119,7 @@ func (s *Restores) withPendingSource(fn func(source string) error) error {
 
 // markLeftOutMail protects the replaced stores that have mail which an older release left out.
 func (l *Local) markLeftOutMail(ctx context.Context) {
-	receipts, err := storeio.View(ctx, l.store, func(r store.Reader) ([]backup.RestoreReceipt, error) {
+	receipts, err := store.View(ctx, l.store, func(r store.Reader) ([]backup.RestoreReceipt, error) {
 		return readLogEntries[backup.RestoreReceipt](r, "restore")
 	})
 	if err == nil && len(receipts) > 0 {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 const (
@@ -51,16 +51,16 @@ func sharesMark(a, b []string) bool {
 // is not a rehearsal. monitors is as in Options.Monitors. The first call must precede
 // [Local.Started]. With an error, the result rests on what could be read, and is safe to use.
 func (l *Local) IsStagingCopy(ctx context.Context, bucket *offsite.Folder, monitors []string) (bool, error) {
-	state, place, err := l.backups.LoadWriter(ctx)
+	writer, place, err := l.backups.LoadWriter(ctx)
 	if err != nil {
 		return false, err
 	}
-	if offsite.WriterPlaceIn(state) == place && !offsite.ConflictIn(state).Copy { // this is production itself
+	if offsite.WriterPlaceIn(writer) == place && !offsite.ConflictIn(writer).Copy { // this is production itself
 		return false, nil
 	}
-	record := stagingRecord{marksOrNone(monitors), fmt.Sprintf("%x", sha256.Sum256(state))}
-	staging, err := storeio.View(ctx, l.store, func(r store.Reader) (bool, error) {
-		saved, err := storeio.StateJSON[stagingRecord](r, store.StateStagingCopy)
+	record := stagingRecord{marksOrNone(monitors), fmt.Sprintf("%x", sha256.Sum256(writer))}
+	staging, err := store.View(ctx, l.store, func(r store.Reader) (bool, error) {
+		saved, err := store.StateJSON[stagingRecord](r, state.StagingCopy)
 		return saved.Writer == record.Writer && sharesMark(saved.Monitors, record.Monitors), err
 	})
 	if err != nil {
@@ -77,6 +77,6 @@ func (l *Local) IsStagingCopy(ctx context.Context, bucket *offsite.Folder, monit
 	case !staging:
 		return false, listErr
 	}
-	err = l.store.Update(ctx, func(tx store.Tx) error { return storeio.SetStateJSON(tx, store.StateStagingCopy, record) })
+	err = l.store.Update(ctx, func(tx store.Tx) error { return store.SetStateJSON(tx, state.StagingCopy, record) })
 	return staging, errors.Join(listErr, err)
 }

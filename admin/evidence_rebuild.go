@@ -7,7 +7,6 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // RebuildAction is the request of RebuildEvidence.
@@ -43,7 +42,7 @@ func (l *Local) RebuildEvidence(ctx context.Context, a RebuildAction) (RebuildRe
 				return err
 			}
 		}
-		return storeio.AppendLog(tx, now, "rebuild-evidence", rebuildLogEntry{newLogHeader("rebuild-evidence", now, a.Action), replayed})
+		return store.AppendLog(tx, now, "rebuild-evidence", rebuildLogEntry{newLogHeader("rebuild-evidence", now, a.Action), replayed})
 	})
 	if err != nil {
 		return RebuildResult{}, err

@@ -10,7 +10,6 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -53,7 +52,7 @@ func TestBucketAlertWaitsForTheBucket(t *testing.T) {
 	r := newRestartableRig(t)
 	const alert = "offsite-failed bucket"
 	r.Update(func(tx store.Tx) error {
-		return storeio.SetStateJSON(tx, "alarm", health.Ledger{Alerted: map[string]time.Time{alert: r.Now()},
+		return store.SetStateJSON(tx, "alarm", health.Ledger{Alerted: map[string]time.Time{alert: r.Now()},
 			Episodes: map[string]health.AlertedEpisode{alert: {ID: "bucket-failing", Since: r.Now()}}})
 	})
 	r.restartCleanly(func(*admin.Options) {})

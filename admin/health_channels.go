@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // This file checks that alerts arrive.
@@ -95,7 +95,7 @@ func (l *Local) readUnnotified(r store.Reader) (map[string]time.Time, error) {
 	if err != nil {
 		return nil, err
 	}
-	notified, err := storeio.StateJSON[map[string]time.Time](r, store.StateAlertsNotified)
+	notified, err := store.StateJSON[map[string]time.Time](r, state.AlertsNotified)
 	if err != nil {
 		return nil, err
 	}
@@ -153,7 +153,7 @@ func (l *Local) notifyChannels(ctx context.Context, schedule map[string]followUp
 	if !ok {
 		return nil
 	}
-	unnotified, err := storeio.View(store.WithRecurring(ctx, "unnotified"), l.store, l.readUnnotified)
+	unnotified, err := store.View(store.WithRecurring(ctx, "unnotified"), l.store, l.readUnnotified)
 	if err != nil {
 		return err
 	}
@@ -177,13 +177,13 @@ func (l *Local) notifyChannels(ctx context.Context, schedule map[string]followUp
 
 func (l *Local) recordNotified(ctx context.Context, channel string, through time.Time) error {
 	return l.store.Update(ctx, func(tx store.Tx) error {
-		earlier, err := storeio.StateJSON[map[string]time.Time](tx, store.StateAlertsNotified)
+		earlier, err := store.StateJSON[map[string]time.Time](tx, state.AlertsNotified)
 		if err != nil {
 			return err
 		}
 		notified := map[string]time.Time{}
 		maps.Copy(notified, earlier)
 		notified[channel] = through
-		return storeio.SetStateJSON(tx, store.StateAlertsNotified, notified)
+		return store.SetStateJSON(tx, state.AlertsNotified, notified)
 	})
 }

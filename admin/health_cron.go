@@ -10,7 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // This file checks on programs that call the relay regularly, such as cron. The relay is not
@@ -59,7 +59,7 @@ func (l *Local) findStoppedBackups(r store.Reader) (_ health.Condition, last tim
 	if l.o.Now().Sub(last) <= longestPause(times) {
 		return absent, last, nil
 	}
-	acknowledged, err := storeio.StateJSON[time.Time](r, store.StateBackupsStopped)
+	acknowledged, err := store.StateJSON[time.Time](r, state.BackupsStopped)
 	if err != nil || acknowledged.Equal(last) {
 		return absent, last, err
 	}
@@ -125,7 +125,7 @@ func (l *Local) dismissStoppedBackups(ctx context.Context, a AcknowledgeAction) 
 		if !c.Active() {
 			return c, fmt.Errorf("%w: the running relay does not report that its backups have stopped", ErrNotFound)
 		}
-		return c, storeio.SetStateJSON(tx, store.StateBackupsStopped, last)
+		return c, store.SetStateJSON(tx, state.BackupsStopped, last)
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -132,7 +133,7 @@ func TestEarlierAlertOfAShortLivedTokenIsResolvedOnce(t *testing.T) {
 	r := newCronRig(t)
 	r.createToken("deploy", oneDay)()
 	r.Update(func(tx store.Tx) error {
-		return tx.SetState(store.StateAlertLedger, fmt.Appendf(nil, `{"told":{%[1]q:%[2]q},"episodes":{%[1]q:{"id":"admin-token-expiring","subject":"deploy","since":%[2]q}}}`,
+		return tx.SetState(state.AlertLedger, fmt.Appendf(nil, `{"told":{%[1]q:%[2]q},"episodes":{%[1]q:{"id":"admin-token-expiring","subject":"deploy","since":%[2]q}}}`,
 			"degraded admin-token-expiring deploy", r.Now().Format(time.RFC3339)))
 	})
 	r.Clock.Advance(oneDay) // a reminder is due

@@ -9,7 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // This file finds that regular downloads of backups have stopped. Without a bucket, they make the
@@ -33,7 +33,7 @@ type downloadHistory struct {
 
 // readDownloads returns the history without the times that a wrong clock has left in the future.
 func readDownloads(r store.Reader, now time.Time) (downloadHistory, error) {
-	h, err := storeio.StateJSON[downloadHistory](r, store.StateDownloads)
+	h, err := store.StateJSON[downloadHistory](r, state.Downloads)
 	isFuture := func(t time.Time) bool { return t.Sub(now) > downloadSkew }
 	h.Times = slices.DeleteFunc(h.Times, isFuture)
 	if len(h.Times) > 0 && isFuture(h.Last) {
@@ -45,7 +45,7 @@ func readDownloads(r store.Reader, now time.Time) (downloadHistory, error) {
 // recordDownload adds a download that has just ended to the history.
 func (l *Local) recordDownload(ctx context.Context) error {
 	now := l.now()
-	err := storeio.Record(ctx, l.store, func(tx store.Tx) error {
+	err := store.Record(ctx, l.store, func(tx store.Tx) error {
 		h, err := readDownloads(tx, now)
 		if err != nil {
 			return err
@@ -54,7 +54,7 @@ func (l *Local) recordDownload(ctx context.Context) error {
 			h.Times = append(h.Times, now)
 		}
 		h.Times, h.Last = h.Times[max(len(h.Times)-rhythmBackups, 0):], now
-		return storeio.SetStateJSON(tx, store.StateDownloads, h)
+		return store.SetStateJSON(tx, state.Downloads, h)
 	})
 	l.monitor.Wake()
 	return err
@@ -111,6 +111,6 @@ func (l *Local) dismissStoppedDownloads(ctx context.Context, a AcknowledgeAction
 			return c, fmt.Errorf("%w: the relay does not report that downloads have stopped", ErrNotFound)
 		}
 		// The row stays, or a restore would bring back the backup's.
-		return c, storeio.SetStateJSON(tx, store.StateDownloads, downloadHistory{})
+		return c, store.SetStateJSON(tx, state.Downloads, downloadHistory{})
 	})
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -92,7 +92,7 @@ func (s *survey) advanceExpiryScan(ctx context.Context, now time.Time) (*expiryS
 			pass = expiryPass{began: now, queues: queues}
 		}
 		q := store.ExpiryQuery{After: pass.cursor, Until: now.Add(expiryNotice + expiryRescan), ListFrom: s.inherited.At, Notice: expiryNotice, Limit: expiryStepItems}
-		step, err := storeio.View(ctx, s.l.store, func(r store.Reader) (store.ExpiryStep, error) {
+		step, err := store.View(ctx, s.l.store, func(r store.Reader) (store.ExpiryStep, error) {
 			in, err := r.Info()
 			if err != nil {
 				return store.ExpiryStep{}, err
@@ -142,8 +142,8 @@ func (s *survey) checkExpiry(ctx context.Context) error {
 	if len(hosts) == 0 || s.Clock != nil && !s.ledger.IsOpen(health.MailExpiring.If(true)) {
 		return nil
 	}
-	acknowledged, err := storeio.View(ctx, s.l.store, func(r store.Reader) (time.Time, error) {
-		return storeio.StateJSON[time.Time](r, store.StateExpirySeen)
+	acknowledged, err := store.View(ctx, s.l.store, func(r store.Reader) (time.Time, error) {
+		return store.StateJSON[time.Time](r, state.ExpirySeen)
 	})
 	if err != nil {
 		return fmt.Errorf("read the acknowledgement of %s: %w", health.MailExpiring.ID, err)
@@ -194,7 +194,7 @@ func (l *Local) acknowledgeExpiry(ctx context.Context, a AcknowledgeAction) (Ack
 		if err != nil {
 			return nil, err
 		}
-		return acknowledgeLogEntry{h, a.ID, epochs}, storeio.SetStateJSON(tx, store.StateExpirySeen, s.expiryCovered)
+		return acknowledgeLogEntry{h, a.ID, epochs}, store.SetStateJSON(tx, state.ExpirySeen, s.expiryCovered)
 	})
 	if err != nil {
 		return AcknowledgeResult{}, err

@@ -9,7 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // This file separates what a staging copy has inherited from production from what it did itself.
@@ -45,21 +45,21 @@ func (l *Local) readInheritance(r store.Reader) (inheritance, error) {
 	if !l.isStaging() {
 		return inheritance{}, nil
 	}
-	in, err := storeio.StateJSON[inheritance](r, store.StateInherited)
+	in, err := store.StateJSON[inheritance](r, state.Inherited)
 	if in.At.IsZero() && l.serving.Load() { // as when a reload has turned a rehearsal into a staging copy
-		in.At = storeio.Time(l.started)
+		in.At = store.Time(l.started)
 	}
 	return in, err
 }
 
 // recordInheritance updates the stored inheritance when the relay starts.
 func (l *Local) recordInheritance(tx store.Tx) error {
-	saved, err := storeio.StateJSON[inheritance](tx, store.StateInherited)
+	saved, err := store.StateJSON[inheritance](tx, state.Inherited)
 	if err != nil {
 		return err
 	}
 	if !l.isCopy() && !saved.At.IsZero() { // a promoted copy is responsible for all of its store
-		return tx.SetState(store.StateInherited, nil)
+		return tx.SetState(state.Inherited, nil)
 	}
 	if !l.isStaging() {
 		return nil
@@ -78,12 +78,12 @@ func (l *Local) recordInheritance(tx store.Tx) error {
 		return err
 	}
 	// Production's open alerts are not the copy's to resolve, and its process has not crashed.
-	return errors.Join(tx.SetState(store.StateAlertLedger, nil), tx.SetState(store.StateServing, nil), storeio.SetStateJSON(tx, store.StateInherited, in))
+	return errors.Join(tx.SetState(state.AlertLedger, nil), tx.SetState(state.Serving, nil), store.SetStateJSON(tx, state.Inherited, in))
 }
 
 // measureInheritance takes all that the store has now for inherited.
 func (l *Local) measureInheritance(r store.Reader) (inheritance, error) {
-	in := inheritance{At: storeio.Time(l.started), Queues: map[string]inheritedQueue{}}
+	in := inheritance{At: store.Time(l.started), Queues: map[string]inheritedQueue{}}
 	queues, err := l.o.Relay.FullQueues(r)
 	if err != nil {
 		return in, err

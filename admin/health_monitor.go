@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // Probes test the parts of a serving relay that are outside this package. Each may be nil.
@@ -100,11 +100,11 @@ type monitored struct{ *Local }
 func (m monitored) ProbeStore(ctx context.Context) (full bool, err error) {
 	if err := m.store.Update(ctx, func(tx store.Tx) error {
 		tx.MarkRoutine()
-		return storeio.SetStateJSON(tx, store.StateProbe, m.now())
+		return store.SetStateJSON(tx, state.Probe, m.now())
 	}); err != nil {
 		return false, err
 	}
-	if _, err := storeio.View(ctx, m.store, func(r store.Reader) ([]byte, error) { return r.State(store.StateProbe) }); err != nil {
+	if _, err := store.View(ctx, m.store, func(r store.Reader) ([]byte, error) { return r.State(state.Probe) }); err != nil {
 		return false, err
 	}
 	size, err := m.o.Store.Size(ctx)
@@ -155,7 +155,7 @@ func (m monitored) Save(ctx context.Context, active []health.Condition, changes 
 				op = "condition-end"
 			}
 			entry := conditionLogEntry{newLogHeader(op, now, Action{Actor: relayActor}), c.ID, c.Severity, c.Subject, c.Replica, change.ShortText(), c.Since, change.Ended}
-			if err := storeio.AppendLog(tx, now, op, entry); err != nil {
+			if err := store.AppendLog(tx, now, op, entry); err != nil {
 				return err
 			}
 		}

@@ -7,7 +7,6 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/admin/internal/publicurl"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // followPublicURL probes the public URL until ctx ends. It is not a probe of the monitor, whose
@@ -36,11 +35,11 @@ func (l *Local) targetAt(url string) publicurl.Target {
 }
 
 func (l *Local) readEpoch(ctx context.Context) (string, error) {
-	in, err := storeio.View(ctx, l.store, store.Reader.Info)
+	in, err := store.View(ctx, l.store, store.Reader.Info)
 	return in.Epoch, err
 }
 
 func (l *Local) peerReachesURL(ctx context.Context) bool {
-	peers, _ := storeio.View(ctx, l.store, l.replicas.readPeers) // the monitor reports a failing store
+	peers, _ := store.View(ctx, l.store, l.replicas.readPeers) // the monitor reports a failing store
 	return slices.ContainsFunc(peers, func(p liveReplica) bool { return p.ReachesURL })
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // checkRecoverable finds settings with which the relay could not be recovered after the loss of
@@ -58,13 +58,13 @@ func (l *Local) hasBucket() bool { return l.o.Offsite != nil || l.o.ReadOnlyBuck
 // readBucketUse returns a digest that changes whenever the store uses a bucket. It returns "" if
 // the relay neither has used nor expects one, or if the operator has dismissed it since.
 func (l *Local) readBucketUse(r store.Reader) (string, error) {
-	state, err := storeio.State(r, offsite.StateName)
-	expected := state != nil || l.o.RestoreIfEmpty
+	writer, err := store.State(r, offsite.StateName)
+	expected := writer != nil || l.o.RestoreIfEmpty
 	if err != nil || !expected {
 		return "", err
 	}
-	digest := fmt.Sprintf("%x", sha256.Sum256(state))
-	dismissed, err := storeio.StateJSON[string](r, store.StateBucketDismissed)
+	digest := fmt.Sprintf("%x", sha256.Sum256(writer))
+	dismissed, err := store.StateJSON[string](r, state.BucketDismissed)
 	if err != nil || dismissed == digest {
 		return "", err
 	}
@@ -81,7 +81,7 @@ func (l *Local) dismissBucket(ctx context.Context, a AcknowledgeAction) (Acknowl
 		if use == "" || l.hasBucket() {
 			return nil, fmt.Errorf("%w: the relay has not lost a bucket", ErrNotFound)
 		}
-		return acknowledgeLogEntry{h, a.ID, []string{}}, storeio.SetStateJSON(tx, store.StateBucketDismissed, use)
+		return acknowledgeLogEntry{h, a.ID, []string{}}, store.SetStateJSON(tx, state.BucketDismissed, use)
 	})
 	if err != nil {
 		return AcknowledgeResult{}, err

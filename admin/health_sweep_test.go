@@ -10,7 +10,6 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -131,7 +130,7 @@ func TestLongSweepStops(t *testing.T) {
 	}
 	backlog.onSearch = func() {
 		r.Update(func(tx store.Tx) error {
-			return storeio.SetStateJSON(tx, store.StateClockJump, map[string]any{"since": r.Now()})
+			return store.SetStateJSON(tx, store.StateClockJump, map[string]any{"since": r.Now()})
 		})
 	}
 	testkit.Equal(t, "pruned until a clock jump", testkit.Must(r.Relay.Sweep(t.Context())).Pruned, 10_000)

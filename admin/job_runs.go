@@ -13,7 +13,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -107,7 +106,7 @@ type jobRequestLogEntry struct {
 
 // logJobRequest records in the relay log that the operator started a job.
 func logJobRequest(tx store.Tx, r jobs.Run, q jobs.Request) error {
-	return storeio.AppendLog(tx, r.StartedAt.UTC(), "run-job",
+	return store.AppendLog(tx, r.StartedAt.UTC(), "run-job",
 		jobRequestLogEntry{V: 1, Type: "relay-run-job", At: wire.FormatTime(r.StartedAt), Actor: q.By, Job: q.Job, Run: r.ID, Confirm: q.Confirm, Args: q.Args})
 }
 

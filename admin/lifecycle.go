@@ -9,10 +9,10 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
-// servingRecord is the value of the store.StateServing row.
+// servingRecord is the value of the state.Serving row.
 type servingRecord struct {
 	Since   time.Time `json:"since"`
 	Version string    `json:"version"`
@@ -58,7 +58,7 @@ func (l *Local) Started(ctx context.Context) error {
 		if err := l.logSelf(tx, "start"); err != nil {
 			return err
 		}
-		return storeio.SetStateJSON(tx, store.StateServing, servingRecord{Since: now, Version: l.o.Version})
+		return store.SetStateJSON(tx, state.Serving, servingRecord{Since: now, Version: l.o.Version})
 	})
 }
 
@@ -69,7 +69,7 @@ func (l *Local) Stopped(ctx context.Context) error {
 		return errors.Join(logged, l.o.Relay.WriteHeartbeat(ctx), l.o.Relay.RecordStats(ctx), l.replicas.elector.Leave(ctx))
 	}
 	err := l.store.Update(ctx, func(tx store.Tx) error {
-		return errors.Join(tx.SetState(store.StateServing, nil), l.logSelf(tx, "stop"))
+		return errors.Join(tx.SetState(state.Serving, nil), l.logSelf(tx, "stop"))
 	})
 	return errors.Join(err, l.o.Relay.WriteHeartbeat(ctx), l.o.Relay.RecordStats(ctx))
 }
@@ -80,7 +80,7 @@ func (l *Local) hasStoppedCleanly(ctx context.Context) (bool, error) {
 	if !l.o.Relay.IsDetached() {
 		return false, nil
 	}
-	return storeio.View(ctx, l.store, func(r store.Reader) (bool, error) {
+	return store.View(ctx, l.store, func(r store.Reader) (bool, error) {
 		if l.store.IsShared() { // a replica that crashed stays listed
 			replicas, err := l.replicas.readReplicas(r)
 			return len(replicas) == 0, err
@@ -93,7 +93,7 @@ func (l *Local) hasStoppedCleanly(ctx context.Context) (bool, error) {
 // describeCrash returns the alert text for a previous relay process that did not stop
 // cleanly, or "" if it did.
 func describeCrash(r store.Reader) (string, error) {
-	was, err := storeio.StateJSON[*servingRecord](r, store.StateServing)
+	was, err := store.StateJSON[*servingRecord](r, state.Serving)
 	if was == nil {
 		return "", err
 	}
@@ -127,7 +127,7 @@ type processLogEntry struct {
 const relayActor = "relay"
 
 func logProcess(tx store.Tx, op string, at time.Time, replica, version, reason string) error {
-	return storeio.AppendLog(tx, at, op, processLogEntry{newLogHeader(op, at, Action{Actor: relayActor, Reason: reason}), replica, version})
+	return store.AppendLog(tx, at, op, processLogEntry{newLogHeader(op, at, Action{Actor: relayActor, Reason: reason}), replica, version})
 }
 
 func (l *Local) logSelf(tx store.Tx, op string) error {

@@ -19,7 +19,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -238,7 +237,7 @@ func (o *Options) setDefaults() {
 }
 
 // now reads this process's clock, not the database's, at the precision of stored times.
-func (l *Local) now() time.Time { return storeio.Time(l.o.Now()) }
+func (l *Local) now() time.Time { return store.Time(l.o.Now()) }
 
 var _ API = (*Local)(nil)
 

@@ -12,14 +12,13 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
 func afterHours(n int) time.Time { return admintest.Start.Add(time.Duration(n) * time.Hour) }
 
 func (r *rig) logRestore(receipt backup.RestoreReceipt) {
-	r.Update(func(tx store.Tx) error { return storeio.AppendLog(tx, receipt.At, "restore", receipt) })
+	r.Update(func(tx store.Tx) error { return store.AppendLog(tx, receipt.At, "restore", receipt) })
 }
 
 func TestLogGapsFollowFromRestores(t *testing.T) {

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -32,7 +31,7 @@ func (l *Local) applyLogged(ctx context.Context, op string, a Action, dryRun boo
 	err := l.store.Update(ctx, func(tx store.Tx) error {
 		entry, err := change(tx, now, newLogHeader(op, now, a))
 		if err == nil {
-			err = storeio.AppendLog(tx, now, op, entry)
+			err = store.AppendLog(tx, now, op, entry)
 		}
 		if err == nil && dryRun {
 			err = errDryRun
@@ -48,5 +47,5 @@ func (l *Local) applyLogged(ctx context.Context, op string, a Action, dryRun boo
 // appendLog writes an entry to the relay log for something that has already happened.
 func (l *Local) appendLog(ctx context.Context, op string, entry any) error {
 	at := l.o.Now().UTC()
-	return storeio.Record(ctx, l.store, func(tx store.Tx) error { return storeio.AppendLog(tx, at, op, entry) })
+	return store.Record(ctx, l.store, func(tx store.Tx) error { return store.AppendLog(tx, at, op, entry) })
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // EarlierExpiry counts the queued and held items that a raised retention does not apply to.
@@ -29,7 +28,7 @@ func (l *Local) countEarlierExpiry(ctx context.Context, res *ReloadResult, befor
 	}
 	ctx, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()
-	kept, err := storeio.View(ctx, l.store, func(r store.Reader) (kept EarlierExpiry, err error) {
+	kept, err := store.View(ctx, l.store, func(r store.Reader) (kept EarlierExpiry, err error) {
 		in, err := r.Info()
 		if err == nil {
 			kept.Items, kept.AtLeast, err = r.CountShortLived(in.ExpiryFrom, time.Duration(after)*day, maxCountedItems)

@@ -15,7 +15,6 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // Values of Status.Backend.
@@ -52,7 +51,7 @@ const maxReplicas = 1000
 // Replicas implements [API].
 func (l *Local) Replicas(ctx context.Context) ([]Replica, error) {
 	if l.store.IsShared() {
-		return storeio.View(ctx, l.store, l.replicas.readReplicas)
+		return store.View(ctx, l.store, l.replicas.readReplicas)
 	}
 	if !l.serving.Load() {
 		return []Replica{}, nil
@@ -82,7 +81,7 @@ func newReplicaSet(o Options, st store.Store, started time.Time, serving *atomic
 }
 
 func (rs *replicaSet) describeSelf(now time.Time) Replica {
-	return Replica{ID: rs.id, Name: rs.o.ReplicaName, Version: rs.o.Version, StartedAt: storeio.Time(rs.started),
+	return Replica{ID: rs.id, Name: rs.o.ReplicaName, Version: rs.o.Version, StartedAt: store.Time(rs.started),
 		LastSeen: now.UTC(), LongPolls: rs.o.Relay.LongPolls(), LockShare: rs.lockShare(), Database: rs.o.DatabaseDigest}
 }
 
@@ -149,7 +148,7 @@ func (rs *replicaSet) removeDeadReplicas(tx store.Tx) error {
 		}
 		text := fmt.Sprintf("the replica %s that started at %s (%s) did not stop cleanly: it crashed, hung, was killed or lost the database at %s or soon after; see: agentmbx relay admin replicas",
 			p.Name, display.Time(p.StartedAt), p.Version, display.Time(p.LastSeen))
-		if err := recordCrash(tx, storeio.Time(rs.o.Now()), p.Name, text); err != nil {
+		if err := recordCrash(tx, store.Time(rs.o.Now()), p.Name, text); err != nil {
 			return err
 		}
 		if err := tx.RemoveEntry(store.EntryReplica, p.ID); err != nil {

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 // peerWithBucket returns a replica that has a bucket if this process has none, or else nil.
@@ -31,7 +31,7 @@ func (l *Local) peersForBackups(ctx context.Context) []liveReplica {
 	}
 	ctx, cancel := context.WithTimeout(ctx, problemsTimeout)
 	defer cancel()
-	peers, err := storeio.View(ctx, l.store, l.replicas.readPeers)
+	peers, err := store.View(ctx, l.store, l.replicas.readPeers)
 	var warning string
 	if err != nil {
 		warning = "cannot list the backups of other replicas: " + err.Error()

@@ -15,7 +15,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // entryReport is the kind of store.Entry that holds a replicaReport, by replica ID.
@@ -47,7 +46,7 @@ type replicaReport struct {
 // readReport returns the zero report for a replica that has none, such as one of an earlier
 // release.
 func readReport(r store.Reader, id string) (replicaReport, error) {
-	return storeio.EntryJSON[replicaReport](r, entryReport, id)
+	return store.EntryJSON[replicaReport](r, entryReport, id)
 }
 
 // publishReport stores this replica's report.
@@ -60,7 +59,7 @@ func (rs *replicaSet) publishReport(tx store.Tx, report replicaReport) (err erro
 		report.SettingsSince = old.SettingsSince
 	}
 	rs.lastReport.Store(&report)
-	return storeio.PutEntry(tx, entryReport, rs.id, report, reportLife)
+	return store.PutEntry(tx, entryReport, rs.id, report, reportLife)
 }
 
 // liveReplica is a live replica with its report.
@@ -151,7 +150,7 @@ func (s *survey) checkLock() {
 // checkLeader finds that there has been no leader for too long.
 func (s *survey) checkLeader(r store.Reader, now time.Time) error {
 	o := s.l.o
-	couldLead := func(p liveReplica) bool { return storeio.Time(o.Now()).Sub(p.StartedAt) > o.LeaseTime }
+	couldLead := func(p liveReplica) bool { return store.Time(o.Now()).Sub(p.StartedAt) > o.LeaseTime }
 	if s.Leader != nil || !slices.ContainsFunc(s.live, couldLead) {
 		return nil
 	}
@@ -189,7 +188,7 @@ func compareReports(live []liveReplica, now time.Time) (found []health.Condition
 		case now.Before(settled):
 			continue
 		default:
-			c.Since = storeio.Time(settled)
+			c.Since = store.Time(settled)
 		}
 		found = append(found, c)
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // RestoreAction selects the backup to restore, by one of Name, File and Upload.
@@ -195,7 +194,7 @@ func (l *Local) RestoreState(ctx context.Context, id string) (RestoreState, erro
 			return state, nil
 		}
 	}
-	receipts, err := storeio.View(ctx, l.store, func(r store.Reader) ([]backup.RestoreReceipt, error) {
+	receipts, err := store.View(ctx, l.store, func(r store.Reader) ([]backup.RestoreReceipt, error) {
 		return readLogEntries[backup.RestoreReceipt](r, "restore")
 	})
 	if err != nil && !sqlite.Damaged(err) { // a damaged store is still the old one

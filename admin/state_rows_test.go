@@ -16,7 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -57,7 +57,7 @@ func TestMalformedOriginRefusesHostsUntilAcknowledged(t *testing.T) {
 		for _, value := range malformedValues {
 			t.Run(value, func(t *testing.T) {
 				r := &rig{Rig: admintest.New(t, o)}
-				r.setState(store.StateStoreOrigin, value)
+				r.setState(state.StoreOrigin, value)
 				testkit.WaitUntil(t, "the relay starts", func() bool { return r.Started(t.Context()) == nil })
 				testkit.Equal(t, "admits hosts", r.admitsHosts(), false)
 				testkit.Equal(t, "reported", r.hasProblem("store-origin is malformed"), true)
@@ -117,7 +117,7 @@ func TestMalformedAccessChangeIsUploaded(t *testing.T) {
 	onBothStores(t, func(t *testing.T, o admintest.Options) {
 		o.Admin = append(o.Admin, admintest.StartBucket(t).Use)
 		r := &rig{Rig: admintest.New(t, o)}
-		pending := func() int64 { return testkit.Must(storeio.View(t.Context(), r.Store, relay.PendingAccessChange)).Count }
+		pending := func() int64 { return testkit.Must(store.View(t.Context(), r.Store, relay.PendingAccessChange)).Count }
 		for _, value := range malformedValues {
 			r.setState("access-change", value)
 			testkit.Equal(t, "pending with "+value, pending(), 1)

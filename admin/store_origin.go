@@ -16,7 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // A replica without backups cannot distinguish an emptied database from a new one, and creates a
@@ -53,12 +53,12 @@ type storeOrigin struct {
 }
 
 // malformedOrigin is the evidence that takes the place of a record that cannot be decoded.
-const malformedOrigin = "this is assumed because the state row " + store.StateStoreOrigin + " is malformed, which a restore does not repair"
+const malformedOrigin = "this is assumed because the state row " + state.StoreOrigin + " is malformed, which a restore does not repair"
 
 // readOrigin returns the zero value if the store has no record of its own. A malformed record may
 // have held evidence, so it refuses hosts until the operator accepts the store.
 func readOrigin(r store.Reader, created time.Time) (storeOrigin, error) {
-	value, err := storeio.State(r, store.StateStoreOrigin)
+	value, err := store.State(r, state.StoreOrigin)
 	if err != nil || value == nil {
 		return storeOrigin{}, err
 	}
@@ -89,10 +89,10 @@ type originCheck struct {
 
 // followOrigin repeats syncOrigin on a shared store until ctx ends.
 func (l *Local) followOrigin(ctx context.Context) {
-	var watch storeio.Watch
+	var watch store.Watch
 	for l.store.IsShared() && backoff.Sleep(ctx, time.Second) == nil {
 		if watch.Due(l.store, time.Now()) && !l.syncOrigin(ctx) {
-			watch = storeio.Watch{}
+			watch = store.Watch{}
 		}
 	}
 }
@@ -131,7 +131,7 @@ func (l *Local) updateOrigin(ctx context.Context) error {
 			if err := plan(tx); err != nil {
 				return err
 			}
-			return storeio.SetStateJSON(tx, store.StateStoreOrigin, next)
+			return store.SetStateJSON(tx, state.StoreOrigin, next)
 		})
 	}
 	if !slices.ContainsFunc(l.origin.served, func(t StoreTrace) bool { return t.At.Equal(in.CreatedAt) }) {
@@ -233,7 +233,7 @@ func (l *Local) acceptStore(ctx context.Context, a AcknowledgeAction) (Acknowled
 			return nil, fmt.Errorf("%w: no new store is waiting to be accepted", ErrNotFound)
 		}
 		result.Condition = l.exportCondition(c)
-		return acknowledgeLogEntry{h, a.ID, []string{}}, storeio.SetStateJSON(tx, store.StateStoreOrigin, storeOrigin{Created: o.Created, Accepted: true})
+		return acknowledgeLogEntry{h, a.ID, []string{}}, store.SetStateJSON(tx, state.StoreOrigin, storeOrigin{Created: o.Created, Accepted: true})
 	})
 	if err != nil {
 		return AcknowledgeResult{}, err

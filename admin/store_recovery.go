@@ -8,7 +8,6 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 func (s *survey) checkRecovery(r store.Reader) error {
@@ -43,7 +42,7 @@ func degradedRecovery(r store.Reader) (c health.Condition, epochs []string, err 
 		if !slices.Contains(acknowledged, x.To) {
 			epochs, losses = append(epochs, x.To), append(losses, x.Degraded...)
 			c = health.RecoveryDegraded.Because("", strings.Join(losses, "; "))
-			c.Since = storeio.Time(x.At)
+			c.Since = store.Time(x.At)
 		}
 	}
 	return c, epochs, err

@@ -9,7 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -37,7 +37,7 @@ func withOffsiteMail(items ...store.Item) func(*RestoreOptions) {
 // segmentsIn returns which off-site mail the closed store in dir claims to have.
 func segmentsIn(t *testing.T, dir string) string {
 	s := openStore(t, dir)
-	row, err := storeio.View(t.Context(), s, func(r store.Reader) ([]byte, error) { return storeio.State(r, store.StateOffsiteMail) })
+	row, err := store.View(t.Context(), s, func(r store.Reader) ([]byte, error) { return store.State(r, state.OffsiteMail) })
 	testkit.NoError(t, err, s.Close())
 	return string(row)
 }
@@ -83,7 +83,7 @@ func TestRecoveryHoldsOnlyTheMailThatFollowedARotation(t *testing.T) {
 	source, file := storeWithNewerChanges(t)
 	formerKey := backuptest.Key("old beta").Public()
 	s := openStore(t, source)
-	former, err := storeio.View(t.Context(), s, func(r store.Reader) (store.Enrolment, error) { return r.Enrolment(formerKey) })
+	former, err := store.View(t.Context(), s, func(r store.Reader) (store.Enrolment, error) { return r.Enrolment(formerKey) })
 	testkit.NoError(t, err, s.Close())
 	without := testkit.Must(restoreInto(t, t.TempDir(), file, nil))
 	for after, wantHeld := range map[time.Duration]int64{0: 0, time.Millisecond: 1} {
@@ -120,7 +120,7 @@ func TestRestoreClaimsTheReplacedStoresSegmentsOnlyWithItsMail(t *testing.T) {
 	base := t.TempDir()
 	file := storeWithLargeMail(t, base)
 	s := openStore(t, base)
-	backuptest.Update(t, s, func(tx store.Tx) error { return tx.SetState(store.StateOffsiteMail, []byte(`{"g":7}`)) })
+	backuptest.Update(t, s, func(tx store.Tx) error { return tx.SetState(state.OffsiteMail, []byte(`{"g":7}`)) })
 	testkit.NoError(t, s.Close())
 	for free, want := range map[int64]string{1 << 30: `{"g":7}`, 5 << 20: ""} {
 		dir := copyDir(t, base)

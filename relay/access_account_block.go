@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -53,20 +53,20 @@ func CheckAccount(account string) error {
 // blocked or purged.
 func ReadAccountState(v store.Reader, account string) (s AccountState, err error) {
 	if account != "" {
-		s, _, err = readPolicy[AccountState](v, staterow.PolicyAccount, accountPrefix+account)
+		s, _, err = readPolicy[AccountState](v, state.PolicyAccount, accountPrefix+account)
 	}
 	return s, err
 }
 
 // HasAccountStates reports whether any account is blocked or was purged.
 func HasAccountStates(v store.Reader) (found bool, err error) {
-	err = listPolicies(v, staterow.PolicyAccount, "", func(string, AccountState) bool { found = true; return false })
+	err = listPolicies(v, state.PolicyAccount, "", func(string, AccountState) bool { found = true; return false })
 	return found, err
 }
 
 // AccountBlocks calls each for every blocked account. each must not read the store.
 func AccountBlocks(v store.Reader, each func(account string, b AccountBlock)) error {
-	return listPolicies(v, staterow.PolicyAccount, "", func(subject string, s AccountState) bool {
+	return listPolicies(v, state.PolicyAccount, "", func(subject string, s AccountState) bool {
 		if s.Block != nil {
 			each(strings.TrimPrefix(subject, accountPrefix), *s.Block)
 		}
@@ -76,9 +76,9 @@ func AccountBlocks(v store.Reader, each func(account string, b AccountBlock)) er
 
 func (tx *txn) setAccountState(account string, s AccountState) error {
 	if s == (AccountState{}) {
-		return tx.removePolicy(staterow.PolicyAccount, accountPrefix+account)
+		return tx.removePolicy(state.PolicyAccount, accountPrefix+account)
 	}
-	return tx.setPolicy(staterow.PolicyAccount, accountPrefix+account, s)
+	return tx.setPolicy(state.PolicyAccount, accountPrefix+account, s)
 }
 
 // NextAccount returns the first account greater than after that has an enrolment or
@@ -88,7 +88,7 @@ func NextAccount(v store.Reader, after string) (next string, err error) {
 	if ignoreNotFound(err) != nil {
 		return "", err
 	}
-	err = listPolicies(v, staterow.PolicyAccount, accountPrefix+after, func(subject string, _ AccountState) bool {
+	err = listPolicies(v, state.PolicyAccount, accountPrefix+after, func(subject string, _ AccountState) bool {
 		if account := strings.TrimPrefix(subject, accountPrefix); next == "" || account < next {
 			next = account
 		}

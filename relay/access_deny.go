@@ -13,7 +13,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -110,7 +109,7 @@ func (r *Relay) AddDenial(ctx context.Context, s DenialSpec, act Action) (added 
 // it is unknown.
 func (r *Relay) denyHosts(ctx context.Context, op string, s DenialSpec, key wire.PublicKey, act Action) (put store.Denial, changed bool, err error) {
 	if !s.Until.IsZero() {
-		s.Until = storeio.Time(s.Until)
+		s.Until = store.Time(s.Until)
 		if !s.Until.After(r.now()) {
 			return put, false, fmt.Errorf("%w: a block must end in the future", ErrBadAction)
 		}

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -34,7 +34,7 @@ func findIssuerDenial(v store.Reader, e store.Enrolment, now time.Time) (*denial
 	if !e.Live() || e.Account == "" {
 		return nil, nil
 	}
-	history, _, errHistory := readPolicy[denialHistory](v, staterow.PolicyDenialHistory, e.Key.String())
+	history, _, errHistory := readPolicy[denialHistory](v, state.PolicyDenialHistory, e.Key.String())
 	current, errCurrent := issuerDenialsOf(v, e)
 	former, errFormer := denialsBeforeRotation(v, e, now)
 	if err := cmp.Or(errHistory, errCurrent, errFormer); err != nil {
@@ -144,7 +144,7 @@ func (tx *txn) recordReadmission(was, e store.Enrolment) error {
 	if readmitted, err := isReadmission(tx, was, e.ClientID, now); err != nil || !readmitted {
 		return err
 	}
-	return tx.setPolicy(staterow.PolicyDenialHistory, e.Key.String(), denialHistory{ReadmittedAt: now})
+	return tx.setPolicy(state.PolicyDenialHistory, e.Key.String(), denialHistory{ReadmittedAt: now})
 }
 
 // readmittedAfter reports whether a host that an entry names was readmitted after the entry's end.
@@ -158,7 +158,7 @@ func readmittedAfter(v store.Reader, entry DenyEntry) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		history, _, err := readPolicy[denialHistory](v, staterow.PolicyDenialHistory, key.String())
+		history, _, err := readPolicy[denialHistory](v, state.PolicyDenialHistory, key.String())
 		if err != nil {
 			return false, err
 		}
@@ -239,10 +239,10 @@ func (tx *txn) saveExpiredDenial(key wire.PublicKey) error {
 	if d.Until.IsZero() || d.Until.After(now) { // a later denial, which the operator can still lift
 		return nil
 	}
-	history, _, err := readPolicy[denialHistory](tx, staterow.PolicyDenialHistory, key.String())
+	history, _, err := readPolicy[denialHistory](tx, state.PolicyDenialHistory, key.String())
 	if err != nil {
 		return err
 	}
 	history.Expired = d
-	return tx.setPolicy(staterow.PolicyDenialHistory, key.String(), history)
+	return tx.setPolicy(state.PolicyDenialHistory, key.String(), history)
 }

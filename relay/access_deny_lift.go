@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -38,7 +38,7 @@ func liftSubject(hostFP, clientID string) string {
 
 // readLift returns the zero value if no such denial was lifted.
 func readLift(v store.Reader, hostFP, clientID string, now time.Time) (denialLift, error) {
-	lift, _, err := readPolicy[denialLift](v, staterow.PolicyDenialLift, liftSubject(hostFP, clientID))
+	lift, _, err := readPolicy[denialLift](v, state.PolicyDenialLift, liftSubject(hostFP, clientID))
 	lift.At = unlessFuture(lift.At, now)
 	return lift, err
 }
@@ -58,7 +58,7 @@ func (tx *txn) recordLift(d store.Denial, at time.Time) error {
 			lift.NewestList = newest.IAT
 		}
 	}
-	return tx.setPolicy(staterow.PolicyDenialLift, liftSubject(d.HostFP, d.ClientID), lift)
+	return tx.setPolicy(state.PolicyDenialLift, liftSubject(d.HostFP, d.ClientID), lift)
 }
 
 // readLoggedLifts returns the subjects of the lifts in the relay log that follow a list. Releases

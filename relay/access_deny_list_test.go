@@ -9,7 +9,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -116,7 +115,7 @@ func TestLiftByAnEarlierRelease(t *testing.T) {
 		id := r.allDenials()[0].ID
 		testkit.Succeeds(t, "lift", r.Options.Store.Update(t.Context(), func(tx store.Tx) error {
 			logged := map[string]any{"denial": map[string]string{"client_id": "c-1", "source": "issuer"}}
-			return errors.Join(tx.RemoveDenial(id), storeio.AppendLog(tx, r.Clock.Now(), "unblock", logged))
+			return errors.Join(tx.RemoveDenial(id), store.AppendLog(tx, r.Clock.Now(), "unblock", logged))
 		}))
 		r.wantListRefused("late", relay.SourceIssuer, r.issueList(-time.Second, entry), "OLDER")
 	})

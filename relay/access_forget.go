@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -127,7 +127,7 @@ func (tx *txn) removeHost(e Departure, h forgottenHost, bySweep bool) error {
 			return err
 		}
 	}
-	if err := tx.removeHostRecords(e.Key, func(k staterow.PolicyKind) bool { return k.Forget == staterow.Remove }); err != nil {
+	if err := tx.removeHostRecords(e.Key, func(k state.PolicyKind) bool { return k.Forget == state.Remove }); err != nil {
 		return err
 	}
 	if e.hasLeft() {
@@ -195,7 +195,7 @@ func (r *Relay) absentSince(v store.Reader, e Departure, since time.Time) (bool,
 }
 
 // removeHostRecords removes the selected policies, the former names and the legacy state of a key.
-func (tx *txn) removeHostRecords(key wire.PublicKey, selects func(staterow.PolicyKind) bool) error {
+func (tx *txn) removeHostRecords(key wire.PublicKey, selects func(state.PolicyKind) bool) error {
 	errPolicies := tx.removePolicies(key, selects)
 	errNames := tx.removeFormerNames(key)
 	errLegacy := tx.removeLegacyState(key)

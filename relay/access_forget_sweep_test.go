@@ -10,8 +10,8 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -193,7 +193,7 @@ func TestAbsenceBeforeAnUpgrade(t *testing.T) {
 	r := newRig(t)
 	idle := r.Enrol("idle")
 	r.serveFor(45 * time.Minute)
-	r.setState(staterow.Uptime, "null")
+	r.setState(state.Uptime, "null")
 	testkit.Equal(t, "the operator may forget it", r.mayForget(idle), true)
 	r.sweepForgets("after the upgrade", 0)
 	testkit.NoError(t, r.Store.Update(t.Context(), func(tx store.Tx) error { return tx.AppendLog(r.Clock.Now(), "restore", []byte("{}")) }))

@@ -7,9 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -28,7 +27,7 @@ func (c AccessChange) HasRevocation() bool { return c.Count > c.Routine }
 // maxListedChanges is how many pending changes have their subjects listed.
 const maxListedChanges = 64
 
-// pendingAccess is the value of the staterow.AccessChange row.
+// pendingAccess is the value of the state.AccessChange row.
 type pendingAccess struct {
 	AccessChange
 	// Subjects has one entry for each of the latest changes, oldest first. Earlier releases
@@ -37,7 +36,7 @@ type pendingAccess struct {
 }
 
 func readPendingAccess(r store.Reader) (a pendingAccess, err error) {
-	b, err := r.State(staterow.AccessChange)
+	b, err := r.State(state.AccessChange)
 	if errors.Is(err, store.ErrNotFound) {
 		return a, nil
 	}
@@ -73,7 +72,7 @@ func (r *Relay) AccessCopied(ctx context.Context, copied AccessChange, at time.T
 			return err
 		}
 		if a.Count <= copied.Count {
-			return tx.SetState(staterow.AccessChange, nil)
+			return tx.SetState(state.AccessChange, nil)
 		}
 		a.Count, a.Routine, a.Since = a.Count-copied.Count, max(a.Routine-copied.Routine, 0), at
 		return a.save(tx)
@@ -82,7 +81,7 @@ func (r *Relay) AccessCopied(ctx context.Context, copied AccessChange, at time.T
 
 func (p pendingAccess) save(tx store.Tx) error {
 	p.Subjects = p.Subjects[max(len(p.Subjects)-int(min(p.Count, maxListedChanges)), 0):]
-	return storeio.SetStateJSON(tx, staterow.AccessChange, p)
+	return store.SetStateJSON(tx, state.AccessChange, p)
 }
 
 // countAccessChange counts an access change for each subject. Without a subject, it counts one
@@ -127,12 +126,12 @@ func takesAccessAway(p store.Policy) bool {
 	switch {
 	case p.Value == nil:
 		return false
-	case p.Kind == staterow.PolicyAdmission:
+	case p.Kind == state.PolicyAdmission:
 		return json.Unmarshal(p.Value, &value) != nil || value.State == store.AdmissionRejected
-	case p.Kind == staterow.PolicyInvite:
+	case p.Kind == state.PolicyInvite:
 		return json.Unmarshal(p.Value, &value) != nil || value.Ended == store.InviteRevoked
 	}
-	return slices.Contains([]string{staterow.PolicyAccount, staterow.PolicyAuthority, staterow.PolicyStolen, staterow.PolicyTokenRevoked}, p.Kind)
+	return slices.Contains([]string{state.PolicyAccount, state.PolicyAuthority, state.PolicyStolen, state.PolicyTokenRevoked}, p.Kind)
 }
 
 // The methods below shadow those of store.Tx, so that every access change is counted.

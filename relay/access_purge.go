@@ -9,9 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -78,7 +77,7 @@ func readPurgeCursor(v store.Reader, account string) (cur purgeCursor, err error
 	if err != nil {
 		return cur, err
 	}
-	b, err := storeio.State(v, staterow.PurgeCursor+account)
+	b, err := store.State(v, state.PurgeCursor+account)
 	if err != nil {
 		return cur, err
 	}
@@ -92,7 +91,7 @@ func readPurgeCursor(v store.Reader, account string) (cur purgeCursor, err error
 // purgePending reports whether an account has data to purge, and whether its purge has
 // never finished. A purge may revoke further keys only while it is unfinished.
 func purgePending(v store.Reader, account string) (pending, unfinished bool, err error) {
-	if _, unfinished, err = readPolicy[struct{}](v, staterow.PolicyPurging, accountPrefix+account); unfinished || err != nil {
+	if _, unfinished, err = readPolicy[struct{}](v, state.PolicyPurging, accountPrefix+account); unfinished || err != nil {
 		return unfinished, unfinished, err
 	}
 	keys, err := v.PurgingKeys(account, wire.PublicKey{}, 1)
@@ -112,7 +111,7 @@ func ReadPurgeProgress(v store.Reader, account string) (*PurgeProgress, error) {
 // NextPurge returns an account for which [Relay.ContinuePurge] has work. The account
 // may be empty even if ok is true; see [store.AccountReader].
 func NextPurge(v store.Reader) (account string, ok bool, err error) {
-	err = listPolicies(v, staterow.PolicyPurging, "", func(subject string, _ struct{}) bool {
+	err = listPolicies(v, state.PolicyPurging, "", func(subject string, _ struct{}) bool {
 		account, ok = strings.TrimPrefix(subject, accountPrefix), true
 		return false
 	})
@@ -149,7 +148,7 @@ func PlanPurge(v store.Reader, account string) (n PurgeCounts, err error) {
 // accountKeys returns the keys that a purge of an account would remove.
 func accountKeys(v store.Reader, account string) (map[wire.PublicKey]bool, error) {
 	found, _, errForgotten := forgottenKeys(v, account, "", math.MaxInt)
-	signedIn, _, errSignIns := policyKeys(v, staterow.PolicySignIns, "", math.MaxInt, func(list signIns) bool { return list.current().Account == account })
+	signedIn, _, errSignIns := policyKeys(v, state.PolicySignIns, "", math.MaxInt, func(list signIns) bool { return list.current().Account == account })
 	errEnrolled := AccountEnrolments(v, account, func(e store.Enrolment) error {
 		found = append(found, e.Key)
 		return nil
@@ -183,10 +182,10 @@ func (r *Relay) StartPurge(ctx context.Context, account string, act Action) (sta
 		}
 		s.Block = &AccountBlock{Since: entry.at, Actor: act.Actor, Reason: "it was removed from this relay"}
 		s.Purge = &Purge{StartedAt: entry.at, Actor: act.Actor, Reason: act.Reason}
-		if err := tx.SetState(staterow.PurgeCursor+account, nil); err != nil {
+		if err := tx.SetState(state.PurgeCursor+account, nil); err != nil {
 			return false, err
 		}
-		if err := tx.setPolicy(staterow.PolicyPurging, accountPrefix+account, struct{}{}); err != nil {
+		if err := tx.setPolicy(state.PolicyPurging, accountPrefix+account, struct{}{}); err != nil {
 			return false, err
 		}
 		return true, tx.reportBlocked(account)
@@ -239,13 +238,13 @@ func (p *purger) runBatch(tx *txn) (finished bool, err error) {
 	if p.Stage == len(purgeStages) {
 		return true, p.recordResult()
 	}
-	return false, storeio.SetStateJSON(tx, staterow.PurgeCursor+p.account, p.purgeCursor)
+	return false, store.SetStateJSON(tx, state.PurgeCursor+p.account, p.purgeCursor)
 }
 
 // recordResult marks the purge as finished and logs it. It runs in the transaction that
 // unmarks the last key.
 func (p *purger) recordResult() error {
-	if err := p.SetState(staterow.PurgeCursor+p.account, nil); err != nil {
+	if err := p.SetState(state.PurgeCursor+p.account, nil); err != nil {
 		return err
 	}
 	s, err := ReadAccountState(p.txn, p.account)
@@ -258,8 +257,8 @@ func (p *purger) recordResult() error {
 	entry.Change = accountEntry{p.account, p.Counts}
 	if p.unfinished {
 		s.Purge.PurgeCounts = p.Counts
-		for _, kind := range staterow.PolicyKinds {
-			if kind.Subject != staterow.OfAccount || kind.Purge != staterow.Remove {
+		for _, kind := range state.PolicyKinds {
+			if kind.Subject != state.OfAccount || kind.Purge != state.Remove {
 				continue
 			}
 			if err := p.removePolicy(kind.Name, accountPrefix+p.account); err != nil {

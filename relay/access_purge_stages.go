@@ -6,8 +6,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -80,8 +80,8 @@ func (p *purger) markForgotten() (bool, error) {
 // sign-ins, also from the hosts that have moved to another. It is not a stage of its own, because
 // the stages' numbers are stored.
 func (p *purger) markSignedIn() (bool, error) {
-	ofAccount := func(s staterow.SignIn) bool { return s.Account == p.account }
-	keys, next, err := policyKeys(p.txn, staterow.PolicySignIns, p.Subject, p.limit, func(list signIns) bool { return slices.ContainsFunc(list, ofAccount) })
+	ofAccount := func(s state.SignIn) bool { return s.Account == p.account }
+	keys, next, err := policyKeys(p.txn, state.PolicySignIns, p.Subject, p.limit, func(list signIns) bool { return slices.ContainsFunc(list, ofAccount) })
 	if err != nil {
 		return false, err
 	}
@@ -312,8 +312,8 @@ func (p *purger) removeMetadata() (bool, error) {
 	}
 	for _, key := range keys {
 		errSignIns := p.setSignIns(key, nil) // first, because it reads the policy to update the index
-		errRecords := p.removeHostRecords(key, func(k staterow.PolicyKind) bool { return k.Purge == staterow.Remove })
-		errSlots := p.saveSlots(staterow.Pairing+key.String(), nil)
+		errRecords := p.removeHostRecords(key, func(k state.PolicyKind) bool { return k.Purge == state.Remove })
+		errSlots := p.saveSlots(state.Pairing+key.String(), nil)
 		if err := cmp.Or(errSignIns, errRecords, errSlots); err != nil {
 			return false, err
 		}

@@ -16,7 +16,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -168,7 +167,7 @@ func TestRevocationAlsoEndsTheKeysRotatedMeanwhile(t *testing.T) {
 	next := r.rotated(r.rotated(stolen))
 
 	r.restore(backup, withOldStore, record)
-	if e := testkit.Must(storeio.View(t.Context(), r.Store, func(v store.Reader) (store.Enrolment, error) { return v.Enrolment(next.Key.Public()) })); e.Live() {
+	if e := testkit.Must(store.View(t.Context(), r.Store, func(v store.Reader) (store.Enrolment, error) { return v.Enrolment(next.Key.Public()) })); e.Live() {
 		t.Error("the key that descends from the revoked one is live")
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -93,11 +93,11 @@ func (r *Relay) revokeStolen(ctx context.Context, key wire.PublicKey, holdMail b
 	return result, nil
 }
 
-// markStolen sets staterow.PolicyStolen for those of keys that were not rotated, and reports whether one lacked it.
+// markStolen sets state.PolicyStolen for those of keys that were not rotated, and reports whether one lacked it.
 func (tx *txn) markStolen(keys []wire.PublicKey) (changed bool, err error) {
 	needsMark := func(key wire.PublicKey) (bool, error) {
 		current, keyErr := tx.CurrentKey(key)
-		_, marked, err := readPolicy[bool](tx, staterow.PolicyStolen, key.String())
+		_, marked, err := readPolicy[bool](tx, state.PolicyStolen, key.String())
 		return current == key && !marked, errors.Join(keyErr, err)
 	}
 	prefetchEach(tx, keys, func(key wire.PublicKey) { _, _ = needsMark(key) })
@@ -110,7 +110,7 @@ func (tx *txn) markStolen(keys []wire.PublicKey) (changed bool, err error) {
 		}
 	}
 	for _, key := range unmarked {
-		if err := tx.setPolicy(staterow.PolicyStolen, key.String(), true); err != nil {
+		if err := tx.setPolicy(state.PolicyStolen, key.String(), true); err != nil {
 			return false, err
 		}
 		if err := tx.notifyListers(key); err != nil {
@@ -126,7 +126,7 @@ func hostStolen(v store.Reader, key wire.PublicKey) (revokedAt time.Time, stolen
 		return revokedAt, false, err
 	}
 	e, errEnrolment := v.Enrolment(key)
-	_, marked, errMark := readPolicy[bool](v, staterow.PolicyStolen, key.String())
+	_, marked, errMark := readPolicy[bool](v, state.PolicyStolen, key.String())
 	return e.RevokedAt, marked && !e.Live(), errors.Join(ignoreNotFound(errEnrolment), errMark)
 }
 

@@ -9,7 +9,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -114,7 +113,7 @@ func TestUnreadableInviteUseKeepsNoStolenHostIn(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withApproval)
 	thief, token := r.invitedHost("laptop", 2)
-	testkit.NoError(t, r.Store.Update(t.Context(), func(tx store.Tx) error { return storeio.AppendLog(tx, t0, "invite-use", []int{1}) }))
+	testkit.NoError(t, r.Store.Update(t.Context(), func(tx store.Tx) error { return store.AppendLog(tx, t0, "invite-use", []int{1}) }))
 	_, err := r.Relay.RevokeStolen(t.Context(), thief.Pub(), operator)
 	testkit.Contains(t, "the error", fmt.Sprint(err), "invites that the host used may still be open")
 	r.wantShutOut(thief)

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -64,7 +63,7 @@ func (tx *txn) logAction(entry actionEntry) error {
 	if entry.op == "approve" || entry.op == "reject" {
 		return tx.logDecision(entry)
 	}
-	return storeio.AppendLog(tx, entry.at, entry.op, entry)
+	return store.AppendLog(tx, entry.at, entry.op, entry)
 }
 
 type hostEntry struct {

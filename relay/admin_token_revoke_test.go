@@ -10,7 +10,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -240,7 +239,7 @@ func TestHostsAdmittedByAStolenToken(t *testing.T) {
 	r.Clock.Advance(40 * day)
 	r.invite(1) // removes the old invites
 	stolen := r.revokeAccess("laptop", relay.AsStolen, operator)
-	list := testkit.Must(storeio.View(t.Context(), r.Store, func(v store.Reader) ([]relay.JoinRequest, error) { return r.Relay.HostsAdmittedBy(v, stolen) }))
+	list := testkit.Must(store.View(t.Context(), r.Store, func(v store.Reader) ([]relay.JoinRequest, error) { return r.Relay.HostsAdmittedBy(v, stolen) }))
 	var names []string
 	for _, h := range list {
 		names = append(names, h.Name)

@@ -6,7 +6,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -111,7 +110,7 @@ func TestApplicantsWithAName(t *testing.T) {
 	backup := r.snapshot()
 	want := func(step string, n int) {
 		t.Helper()
-		list := testkit.Must(storeio.View(t.Context(), r.Store, func(v store.Reader) ([]relay.JoinRequest, error) { return r.Relay.Applicants(v, "LAPTOP") }))
+		list := testkit.Must(store.View(t.Context(), r.Store, func(v store.Reader) ([]relay.JoinRequest, error) { return r.Relay.Applicants(v, "LAPTOP") }))
 		testkit.Equal(t, step, len(list), n)
 	}
 	var hosts []*wiretest.Host

@@ -5,21 +5,20 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // inferAuthority returns the authority of a store that has none stored. Releases before 0.8.0
 // stored none, so the relay may be open, or private with a lost setting. In doubt it is private.
 func inferAuthority(v store.Reader) (StoredAuthority, error) {
-	saved, err := storeio.State(v, staterow.IssuerKeys)
+	saved, err := store.State(v, state.IssuerKeys)
 	if err != nil {
 		return StoredAuthority{}, err
 	}
 	if saved != nil {
-		keys, ok := staterow.DecodeIssuer(saved)
+		keys, ok := state.DecodeIssuer(saved)
 		if !ok {
 			return StoredAuthority{Name: AuthorityJWKS, Serial: 1, Inferred: true}, nil
 		}
@@ -43,7 +42,7 @@ func inferAuthority(v store.Reader) (StoredAuthority, error) {
 // findApprovalUse looks for signs of approval mode. enforced means that a host was admitted in
 // that mode. prepared covers what an open relay may have too, such as an unused invite.
 func findApprovalUse(v store.Reader) (enforced, prepared bool, err error) {
-	saved, err := storeio.State(v, staterow.PendingHosts)
+	saved, err := store.State(v, state.PendingHosts)
 	if err != nil {
 		return false, false, err
 	}

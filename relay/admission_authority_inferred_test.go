@@ -6,7 +6,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -21,7 +20,7 @@ func TestUpgradeInfersTheAuthority(t *testing.T) {
 	logEntry := func(op string, entry func(now time.Time) any) step {
 		return func(r *rig) {
 			now := r.Clock.Now()
-			testkit.Succeeds(r.t, "log "+op, r.Store.Update(r.t.Context(), func(tx store.Tx) error { return storeio.AppendLog(tx, now, op, entry(now)) }))
+			testkit.Succeeds(r.t, "log "+op, r.Store.Update(r.t.Context(), func(tx store.Tx) error { return store.AppendLog(tx, now, op, entry(now)) }))
 		}
 	}
 	var (
@@ -36,7 +35,7 @@ func TestUpgradeInfersTheAuthority(t *testing.T) {
 		asks     step = func(r *rig) { r.wantRefusedJoin(wiretest.NewHost("waiting"), "", wire.ReasonPending) }
 		hosted   step = func(r *rig) {
 			testkit.Succeeds(r.t, "save keys", r.Store.Update(r.t.Context(), func(tx store.Tx) error {
-				return storeio.SetStateJSON(tx, "jwks", map[string]any{"issuer": "https://accounts.example", "fetched_at": r.Clock.Now()})
+				return store.SetStateJSON(tx, "jwks", map[string]any{"issuer": "https://accounts.example", "fetched_at": r.Clock.Now()})
 			}))
 		}
 		started  = logEntry("start", func(time.Time) any { return struct{}{} })

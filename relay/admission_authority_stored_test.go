@@ -9,7 +9,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -87,7 +86,7 @@ func TestAuthorityIsInferredAndStoredOnAFullDisk(t *testing.T) {
 
 	hosted := newRig(t)
 	testkit.Succeeds(t, "save keys", hosted.Store.Update(t.Context(), func(tx store.Tx) error {
-		return storeio.SetStateJSON(tx, "jwks", map[string]string{"issuer": "https://accounts.example"})
+		return store.SetStateJSON(tx, "jwks", map[string]string{"issuer": "https://accounts.example"})
 	}))
 	testkit.Equal(t, "hosted", hosted.storedAuthority().String(), "jwks (issuer https://accounts.example)")
 }

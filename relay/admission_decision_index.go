@@ -7,9 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -17,7 +16,7 @@ import (
 // commands need not read the approvals of enrolled hosts. Access never depends on the index.
 // Readers verify each entry, and read all decisions while the index is incomplete.
 
-// decisionIndex is the value of staterow.DecisionIndex.
+// decisionIndex is the value of state.DecisionIndex.
 type decisionIndex struct {
 	// Version is the epoch and the IDs of the last approval and rejection in the relay log.
 	// Restores and earlier releases do not update the index, but they change one of these.
@@ -31,7 +30,7 @@ func readDecisionIndex(v store.Reader) (decisionIndex, error) {
 	in, err := v.Info()
 	approvals, errApprovals := v.Log("approve", 0, 1)
 	rejections, errRejections := v.Log("reject", 0, 1)
-	index, errIndex := storeio.StateJSON[decisionIndex](v, staterow.DecisionIndex)
+	index, errIndex := store.StateJSON[decisionIndex](v, state.DecisionIndex)
 	version := in.Epoch
 	for _, entry := range append(approvals, rejections...) {
 		version += fmt.Sprint("/", entry.ID)
@@ -45,13 +44,13 @@ func readDecisionIndex(v store.Reader) (decisionIndex, error) {
 // logDecision logs an approval or a rejection without outdating the index.
 func (tx *txn) logDecision(entry actionEntry) error {
 	index, errRead := readDecisionIndex(tx)
-	errLog := storeio.AppendLog(tx, entry.at, entry.op, entry)
+	errLog := store.AppendLog(tx, entry.at, entry.op, entry)
 	if err := cmp.Or(errRead, errLog); err != nil {
 		return err
 	}
 	next, errRead := readDecisionIndex(tx)
 	index.Version = next.Version
-	errSave := storeio.SetStateJSON(tx, staterow.DecisionIndex, index)
+	errSave := store.SetStateJSON(tx, state.DecisionIndex, index)
 	return cmp.Or(errRead, errSave)
 }
 
@@ -70,7 +69,7 @@ func (tx *txn) setIndexed(key wire.PublicKey, indexed bool) error {
 		value = []byte("true")
 	}
 	for _, term := range a.joinRequest(key).searchTerms() {
-		errRow := tx.SetState(staterow.Decision+term+"/"+key.String(), value)
+		errRow := tx.SetState(state.Decision+term+"/"+key.String(), value)
 		err = cmp.Or(err, errRow)
 	}
 	return err
@@ -101,7 +100,7 @@ func (r *Relay) FindDecisions(v store.Reader, terms []string, after wire.PublicK
 // listIndexed calls each for the decisions that the index lists under a term, unless their
 // keys have enrolled. more is false if each returned false.
 func listIndexed(v store.Reader, term string, after wire.PublicKey, each func(JoinRequest) bool) (more bool, err error) {
-	prefix := staterow.Decision + term + "/"
+	prefix := state.Decision + term + "/"
 	cursor := prefix + keyCursor(after)
 	for {
 		names, err := v.StateNames(prefix, cursor, MaxItems)
@@ -146,7 +145,7 @@ func (r *Relay) rebuildDecisionIndex(ctx context.Context) (more bool, err error)
 			return nil
 		}
 		if index.After.IsZero() {
-			old, err = v.StateNames(staterow.Decision, staterow.Decision, r.batchSize(MaxItems))
+			old, err = v.StateNames(state.Decision, state.Decision, r.batchSize(MaxItems))
 			if err != nil || len(old) == r.batchSize(MaxItems) {
 				return err
 			}
@@ -182,7 +181,7 @@ func (r *Relay) rebuildDecisionIndex(ctx context.Context) (more bool, err error)
 			more = false
 			next.After = wire.PublicKey{} // the key may be purged later
 		}
-		errs = append(errs, storeio.SetStateJSON(tx, staterow.DecisionIndex, next))
+		errs = append(errs, store.SetStateJSON(tx, state.DecisionIndex, next))
 		return cmp.Or(errs...)
 	})
 	return more && err == nil, err

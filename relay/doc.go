@@ -29,7 +29,7 @@
 // # A host's states
 //
 // A key is in one state, which follows from its enrolment and its policies. The kinds of policy
-// are listed in relay/internal/staterow.
+// are listed in relay/store/state.
 //
 //	state      stored as                   next state, and the cause
 //	unknown    nothing                     enrolled: the authority or an invite admits it

@@ -7,9 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -130,7 +129,7 @@ func hasSentMail(v store.Reader, key wire.PublicKey) (bool, error) {
 // pruneDepartures deletes the routine removals before the latest store.KeepDepartures, unless they
 // still matter. It finds them in a read transaction, so that the search does not block writes.
 func (r *Relay) pruneDepartures(ctx context.Context) error {
-	keys, err := storeio.View(ctx, r.store, prunableDepartures)
+	keys, err := store.View(ctx, r.store, prunableDepartures)
 	for batch := range slices.Chunk(keys, r.batchSize(MaxForget)) {
 		if err == nil {
 			err = r.update(ctx, func(tx *txn) error { return tx.deleteDepartures(batch) })
@@ -169,7 +168,7 @@ func prunableDepartures(v store.Reader) (keys []wire.PublicKey, err error) {
 // to it. A thief therefore cannot push out a key that peers still trust.
 func isPrunable(v store.Reader, key wire.PublicKey) (bool, error) {
 	policies, err := v.PoliciesOf(key.String())
-	isDecision := func(p store.Policy) bool { return staterow.PolicyKindOf(p.Kind).Prune != staterow.WithDeparture }
+	isDecision := func(p store.Policy) bool { return state.PolicyKindOf(p.Kind).Prune != state.WithDeparture }
 	if err != nil || slices.ContainsFunc(policies, isDecision) {
 		return false, err
 	}

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -113,7 +113,7 @@ func (tx *txn) leave(e store.Enrolment) error {
 		return err
 	}
 	errLegacy := tx.removeLegacyState(e.Key)
-	errSlots := tx.saveSlots(staterow.Pairing+e.Key.String(), nil)
+	errSlots := tx.saveSlots(state.Pairing+e.Key.String(), nil)
 	errLog := tx.logAction(entry)
 	return cmp.Or(errLegacy, errSlots, errLog)
 }

@@ -6,9 +6,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -55,11 +54,11 @@ func (s legacyState) shouldAskForList(epoch string, now time.Time) bool {
 }
 
 func readLegacyState(v store.Reader, key wire.PublicKey) (legacyState, error) {
-	return storeio.StateJSON[legacyState](v, staterow.LegacyHost+key.String())
+	return store.StateJSON[legacyState](v, state.LegacyHost+key.String())
 }
 
 func (r *Relay) viewLegacyState(ctx context.Context, key wire.PublicKey) (legacyState, error) {
-	s, err := storeio.View(ctx, r.store, func(v store.Reader) (legacyState, error) { return readLegacyState(v, key) })
+	s, err := store.View(ctx, r.store, func(v store.Reader) (legacyState, error) { return readLegacyState(v, key) })
 	return s, storeError(err)
 }
 
@@ -74,20 +73,20 @@ func (tx *txn) editLegacyState(key wire.PublicKey, edit func(*legacyState)) erro
 		return err
 	}
 	edit(&s)
-	return storeio.SetStateJSON(tx, staterow.LegacyHost+key.String(), s)
+	return store.SetStateJSON(tx, state.LegacyHost+key.String(), s)
 }
 
 func (tx *txn) removeLegacyState(key wire.PublicKey) error {
-	return tx.SetState(staterow.LegacyHost+key.String(), nil)
+	return tx.SetState(state.LegacyHost+key.String(), nil)
 }
 
 // moveLegacyState gives a rotated host's state to its new key.
 func (tx *txn) moveLegacyState(from, to wire.PublicKey) error {
-	value, err := storeio.State(tx, staterow.LegacyHost+from.String())
+	value, err := store.State(tx, state.LegacyHost+from.String())
 	if value == nil {
 		return err
 	}
-	errCopy := tx.SetState(staterow.LegacyHost+to.String(), value)
+	errCopy := tx.SetState(state.LegacyHost+to.String(), value)
 	errRemove := tx.removeLegacyState(from)
 	return cmp.Or(errCopy, errRemove)
 }

@@ -5,9 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -48,12 +47,12 @@ func (r *Relay) resolveName(v store.Reader, caller Caller, name string, none, am
 // FormerNames returns the names that a key had before it was renamed, oldest first and in
 // lower case.
 func FormerNames(v store.Reader, key wire.PublicKey) ([]string, error) {
-	return storeio.StateJSON[[]string](v, staterow.FormerNames+key.String())
+	return store.StateJSON[[]string](v, state.FormerNames+key.String())
 }
 
 // RenamedKeys returns the keys that had a name before they were renamed.
 func RenamedKeys(v store.Reader, name string) ([]wire.PublicKey, error) {
-	return storeio.StateJSON[[]wire.PublicKey](v, staterow.RenamedKeys+wire.FoldName(name))
+	return store.StateJSON[[]wire.PublicKey](v, state.RenamedKeys+wire.FoldName(name))
 }
 
 // nameWasUsed reports whether an enrolled or revoked key has or had a name.
@@ -84,30 +83,30 @@ func (tx *txn) recordRename(was store.Enrolment, newName string) error {
 	case !tx.Room():
 		return store.ErrFull
 	}
-	if err := storeio.SetStateJSON(tx, staterow.FormerNames+was.Key.String(), append(names, name)); err != nil {
+	if err := store.SetStateJSON(tx, state.FormerNames+was.Key.String(), append(names, name)); err != nil {
 		return err
 	}
-	return tx.addKeyToRow(staterow.RenamedKeys+name, was.Key)
+	return tx.addKeyToRow(state.RenamedKeys+name, was.Key)
 }
 
 // addKeyToRow adds a key to a state row that lists the keys with some name.
 func (tx *txn) addKeyToRow(row string, key wire.PublicKey) error {
-	keys, err := storeio.StateJSON[[]wire.PublicKey](tx, row)
+	keys, err := store.StateJSON[[]wire.PublicKey](tx, row)
 	if err != nil || slices.Contains(keys, key) || len(keys) == maxFormerNames { // then the name is ambiguous without this key too
 		return err
 	}
-	return storeio.SetStateJSON(tx, row, append(keys, key))
+	return store.SetStateJSON(tx, row, append(keys, key))
 }
 
 func (tx *txn) removeKeyFromRow(row string, key wire.PublicKey) error {
-	keys, err := storeio.StateJSON[[]wire.PublicKey](tx, row)
+	keys, err := store.StateJSON[[]wire.PublicKey](tx, row)
 	switch i := slices.Index(keys, key); {
 	case err != nil || i < 0:
 		return err
 	case len(keys) == 1:
 		return tx.SetState(row, nil)
 	default:
-		return storeio.SetStateJSON(tx, row, slices.Delete(keys, i, i+1))
+		return store.SetStateJSON(tx, row, slices.Delete(keys, i, i+1))
 	}
 }
 
@@ -118,9 +117,9 @@ func (tx *txn) removeFormerNames(key wire.PublicKey) error {
 		return err
 	}
 	for _, name := range names {
-		if err := tx.removeKeyFromRow(staterow.RenamedKeys+name, key); err != nil {
+		if err := tx.removeKeyFromRow(state.RenamedKeys+name, key); err != nil {
 			return err
 		}
 	}
-	return tx.SetState(staterow.FormerNames+key.String(), nil)
+	return tx.SetState(state.FormerNames+key.String(), nil)
 }

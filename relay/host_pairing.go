@@ -8,9 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -124,8 +123,8 @@ func (r *Relay) readSlots(v store.Reader, owner wire.PublicKey) (name string, sl
 	if err != nil || !allowed {
 		return "", nil, cmp.Or[error](err, errLinkUnknown)
 	}
-	name = staterow.Pairing + owner.String()
-	slots, err = storeio.StateJSON[[]wire.PairSlot](v, name)
+	name = state.Pairing + owner.String()
+	slots, err = store.StateJSON[[]wire.PairSlot](v, name)
 	return name, slots, err
 }
 
@@ -173,14 +172,14 @@ func (tx *txn) saveSlots(name string, slots []wire.PairSlot) error {
 	if len(slots) == 0 {
 		return tx.SetState(name, nil)
 	}
-	return storeio.SetStateJSON(tx, name, slots)
+	return store.SetStateJSON(tx, name, slots)
 }
 
 // pruneSlots removes the pairing slots that have ended, also those of hosts that never return.
 func (r *Relay) pruneSlots(ctx context.Context, now time.Time) error {
-	for after := staterow.Pairing; ; {
-		names, err := storeio.View(ctx, r.store, func(v store.Reader) ([]string, error) {
-			return v.StateNames(staterow.Pairing, after, lowSpaceBatch)
+	for after := state.Pairing; ; {
+		names, err := store.View(ctx, r.store, func(v store.Reader) ([]string, error) {
+			return v.StateNames(state.Pairing, after, lowSpaceBatch)
 		})
 		if err != nil || len(names) == 0 {
 			return err
@@ -202,7 +201,7 @@ func (r *Relay) pruneSlots(ctx context.Context, now time.Time) error {
 
 // pruneSlotRow removes the ended slots of one host, and its row if none remain.
 func (tx *txn) pruneSlotRow(name string, now time.Time) error {
-	stored, err := storeio.StateJSON[[]wire.PairSlot](tx, name)
+	stored, err := store.StateJSON[[]wire.PairSlot](tx, name)
 	if err != nil {
 		return err
 	}

@@ -6,9 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -25,33 +24,33 @@ var errSignInUsed = Grant{Code: wire.ReasonSignInUsed, Reason: "this sign-in bel
 var errSignInUncertain = deniedError(Forbidden, "the accounts issuer has just denied a host with this client ID: try again in 16 minutes")
 
 // signIns lists what a host has enrolled with, newest first.
-type signIns []staterow.SignIn
+type signIns []state.SignIn
 
 func readSignIns(v store.Reader, key wire.PublicKey) (signIns, error) {
-	list, _, err := readPolicy[signIns](v, staterow.PolicySignIns, key.String())
+	list, _, err := readPolicy[signIns](v, state.PolicySignIns, key.String())
 	return list, err
 }
 
 // current returns the newest sign-in, or the zero value.
-func (list signIns) current() staterow.SignIn { return cmp.Or(list...) }
+func (list signIns) current() state.SignIn { return cmp.Or(list...) }
 
 func (list signIns) has(cloudKey string) bool {
-	return slices.ContainsFunc(list, func(s staterow.SignIn) bool { return s.CloudKey == cloudKey })
+	return slices.ContainsFunc(list, func(s state.SignIn) bool { return s.CloudKey == cloudKey })
 }
 
 // find returns the sign-in with a grant's cloud key and client ID.
-func (list signIns) find(g Grant) (staterow.SignIn, bool) {
+func (list signIns) find(g Grant) (state.SignIn, bool) {
 	for _, s := range list {
 		if s.CloudKey == g.CloudKey && s.ClientID == g.ClientID {
 			return s, true
 		}
 	}
-	return staterow.SignIn{}, false
+	return state.SignIn{}, false
 }
 
 // signInDenied reports whether a denial matches a sign-in of key, or a former host of that
 // sign-in is denied or revoked.
-func signInDenied(v store.Reader, key wire.PublicKey, s staterow.SignIn, now time.Time) (bool, error) {
+func signInDenied(v store.Reader, key wire.PublicKey, s state.SignIn, now time.Time) (bool, error) {
 	_, err := v.Denied(key.Fingerprint(), s.ClientID, now)
 	if errors.Is(err, store.ErrNotFound) && s.DeniedAs != "" {
 		_, err = v.Denied(s.DeniedAs, s.ClientID, now)
@@ -98,7 +97,7 @@ func checkSignIn(v store.Reader, key wire.PublicKey, was store.Enrolment, g Gran
 			return nil, err
 		}
 	}
-	indexed, err := storeio.StateJSON[[]wire.PublicKey](v, staterow.SignInHosts+g.CloudKey)
+	indexed, err := store.StateJSON[[]wire.PublicKey](v, state.SignInHosts+g.CloudKey)
 	if err != nil {
 		return nil, err
 	}
@@ -184,10 +183,10 @@ func (list signIns) areFree(v store.Reader, key wire.PublicKey, now time.Time) (
 
 // lostSignIn returns the current sign-in of a key that has no enrolment in an account, although it
 // has neither left nor been forgotten. A restore causes that. For any other key, it returns the zero value.
-func lostSignIn(v store.Reader, key wire.PublicKey) (staterow.SignIn, error) {
+func lostSignIn(v store.Reader, key wire.PublicKey) (state.SignIn, error) {
 	account, forgotten, err := accountOfKey(v, key)
 	if err != nil || forgotten || account != "" {
-		return staterow.SignIn{}, err
+		return state.SignIn{}, err
 	}
 	list, err := readSignIns(v, key)
 	return list.current(), err
@@ -206,7 +205,7 @@ func (tx *txn) bindSignIn(key wire.PublicKey, was store.Enrolment, g Grant) erro
 	if err != nil {
 		return err
 	}
-	next := staterow.SignIn{CloudKey: g.CloudKey, Account: g.Account, ClientID: g.ClientID}
+	next := state.SignIn{CloudKey: g.CloudKey, Account: g.Account, ClientID: g.ClientID}
 	if s, found := own.find(g); found {
 		next.FirstHost, next.LastHost = s.FirstHost, s.LastHost
 	}
@@ -219,7 +218,7 @@ func (tx *txn) bindSignIn(key wire.PublicKey, was store.Enrolment, g Grant) erro
 			next.FirstHost, next.LastHost = cmp.Or(s.FirstHost, other.Fingerprint()), other.Fingerprint()
 		}
 		// Drop the older ones too, or one that other hosts share could become the current one.
-		i := slices.IndexFunc(list, func(s staterow.SignIn) bool { return s.CloudKey == g.CloudKey })
+		i := slices.IndexFunc(list, func(s state.SignIn) bool { return s.CloudKey == g.CloudKey })
 		if i < 0 {
 			continue
 		}
@@ -277,15 +276,15 @@ func (tx *txn) setSignIns(key wire.PublicKey, list signIns) error {
 		return err
 	}
 	if len(list) == 0 {
-		err = tx.removePolicy(staterow.PolicySignIns, key.String())
+		err = tx.removePolicy(state.PolicySignIns, key.String())
 	} else {
-		err = tx.setPolicy(staterow.PolicySignIns, key.String(), list)
+		err = tx.setPolicy(state.PolicySignIns, key.String(), list)
 	}
 	if err != nil {
 		return err
 	}
-	terms := staterow.SignInTerms(list)
-	for _, term := range append(staterow.SignInTerms(was), terms...) {
+	terms := state.SignInTerms(list)
+	for _, term := range append(state.SignInTerms(was), terms...) {
 		if err := tx.indexSignIn(term, key, slices.Contains(terms, term)); err != nil {
 			return err
 		}
@@ -314,16 +313,16 @@ func (tx *txn) trimSignIns(key wire.PublicKey, list signIns) (kept signIns, err 
 
 // indexSignIn adds key to a row of the index, or removes it.
 func (tx *txn) indexSignIn(term string, key wire.PublicKey, present bool) error {
-	row := staterow.SignInHosts + term
-	keys, err := storeio.StateJSON[[]wire.PublicKey](tx, row)
+	row := state.SignInHosts + term
+	keys, err := store.StateJSON[[]wire.PublicKey](tx, row)
 	if err != nil || slices.Contains(keys, key) == present {
 		return err
 	}
 	if present {
-		return storeio.SetStateJSON(tx, row, append(keys, key))
+		return store.SetStateJSON(tx, row, append(keys, key))
 	}
 	if len(keys) == 1 {
 		return tx.SetState(row, nil)
 	}
-	return storeio.SetStateJSON(tx, row, slices.DeleteFunc(keys, func(k wire.PublicKey) bool { return k == key }))
+	return store.SetStateJSON(tx, row, slices.DeleteFunc(keys, func(k wire.PublicKey) bool { return k == key }))
 }

@@ -6,9 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -17,9 +16,9 @@ import (
 
 // heirsOf returns the current keys of the heirs of these fingerprints.
 func heirsOf(v store.Reader, fps []string) (heirs []wire.PublicKey, err error) {
-	prefetchEach(v, fps, func(fp string) { _, _ = v.State(staterow.SignInHosts + fp) })
+	prefetchEach(v, fps, func(fp string) { _, _ = v.State(state.SignInHosts + fp) })
 	for _, fp := range fps {
-		indexed, err := storeio.StateJSON[[]wire.PublicKey](v, staterow.SignInHosts+fp)
+		indexed, err := store.StateJSON[[]wire.PublicKey](v, state.SignInHosts+fp)
 		if err != nil {
 			return nil, err
 		}
@@ -46,7 +45,7 @@ func fingerprintsOf(keys []wire.PublicKey) (fps []string) {
 }
 
 // formerHostRefused reports whether a host that left s behind is denied or revoked.
-func formerHostRefused(v store.Reader, s staterow.SignIn, now time.Time) (bool, error) {
+func formerHostRefused(v store.Reader, s state.SignIn, now time.Time) (bool, error) {
 	for _, fp := range s.FormerHosts() {
 		if _, err := v.Denied(fp, s.ClientID, now); !errors.Is(err, store.ErrNotFound) {
 			return err == nil, err

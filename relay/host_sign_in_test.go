@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -162,7 +162,7 @@ func TestSignInRowsAreBounded(t *testing.T) {
 	onHostedStores(t, func(t *testing.T, r *rig) {
 		stored := func() (rows string, changes int64) {
 			r.View(func(v store.Reader) error {
-				names, errNames := v.StateNames(staterow.SignInHosts, staterow.SignInHosts, 100)
+				names, errNames := v.StateNames(state.SignInHosts, state.SignInHosts, 100)
 				pending, err := relay.PendingAccessChange(v)
 				rows, changes = strings.Join(names, " "), pending.Count
 				return errors.Join(errNames, err)

@@ -5,9 +5,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // SweepBacklog describes consecutive sweeps that left work, and together removed no more than
@@ -19,7 +18,7 @@ type SweepBacklog struct {
 
 // ReadSweepBacklog returns the backlog after the last sweep. It reads one row.
 func ReadSweepBacklog(v store.Reader) (SweepBacklog, error) {
-	return storeio.StateJSON[SweepBacklog](v, staterow.SweepBacklog)
+	return store.StateJSON[SweepBacklog](v, state.SweepBacklog)
 }
 
 // updateBacklog adds the sweep to the stored backlog, or removes that if the sweep has finished or
@@ -42,9 +41,9 @@ func (s *sweep) updateBacklog(ctx context.Context, began time.Time) error {
 	}
 	return s.r.update(ctx, func(tx *txn) error {
 		if next.Sweeps == 0 {
-			return tx.SetState(staterow.SweepBacklog, nil)
+			return tx.SetState(state.SweepBacklog, nil)
 		}
-		return storeio.SetStateJSON(tx, staterow.SweepBacklog, next)
+		return store.SetStateJSON(tx, state.SweepBacklog, next)
 	})
 }
 

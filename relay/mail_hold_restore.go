@@ -7,9 +7,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/internal/holdlog"
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -57,7 +56,7 @@ func (r *Relay) RecordEarlierHolds(ctx context.Context) error {
 	var actions []holdlog.Action
 	var done []byte
 	err := r.store.View(ctx, func(v store.Reader) (err error) {
-		if done, err = storeio.State(v, staterow.HoldsRecorded); done != nil || err != nil {
+		if done, err = store.State(v, state.HoldsRecorded); done != nil || err != nil {
 			return err
 		}
 		actions, err = replayHoldLog(v, r.now())
@@ -71,7 +70,7 @@ func (r *Relay) RecordEarlierHolds(ctx context.Context) error {
 			return err
 		}
 	}
-	return r.update(ctx, func(tx *txn) error { return storeio.SetStateJSON(tx, staterow.HoldsRecorded, true) })
+	return r.update(ctx, func(tx *txn) error { return store.SetStateJSON(tx, state.HoldsRecorded, true) })
 }
 
 // loggedEffects has the effect of each kind of log entry that package holdlog reads.

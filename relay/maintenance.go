@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -33,7 +33,7 @@ var errMaintenance = &Error{
 
 // ReadMaintenance returns the current maintenance period, or nil if the mode is off.
 func ReadMaintenance(v store.Reader) (*Maintenance, error) {
-	m, on, err := readPolicy[Maintenance](v, staterow.PolicyMaintenance, "")
+	m, on, err := readPolicy[Maintenance](v, state.PolicyMaintenance, "")
 	if !on {
 		return nil, err
 	}
@@ -64,10 +64,10 @@ func (r *Relay) SetMaintenance(ctx context.Context, on bool, act Action) (m *Mai
 		}{on}
 		if !on {
 			m = nil
-			return true, tx.removePolicy(staterow.PolicyMaintenance, "")
+			return true, tx.removePolicy(state.PolicyMaintenance, "")
 		}
 		m = &Maintenance{Since: entry.at, Actor: act.Actor, Reason: act.Reason}
-		return true, tx.setPolicy(staterow.PolicyMaintenance, "", m)
+		return true, tx.setPolicy(state.PolicyMaintenance, "", m)
 	})
 	r.rates.recheckMaintenance()
 	return m, changed, err

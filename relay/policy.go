@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -51,14 +51,14 @@ func (tx *txn) setPolicy(kind, subject string, value any) error {
 func (tx *txn) removePolicy(kind, subject string) error { return tx.putPolicy(kind, subject, nil) }
 
 // removePolicies removes the policies about a host key whose kinds it selects.
-func (tx *txn) removePolicies(key wire.PublicKey, selects func(staterow.PolicyKind) bool) error {
+func (tx *txn) removePolicies(key wire.PublicKey, selects func(state.PolicyKind) bool) error {
 	list, errList := tx.PoliciesOf(key.String())
 	errIndex := tx.setIndexed(key, false)
 	if err := cmp.Or(errList, errIndex); err != nil {
 		return err
 	}
 	for _, p := range list {
-		if !selects(staterow.PolicyKindOf(p.Kind)) {
+		if !selects(state.PolicyKindOf(p.Kind)) {
 			continue
 		}
 		if err := tx.removePolicy(p.Kind, p.Subject); err != nil {

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"math/big"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -90,9 +90,9 @@ func (s QuotaSubject) Check() error {
 
 func (s QuotaSubject) policyKey() (kind, subject string) {
 	if s.Account != "" {
-		return staterow.PolicyAccountQuota, accountPrefix + s.Account
+		return state.PolicyAccountQuota, accountPrefix + s.Account
 	}
-	return staterow.PolicyHostQuota, s.Host.String()
+	return state.PolicyHostQuota, s.Host.String()
 }
 
 // effectiveLimit returns the effective limit of s, and the quota that the operator set, whose

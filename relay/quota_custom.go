@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -29,13 +29,13 @@ func (u QuotaUsage) HasCustom() bool { return u.customQuota() != customQuota{} }
 
 // customQuotas lists the hosts and accounts that have a quota of their own.
 func customQuotas(v store.Reader) (hosts, accounts []QuotaSubject, err error) {
-	err = listPolicies(v, staterow.PolicyHostQuota, "", func(subject string, _ Quota) bool {
+	err = listPolicies(v, state.PolicyHostQuota, "", func(subject string, _ Quota) bool {
 		if key, err := wire.ParsePublicKey(subject); err == nil {
 			hosts = append(hosts, QuotaSubject{Host: key})
 		}
 		return true
 	})
-	errAccounts := listPolicies(v, staterow.PolicyAccountQuota, "", func(subject string, _ Quota) bool {
+	errAccounts := listPolicies(v, state.PolicyAccountQuota, "", func(subject string, _ Quota) bool {
 		accounts = append(accounts, QuotaSubject{Account: strings.TrimPrefix(subject, accountPrefix)})
 		return true
 	})

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -352,7 +351,7 @@ func (f *fullQueues) mergeIntoStore(ctx context.Context) error {
 		f.mu.Lock()
 		list := slices.DeleteFunc(f.listHints(), func(h queueHint) bool { return now.Sub(h.NotedAt) >= fullAfterRejection })
 		f.mu.Unlock()
-		return storeio.PutEntry(tx, entryFullQueues, entryFullQueues, list, fullAfterRejection)
+		return store.PutEntry(tx, entryFullQueues, entryFullQueues, list, fullAfterRejection)
 	})
 	if err != nil {
 		f.noted.Store(true)

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -36,7 +36,7 @@ func (r *Relay) hostLimit(v store.Reader, account string) (HostLimit, error) {
 
 // readHostLimit is hostLimit without the usage.
 func (r *Relay) readHostLimit(v store.Reader, account string) (HostLimit, error) {
-	custom, _, err := readPolicy[customQuota](v, staterow.PolicyAccountQuota, accountPrefix+account)
+	custom, _, err := readPolicy[customQuota](v, state.PolicyAccountQuota, accountPrefix+account)
 	return HostLimit{Limit: cmp.Or(custom.Hosts, r.limits.Load().AccountHosts), Custom: custom.Hosts}, err
 }
 
@@ -54,7 +54,7 @@ func deniedKeys(v store.Reader, hosts []store.Enrolment, now time.Time) (keys []
 }
 
 func isDisplaced(v store.Reader, key wire.PublicKey) (bool, error) {
-	_, displaced, err := readPolicy[struct{}](v, staterow.PolicyDisplaced, key.String())
+	_, displaced, err := readPolicy[struct{}](v, state.PolicyDisplaced, key.String())
 	return displaced, err
 }
 
@@ -126,7 +126,7 @@ func (tx *txn) takeSlot(was, e store.Enrolment) error {
 		return err
 	}
 	for _, key := range displace {
-		if err := tx.setPolicy(staterow.PolicyDisplaced, key.String(), struct{}{}); err != nil {
+		if err := tx.setPolicy(state.PolicyDisplaced, key.String(), struct{}{}); err != nil {
 			return err
 		}
 	}
@@ -136,5 +136,5 @@ func (tx *txn) takeSlot(was, e store.Enrolment) error {
 	if displaced, err := isDisplaced(tx, e.Key); err != nil || !displaced {
 		return err
 	}
-	return tx.removePolicy(staterow.PolicyDisplaced, e.Key.String())
+	return tx.removePolicy(state.PolicyDisplaced, e.Key.String())
 }

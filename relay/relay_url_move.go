@@ -5,9 +5,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/fault"
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -21,7 +20,7 @@ var errNoMove = newError(NotFound, "NO_MOVE", "this relay has announced no new U
 
 // ReadMove returns the current announcement, or nil if there is none.
 func ReadMove(v store.Reader) (*Move, error) {
-	p, err := v.Policy(staterow.PolicyMove, "")
+	p, err := v.Policy(state.PolicyMove, "")
 	if err != nil {
 		return nil, ignoreNotFound(err)
 	}
@@ -46,9 +45,9 @@ func (r *Relay) SetMove(ctx context.Context, url string, act Action) (m *Move, c
 		tx.WakeAll() // see PullQuery.WatchInfo
 		if url == "" {
 			m = nil
-			return true, tx.removePolicy(staterow.PolicyMove, "")
+			return true, tx.removePolicy(state.PolicyMove, "")
 		}
-		if err = tx.setPolicy(staterow.PolicyMove, "", entry.Change); err == nil {
+		if err = tx.setPolicy(state.PolicyMove, "", entry.Change); err == nil {
 			m, err = ReadMove(tx)
 		}
 		return true, err
@@ -62,7 +61,7 @@ func (r *Relay) SetMove(ctx context.Context, url string, act Action) (m *Move, c
 // ProveURL signs the current announcement together with a host's nonce, which is not empty. Without
 // an announcement it signs publicURL, unless that is "". Hosts trust that URL, so it must come from the operator.
 func (r *Relay) ProveURL(ctx context.Context, nonce, publicURL string) ([]byte, error) {
-	m, err := storeio.View(ctx, r.store, ReadMove)
+	m, err := store.View(ctx, r.store, ReadMove)
 	if err != nil {
 		return nil, storeError(err)
 	}

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	stateKinds  = "relay/internal/staterow/kinds.go"
-	policyKinds = "relay/internal/staterow/policy_kinds.go"
+	stateKinds  = "relay/store/state/kinds.go"
+	policyKinds = "relay/store/state/policy_kinds.go"
 	factKinds   = "relay/host/internal/hostdb/facts.go"
 )
 
@@ -54,7 +54,7 @@ func TestStateRowsAndPoliciesAreDeclared(t *testing.T) {
 	t.Parallel()
 	functions := map[string][]*ast.FuncDecl{} // by package
 	var aliases []string
-	alias := regexp.MustCompile(`(\w+) += (staterow\.|store\.State)\w+\n`)
+	alias := regexp.MustCompile(`(\w+) += (state\.|store\.State)\w+\n`)
 	for _, f := range readAll(t, isProgram) {
 		parsed, err := parser.ParseFile(token.NewFileSet(), f.name, f.text, parser.SkipObjectResolution)
 		if err != nil {
@@ -91,14 +91,14 @@ func TestPolicyRulesMatchTheCode(t *testing.T) {
 	list := read(t, policyKinds).text
 	var merge string
 	for _, f := range readAll(t, isProgram) {
-		if strings.HasPrefix(f.name, "relay/store/internal/revrecord/merge") {
+		if strings.HasPrefix(f.name, "relay/store/revocation/merge") {
 			merge += f.text
 		}
 	}
 	refusals, restrictions := read(t, "backup/offsite/record_refusals.go").text, read(t, "backup/offsite/record_restrictions.go").text
 	for rule, code := range map[string]string{"OwnStep": merge, "Refusal": refusals, "(?:Refusal|Restriction)": refusals + restrictions} {
 		listed := policyNames(`(?m)^\t\{Policy(\w+),.* `+rule+`\b`, list)
-		handled := policyNames(`\b(?:store\.P|staterow\.P|case p)olicy([A-Z]\w*)`, code)
+		handled := policyNames(`\b(?:store\.P|state\.P|case p)olicy([A-Z]\w*)`, code)
 		if len(listed) == 0 || !slices.Equal(listed, handled) {
 			t.Errorf("%s gives the rule %s to %v, but the code has cases for %v", policyKinds, rule, listed, handled)
 		}
@@ -162,7 +162,7 @@ func (n nameTracer) tracePolicies() (undeclared []string) {
 func (n nameTracer) trace(fn *ast.FuncDecl, name ast.Expr) []string {
 	text := types.ExprString(name)
 	isStored := text == "r.Text(0)" || text == "p.Kind" // a restore copies rows of any name, and a rotation moves any policy
-	isListed := strings.HasPrefix(text, "staterow.") || text == "kind.Name"
+	isListed := strings.HasPrefix(text, "state.") || text == "kind.Name"
 	if isListed || slices.Contains(n.aliases, lastName(name)) || isStored || text == `""` {
 		return nil
 	}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // Postpone delays the run that [MarkDue] has requested for a job, and returns how much of the
@@ -18,7 +17,7 @@ import (
 // process, waits only for the remainder.
 func (r *Runner) Postpone(ctx context.Context, delay time.Duration, job string, others ...string) (left time.Duration, err error) {
 	wall, mono := r.clocks.readBoth()
-	end, err := storeio.Update(ctx, r.o.Store, func(tx store.Tx) (time.Time, error) {
+	end, err := store.Update(ctx, r.o.Store, func(tx store.Tx) (time.Time, error) {
 		return postponeRequest(tx, job, wall.Add(delay))
 	})
 	if err != nil {

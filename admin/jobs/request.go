@@ -8,7 +8,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // runRequest is a stored request for a run. Its ID distinguishes it from a later request,
@@ -40,15 +40,15 @@ func Wanted(r store.Reader, job string) (why string, err error) {
 // Withdraw clears a job's pending request, so that the scheduler does not retry a run that fails.
 func Withdraw(tx store.Tx, job string) error { return tx.SetState(requestStateName(job), nil) }
 
-func requestStateName(job string) string { return store.StateJobRequest + job }
+func requestStateName(job string) string { return state.JobRequest + job }
 
 func writeRequest(tx store.Tx, job string, request runRequest) error {
-	return storeio.SetStateJSON(tx, requestStateName(job), request)
+	return store.SetStateJSON(tx, requestStateName(job), request)
 }
 
 // readRequest returns the pending request for a job. Its ID is "" if there is none.
 func readRequest(r store.Reader, job string) (request runRequest, err error) {
-	value, err := storeio.State(r, requestStateName(job))
+	value, err := store.State(r, requestStateName(job))
 	if err != nil {
 		return request, fmt.Errorf("read the pending request for job %s: %w", job, err)
 	}

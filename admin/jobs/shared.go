@@ -12,7 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // This file schedules jobs on a shared store, where only the leader starts them and
@@ -25,7 +24,7 @@ type leadership struct {
 	runs   sync.WaitGroup
 
 	// Only the scheduler uses these.
-	watch    storeio.Watch
+	watch    store.Watch
 	idlePoll map[string]pollResult // the last poll, if Options.Idle was true
 }
 
@@ -144,7 +143,7 @@ func (r *Runner) pollSharedStore(ctx context.Context, wall time.Time) (map[strin
 		return nil, nil
 	}
 	if !r.isSettled(lead.idlePoll) {
-		lead.watch = storeio.Watch{}
+		lead.watch = store.Watch{}
 	}
 	if !lead.watch.Due(r.o.Store, wall) {
 		return lead.idlePoll, nil

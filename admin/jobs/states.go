@@ -10,7 +10,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // Wait waits for a run of this process to end, calling each, if not nil, whenever the run
@@ -62,7 +61,7 @@ func (r *Runner) Find(ctx context.Context, id int64) (Run, error) {
 	if l != nil {
 		return r.snapshotRun(l), nil
 	}
-	run, err := storeio.View(ctx, r.o.Store, func(rd store.Reader) (Run, error) { return r.findRun(rd, id) })
+	run, err := store.View(ctx, r.o.Store, func(rd store.Reader) (Run, error) { return r.findRun(rd, id) })
 	if errors.Is(err, store.ErrNotFound) {
 		return Run{}, fmt.Errorf("%w: %d", ErrNoRun, id)
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // policyAccount is the stored kind of the policy that blocks or purges an account. This package cannot
-// import the list of kinds in relay/internal/staterow, so "make lint" compares restricts and refuses with it.
+// import the list of kinds in relay/store/state, so "make lint" compares restricts and refuses with it.
 const policyAccount = "account"
 
 // divergence has the combined records of two lineages.

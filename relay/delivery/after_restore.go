@@ -8,21 +8,20 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // MarkStoreReplaced records the operator's statement that the store was replaced by an older copy. Its
 // pending alerts may already have been sent, so the next pass marks them for review before
 // it sends anything.
 func MarkStoreReplaced(tx store.Tx, at time.Time) error {
-	return storeio.SetStateJSON(tx, staterow.Copied, at.Truncate(time.Millisecond)) // alert times have this precision
+	return store.SetStateJSON(tx, state.Copied, at.Truncate(time.Millisecond)) // alert times have this precision
 }
 
 // copiedAt returns the time that MarkStoreReplaced recorded, or store.ErrNotFound.
 func copiedAt(r store.Reader) (at time.Time, err error) {
-	b, err := r.State(staterow.Copied)
+	b, err := r.State(state.Copied)
 	if err == nil {
 		err = json.Unmarshal(b, &at)
 	}
@@ -32,13 +31,13 @@ func copiedAt(r store.Reader) (at time.Time, err error) {
 // reviewAfterCopy marks pending deliveries for review if MarkStoreReplaced was called.
 func (dp *Dispatcher) reviewAfterCopy(ctx context.Context) error {
 	for {
-		at, err := storeio.View(ctx, dp.options.Store, copiedAt)
+		at, err := store.View(ctx, dp.options.Store, copiedAt)
 		if errors.Is(err, store.ErrNotFound) {
 			return nil
 		}
 		n := 0
 		if err == nil {
-			n, err = storeio.Update(ctx, dp.options.Store, func(tx store.Tx) (int, error) { return dp.reviewCopiedPage(tx, at) })
+			n, err = store.Update(ctx, dp.options.Store, func(tx store.Tx) (int, error) { return dp.reviewCopiedPage(tx, at) })
 		}
 		if err != nil {
 			return fmt.Errorf("check alert deliveries after the store was replaced by a copy: %w", err)
@@ -74,5 +73,5 @@ func (dp *Dispatcher) reviewCopiedPage(tx store.Tx, at time.Time) (n int, err er
 			return len(due), err
 		}
 	}
-	return 0, tx.SetState(staterow.Copied, nil)
+	return 0, tx.SetState(state.Copied, nil)
 }

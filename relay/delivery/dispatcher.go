@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // ErrNoChannel is returned for a channel name that is not in the settings.
@@ -109,7 +108,7 @@ func (dp *Dispatcher) Due(r store.Reader, at time.Time) (bool, error) {
 // Test queues a test alert for a channel, ignoring the rules. The next pass sends it like
 // any other delivery. Test returns ErrNoChannel for an unknown channel.
 func (dp *Dispatcher) Test(ctx context.Context, channel, actor string) (d store.Delivery, err error) {
-	return storeio.Update(ctx, dp.options.Store, func(tx store.Tx) (store.Delivery, error) { return dp.AddTest(tx, channel, actor) })
+	return store.Update(ctx, dp.options.Store, func(tx store.Tx) (store.Delivery, error) { return dp.AddTest(tx, channel, actor) })
 }
 
 // AddTest is like Test, but uses the caller's transaction.

@@ -9,7 +9,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // These are variables so that tests can change them.
@@ -167,7 +166,7 @@ type drainResult struct {
 func (dp *Dispatcher) drainChannel(ctx context.Context, timeUp func() bool, name string, left int) drainResult {
 	t := drainResult{channel: name, states: map[string]int{}, left: left}
 	for ; t.left > 0 && !timeUp(); t.left-- {
-		due, err := storeio.View(ctx, dp.options.Store, func(r store.Reader) ([]store.Delivery, error) { return dp.nextDelivery(r, name, dp.now()) })
+		due, err := store.View(ctx, dp.options.Store, func(r store.Reader) ([]store.Delivery, error) { return dp.nextDelivery(r, name, dp.now()) })
 		if err != nil {
 			t.left, t.err = 0, fmt.Errorf("read due deliveries for channel %s: %w", name, err)
 			return t

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // Backlog counts the deliveries that the operator has to resolve.
@@ -32,7 +31,7 @@ func (dp *Dispatcher) Recover(ctx context.Context) (b Backlog, err error) {
 	}()
 	exclusive := !dp.shared || store.Term(ctx) != 0
 	for n := updatePageSize; exclusive && n == updatePageSize; b.Found += int64(n) {
-		n, err = storeio.Update(ctx, dp.options.Store, dp.recoverPage)
+		n, err = store.Update(ctx, dp.options.Store, dp.recoverPage)
 		if err != nil {
 			return b, fmt.Errorf("recover interrupted alert deliveries: %w", err)
 		}

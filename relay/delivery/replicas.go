@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // hasInterrupted reports whether a shared store has deliveries in the sending state. Between
@@ -22,7 +21,7 @@ func (dp *Dispatcher) recoverPeers(ctx context.Context) error {
 	if !dp.shared {
 		return nil
 	}
-	left, err := storeio.View(ctx, dp.options.Store, dp.hasInterrupted)
+	left, err := store.View(ctx, dp.options.Store, dp.hasInterrupted)
 	if err == nil && left {
 		_, err = dp.Recover(ctx)
 	}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // A channel's last message about a problem must be true. So the message that resolves an alert
@@ -66,7 +65,7 @@ func (dp *Dispatcher) deferDelivery(ctx context.Context, ch Channel, d store.Del
 	if d.Kind != KindResolved || d.Asked {
 		return d, false, nil
 	}
-	alert, err := storeio.View(ctx, dp.options.Store, func(r store.Reader) (store.Delivery, error) { return lastCounterpart(r, ch, d.Kind, d.Subject) })
+	alert, err := store.View(ctx, dp.options.Store, func(r store.Reader) (store.Delivery, error) { return lastCounterpart(r, ch, d.Kind, d.Subject) })
 	switch {
 	case err != nil:
 		return d, false, err

@@ -9,7 +9,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 const (
@@ -29,7 +28,7 @@ const (
 // page is one transaction, so a crash neither loses nor duplicates an alert.
 func (dp *Dispatcher) routeAlerts(ctx context.Context, timeUp func() bool) (alerts int, err error) {
 	for range maxAlertPages {
-		n, err := storeio.Update(ctx, dp.options.Store, dp.routePage)
+		n, err := store.Update(ctx, dp.options.Store, dp.routePage)
 		if err != nil {
 			return alerts, fmt.Errorf("route alerts: %w", err)
 		}

@@ -16,7 +16,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -76,7 +75,7 @@ func wantMailBothWays(a, b *testHost) {
 }
 
 func (r *testRelay) slotRows() []string {
-	return testkit.Must(storeio.View(r.w.t.Context(), r.Store, func(v store.Reader) ([]string, error) {
+	return testkit.Must(store.View(r.w.t.Context(), r.Store, func(v store.Reader) ([]string, error) {
 		return v.StateNames("pairing ", "pairing ", 1000)
 	}))
 }
@@ -340,7 +339,7 @@ func TestSlotsAreBoundedAndExpire(t *testing.T) {
 		testkit.Equal(t, "slots returned", len(testkit.Must(s.client.OfferPairings(t.Context(), s.relayCaller(), batch))), len(batch))
 	}
 	row := w.relay.slotRows()[0]
-	stored := testkit.Must(storeio.View(t.Context(), w.relay.Store, func(v store.Reader) ([]wire.PairSlot, error) { return storeio.StateJSON[[]wire.PairSlot](v, row) }))
+	stored := testkit.Must(store.View(t.Context(), w.relay.Store, func(v store.Reader) ([]wire.PairSlot, error) { return store.StateJSON[[]wire.PairSlot](v, row) }))
 	testkit.Equal(t, "slots stored", len(stored), wire.MaxPairSlots)
 
 	sweepAfter := func(d time.Duration) int {

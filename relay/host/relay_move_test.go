@@ -15,7 +15,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -41,7 +40,7 @@ func (r *testRelay) announce(url string) *relay.Move {
 }
 
 func (r *testRelay) hasMoved(m *relay.Move, h *testHost) bool {
-	return testkit.Must(storeio.View(r.w.t.Context(), r.Store, func(v store.Reader) (bool, error) { return m.HasMoved(v, h.Key()) }))
+	return testkit.Must(store.View(r.w.t.Context(), r.Store, func(v store.Reader) (bool, error) { return m.HasMoved(v, h.Key()) }))
 }
 
 // serveAnnouncement replaces the announcement in the info at the relay's first URL.

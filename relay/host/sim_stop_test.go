@@ -8,7 +8,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -23,7 +22,7 @@ func (s *sim) discardMail(h *simHost) {
 
 // loggedDiscard reports whether the log entry of the last discard has a string that begins with a pattern.
 func (r *testRelay) loggedDiscard(pattern string) bool {
-	entries := testkit.Must(storeio.View(context.Background(), r.Store, func(v store.Reader) ([]store.Op, error) { return v.Log("discard", 0, 1) }))
+	entries := testkit.Must(store.View(context.Background(), r.Store, func(v store.Reader) ([]store.Op, error) { return v.Log("discard", 0, 1) }))
 	return len(entries) > 0 && regexp.MustCompile(`"`+pattern).Match(entries[0].Receipt)
 }
 

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -17,7 +16,7 @@ func TestMoveAndHostsThatDoNotStateTheirURL(t *testing.T) {
 		m, _, err := s.Relay.SetMove(t.Context(), "https://new.example", byOperator)
 		testkit.Equal(t, "error", err, nil)
 		moved := func() bool {
-			return testkit.Must(storeio.View(t.Context(), s.stores[len(s.stores)-1], func(v store.Reader) (bool, error) { return m.HasMoved(v, h.Pub()) }))
+			return testkit.Must(store.View(t.Context(), s.stores[len(s.stores)-1], func(v store.Reader) (bool, error) { return m.HasMoved(v, h.Pub()) }))
 		}
 		s.pushStatus(a, h)
 		s.run(1, h)

@@ -3,7 +3,7 @@ package store
 import (
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -25,13 +25,13 @@ func (e Enrolment) Purged() bool {
 
 // PolicyForgotten is the kind of the policy that marks a host key as forgotten until it
 // enrols again. A restore removes the live enrolment of such a key.
-const PolicyForgotten = staterow.PolicyForgotten
+const PolicyForgotten = state.PolicyForgotten
 
 // PolicyLeft is the kind of the policy that holds the last enrolment of a host that has left. Such
 // a key also has a PolicyForgotten. Both are kept for at least the latest KeepDepartures hosts
 // that left or that a sweep forgot.
 const (
-	PolicyLeft     = staterow.PolicyLeft
+	PolicyLeft     = state.PolicyLeft
 	KeepDepartures = 10_000
 )
 

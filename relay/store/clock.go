@@ -5,16 +5,16 @@ import (
 	"errors"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // Names in the state table that protect stored data from a wrong clock.
 const (
 	// StateClockJump exists from a clock jump until the relay trusts the clock again.
-	StateClockJump = staterow.ClockJump
+	StateClockJump = state.ClockJump
 	// StateLastServed is the heartbeat that [AdvanceHeartbeat] replaced. A starting relay
 	// checks the clock against it and then removes it.
-	StateLastServed = staterow.LastServed
+	StateLastServed = state.LastServed
 )
 
 // ClockSuspected reports whether a clock jump is recorded. Until it is cleared, jobs must

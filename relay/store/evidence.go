@@ -3,7 +3,7 @@ package store
 import (
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // The states of an event in the evidence outbox. Package relay/evidence defines them.
@@ -98,4 +98,4 @@ type EvidenceTx interface {
 
 // PolicyEvidence is the kind of the policy, with the subject "", that holds the relay's
 // evidence setting. The boolean "on" in its JSON says whether events are recorded.
-const PolicyEvidence = staterow.PolicyEvidence
+const PolicyEvidence = state.PolicyEvidence

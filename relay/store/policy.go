@@ -3,13 +3,13 @@ package store
 import (
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Policy is an operator's decision about a subject, such as the quota of a host.
 // A restore keeps the newest change of each kind and subject. The relay's kinds are listed in
-// relay/internal/staterow.
+// relay/store/state.
 type Policy struct {
 	Kind      string
 	Subject   string    // a host key in its text form, an account, or "" for the relay
@@ -40,7 +40,7 @@ type PolicyTx interface {
 // PolicyAdmission is the kind of the policies that approve or reject a host key. A restore
 // reads the "state" of their JSON, which is AdmissionApproved or AdmissionRejected.
 const (
-	PolicyAdmission   = staterow.PolicyAdmission
+	PolicyAdmission   = state.PolicyAdmission
 	AdmissionApproved = "approved"
 	AdmissionRejected = "rejected"
 )
@@ -48,7 +48,7 @@ const (
 // PolicyAuthority is the kind of the policy that says who may enrol. The "name" in its JSON is
 // AuthorityOpen if any host may.
 const (
-	PolicyAuthority = staterow.PolicyAuthority
+	PolicyAuthority = state.PolicyAuthority
 	AuthorityOpen   = "host-key"
 )
 
@@ -58,12 +58,12 @@ const (
 	// PolicyWithheld has WithheldPrefix and an item's ID as its subject, and a list of
 	// WithheldCopy as its value. If an item has many copies, the further ones have subjects
 	// that also name their target. It is kept for at least WithheldFor.
-	PolicyWithheld = staterow.PolicyWithheld
+	PolicyWithheld = state.PolicyWithheld
 	WithheldPrefix = "item "
 	WithheldFor    = 90 * 24 * time.Hour
 	// PolicyWithheldSender marks a host whose pushes must be compared with PolicyWithheld,
 	// because the store has lost one of its withheld items.
-	PolicyWithheldSender = staterow.PolicyWithheldSender
+	PolicyWithheldSender = state.PolicyWithheldSender
 	// ActorRestore is the actor of a hold that PolicyWithheld causes.
 	ActorRestore = "restore"
 )
@@ -86,7 +86,7 @@ func (c WithheldCopy) Reason() string {
 }
 
 // PolicyInvite is the kind of the policies that hold an Invite. The subject is the invite's ID.
-const PolicyInvite = staterow.PolicyInvite
+const PolicyInvite = state.PolicyInvite
 
 // Invite lets hosts enrol without the operator's approval. Its JSON is a stored format.
 // It is declared here because a restore has to close invites.
@@ -127,8 +127,8 @@ func (i Invite) State(now time.Time) string {
 // revocation is a separate policy that is never removed, so no merge can undo it, whatever
 // the clocks said.
 const (
-	PolicyAdminToken   = staterow.PolicyAdminToken
-	PolicyTokenRevoked = staterow.PolicyTokenRevoked
+	PolicyAdminToken   = state.PolicyAdminToken
+	PolicyTokenRevoked = state.PolicyTokenRevoked
 )
 
 // TokenRevocation is the value of a PolicyTokenRevoked. Its JSON is a stored format.

@@ -18,7 +18,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // BucketStatus is the state of the bucket at the last contact.
@@ -125,17 +124,17 @@ func (b *bucket) keepInSync(ctx context.Context) {
 	defer tick.Stop()
 	var auditAt, retryAt, watchAt, checkedAt time.Time // by the monotonic clock
 	var epoch string
-	var watch storeio.Watch
+	var watch store.Watch
 	for failures := 0; ctx.Err() == nil; {
 		var found bucketWork
 		if watch.Due(b.Store, time.Now()) {
 			var err error // status reports an unreadable store
-			found, err = storeio.View(store.WithRecurring(ctx, "bucket work"), b.Store, b.readWork)
+			found, err = store.View(store.WithRecurring(ctx, "bucket work"), b.Store, b.readWork)
 			if err == nil && found.epoch != epoch { // the store may have lost revocations
 				epoch, auditAt = found.epoch, time.Time{}
 			}
 			if err != nil || found.pending {
-				watch = storeio.Watch{}
+				watch = store.Watch{}
 			}
 		}
 		now := time.Now()
@@ -190,7 +189,7 @@ func (m *Manager) FlushRevocations(ctx context.Context) error {
 	if m.bucketWorker == nil {
 		return nil
 	}
-	if change, err := storeio.View(ctx, m.Store, relay.PendingAccessChange); err != nil || change.Count == 0 {
+	if change, err := store.View(ctx, m.Store, relay.PendingAccessChange); err != nil || change.Count == 0 {
 		return err
 	}
 	flush := func(ctx context.Context) error {

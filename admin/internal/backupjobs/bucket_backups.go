@@ -16,7 +16,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 const (
@@ -150,7 +149,7 @@ func (b *bucket) uploadBackup(ctx context.Context, t *jobs.Task, manifest backup
 func (b *bucket) applyRetention(ctx context.Context, r offsite.Retention) (done []backup.Decision, notes []string, err error) {
 	f := b.currentFolder()
 	r.Keep, r.KeepAll, r.KeepDaily, r.Zone = f.Keep, f.KeepAll, f.KeepDaily, f.Zone
-	if r.SpareOthers, err = storeio.View(ctx, b.Store, b.RecoveryDegraded); err != nil {
+	if r.SpareOthers, err = store.View(ctx, b.Store, b.RecoveryDegraded); err != nil {
 		return nil, nil, err
 	}
 	return b.Bucket.PruneWithNotes(ctx, r)
@@ -175,7 +174,7 @@ func (b *bucket) acquire(ctx context.Context) error {
 func (b *bucket) release() { b.writing.Release(1) }
 
 func (b *bucket) storeCreated(ctx context.Context) (time.Time, error) {
-	in, err := storeio.View(ctx, b.Store, store.Reader.Info)
+	in, err := store.View(ctx, b.Store, store.Reader.Info)
 	return in.CreatedAt, err
 }
 
@@ -227,8 +226,8 @@ func (b *bucket) listCurrent(ctx context.Context) ([]offsite.Backup, error) {
 func (b *bucket) lacksPeerBackup(ctx context.Context, list []offsite.Backup) bool {
 	ctx, cancel := context.WithTimeout(ctx, listingAge)
 	defer cancel()
-	last, err := storeio.View(ctx, b.Store, func(r store.Reader) (backupRecord, error) {
-		return storeio.EntryJSON[backupRecord](r, entryBackup, backupKey)
+	last, err := store.View(ctx, b.Store, func(r store.Reader) (backupRecord, error) {
+		return store.EntryJSON[backupRecord](r, entryBackup, backupKey)
 	})
 	if err != nil || last.By == "" || last.By == b.Leader.ID {
 		return false

@@ -14,7 +14,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // bucketMember persists this relay's identity as a writer of the bucket in the store.
@@ -52,7 +51,7 @@ func (m *Manager) LoadWriter(ctx context.Context) (state []byte, place string, e
 
 // RecoveryDegraded implements [offsite.RecoveringMember].
 func (m bucketMember) RecoveryDegraded(ctx context.Context) (bool, error) {
-	return storeio.View(ctx, m.store, m.recoveryDegraded)
+	return store.View(ctx, m.store, m.recoveryDegraded)
 }
 
 // Load implements [offsite.Member].
@@ -63,7 +62,7 @@ func (m bucketMember) Load(ctx context.Context) (state []byte, identity string, 
 			identity, err = folderIdentity(m.dir)
 		}
 		if err == nil {
-			state, err = storeio.State(r, offsite.StateName)
+			state, err = store.State(r, offsite.StateName)
 		}
 		return err
 	})
@@ -86,7 +85,7 @@ func folderIdentity(dir string) (string, error) {
 // Swap implements [offsite.Member].
 func (m bucketMember) Swap(ctx context.Context, old, next []byte) (swapped bool, err error) {
 	err = m.store.Update(ctx, func(tx store.Tx) error {
-		state, err := storeio.State(tx, offsite.StateName)
+		state, err := store.State(tx, offsite.StateName)
 		swapped = err == nil && bytes.Equal(state, old)
 		if !swapped {
 			return err

@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 const (
@@ -31,7 +31,7 @@ type mergedRecord struct {
 
 // saveMerged stores a mergedRecord, unless the store has left the epoch in which it was compared.
 func (b *bucket) saveMerged(ctx context.Context, name, epoch string) error {
-	database, err := storeio.View(ctx, b.Store, store.Reader.Place)
+	database, err := store.View(ctx, b.Store, store.Reader.Place)
 	if err != nil {
 		return err
 	}
@@ -40,13 +40,13 @@ func (b *bucket) saveMerged(ctx context.Context, name, epoch string) error {
 		if err != nil || in.Epoch != epoch {
 			return err
 		}
-		return storeio.SetStateJSON(tx, store.StateOffsiteMerged, mergedRecord{b.Bucket.URL(), name, database})
+		return store.SetStateJSON(tx, state.OffsiteMerged, mergedRecord{b.Bucket.URL(), name, database})
 	})
 }
 
 // readMerged returns the name that saveMerged stored for this bucket, or "".
 func (b *bucket) readMerged(r store.Reader) (string, error) {
-	merged, err := storeio.StateJSON[mergedRecord](r, store.StateOffsiteMerged)
+	merged, err := store.StateJSON[mergedRecord](r, state.OffsiteMerged)
 	if merged.URL != b.Bucket.URL() {
 		return "", err
 	}
@@ -59,7 +59,7 @@ func (b *bucket) mergeRecord(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	merged, err := storeio.View(ctx, b.Store, b.readMerged)
+	merged, err := store.View(ctx, b.Store, b.readMerged)
 	if err != nil {
 		return err
 	}
@@ -117,10 +117,10 @@ func (m *Manager) MergeAtStart(ctx context.Context, replaced, readOnly bool) err
 func (m *Manager) inspectStore(ctx context.Context, replaced bool) (suspicion string, merged mergedRecord, err error) {
 	err = m.Store.View(ctx, func(r store.Reader) error {
 		in, infoErr := r.Info()
-		writer, writerErr := storeio.State(r, offsite.StateName)
+		writer, writerErr := store.State(r, offsite.StateName)
 		database, databaseErr := r.Place()
 		marked, markErr := relay.AwaitingMerge(r)
-		merged, err = storeio.StateJSON[mergedRecord](r, store.StateOffsiteMerged)
+		merged, err = store.StateJSON[mergedRecord](r, state.OffsiteMerged)
 		usedBucket := writer != nil
 		keyIsOlder := replaced || marked == startedEmpty
 		switch {

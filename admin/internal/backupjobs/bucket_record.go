@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // maxChanges is how many changes follow a full record before the next full one. Each upload
@@ -93,9 +93,9 @@ func (b *bucket) uploadChanges(ctx context.Context) error {
 // reconcileRecord makes the store and the bucket's record agree, whichever is behind.
 func (b *bucket) reconcileRecord(ctx context.Context) error {
 	// Merge first if hosts are waiting, or if the upload would leave earlier records behind.
-	mergeFirst, err := storeio.View(ctx, b.Store, func(r store.Reader) (bool, error) {
+	mergeFirst, err := store.View(ctx, b.Store, func(r store.Reader) (bool, error) {
 		reason, markErr := relay.AwaitingMerge(r)
-		merged, err := storeio.State(r, store.StateOffsiteMerged)
+		merged, err := store.State(r, state.OffsiteMerged)
 		firstUpload := b.NewStore && merged == nil
 		return reason != "" || firstUpload, cmp.Or(markErr, err)
 	})

@@ -12,7 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // In a shared store, the state of the bucket is kept in entries, so that every replica
@@ -86,8 +85,8 @@ func (b *bucket) lastSync() bucketSync {
 func (b *bucket) readBucket(r store.Reader, storeCreated time.Time) (listing bucketListing, sync bucketSync, err error) {
 	if b.Leader != nil {
 		url := b.Bucket.URL()
-		if listing, err = storeio.EntryJSON[bucketListing](r, entryListing, url); err == nil {
-			sync, err = storeio.EntryJSON[bucketSync](r, entrySync, url)
+		if listing, err = store.EntryJSON[bucketListing](r, entryListing, url); err == nil {
+			sync, err = store.EntryJSON[bucketSync](r, entrySync, url)
 		}
 		return listing, sync, err
 	}
@@ -113,7 +112,7 @@ func (b *bucket) publishListing(ctx context.Context, list []offsite.Backup, bega
 		if b.isLeader(ctx) {
 			tx.MarkRoutine()
 		} else {
-			old, err := storeio.EntryJSON[bucketListing](tx, entryListing, b.Bucket.URL())
+			old, err := store.EntryJSON[bucketListing](tx, entryListing, b.Bucket.URL())
 			unchanged := old.By != "" && old.Contents.equal(listing.Contents)
 			if err != nil || unchanged {
 				return err
@@ -125,7 +124,7 @@ func (b *bucket) publishListing(ctx context.Context, list []offsite.Backup, bega
 
 // loadEntry reads one of the bucket's entries in its own snapshot.
 func loadEntry[T any](ctx context.Context, b *bucket, kind string) (T, error) {
-	return storeio.View(ctx, b.Store, func(r store.Reader) (T, error) { return storeio.EntryJSON[T](r, kind, b.Bucket.URL()) })
+	return store.View(ctx, b.Store, func(r store.Reader) (T, error) { return store.EntryJSON[T](r, kind, b.Bucket.URL()) })
 }
 
 // bucketWork is what keepInSync reads from the store.
@@ -145,7 +144,7 @@ func (b *bucket) readWork(r store.Reader) (bucketWork, error) {
 	if err != nil {
 		return bucketWork{}, err
 	}
-	listing, err := storeio.EntryJSON[bucketListing](r, entryListing, b.Bucket.URL())
+	listing, err := store.EntryJSON[bucketListing](r, entryListing, b.Bucket.URL())
 	return bucketWork{change.Count > 0, in.Epoch, listing.By != b.Leader.ID}, err
 }
 

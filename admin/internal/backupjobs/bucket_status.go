@@ -11,7 +11,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // bucketView is a BucketStatus and what may be wrong with it.
@@ -46,7 +45,7 @@ func (b *bucket) readView(ctx context.Context) (v bucketView, err error) {
 		if v.suspicion, err = relay.AwaitingMerge(r); err != nil {
 			return err
 		}
-		if state, err = storeio.State(r, offsite.StateName); err != nil {
+		if state, err = store.State(r, offsite.StateName); err != nil {
 			return err
 		}
 		v.rival, epoch = offsite.ConflictIn(state), in.Epoch

@@ -10,10 +10,10 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
-// RecordEncryption updates store.StateBackupsEncrypted for the relay that serves the
+// RecordEncryption updates state.BackupsEncrypted for the relay that serves the
 // store. Only AllowUnencrypted clears it.
 func (m *Manager) RecordEncryption(ctx context.Context) {
 	encrypts := len(m.Folder.Recipients) > 0
@@ -31,7 +31,7 @@ func (m *Manager) RecordEncryption(ctx context.Context) {
 }
 
 func (m *Manager) requiresEncryption(ctx context.Context) (bool, error) {
-	value, err := storeio.View(ctx, m.Store, func(r store.Reader) ([]byte, error) { return storeio.State(r, store.StateBackupsEncrypted) })
+	value, err := store.View(ctx, m.Store, func(r store.Reader) ([]byte, error) { return store.State(r, state.BackupsEncrypted) })
 	return value != nil, err
 }
 
@@ -42,7 +42,7 @@ func (m *Manager) setEncrypted(ctx context.Context, is bool) error {
 	}
 	ctx, stop := context.WithTimeout(ctx, time.Minute)
 	defer stop()
-	return m.Store.Update(ctx, func(tx store.Tx) error { return tx.SetState(store.StateBackupsEncrypted, value) })
+	return m.Store.Update(ctx, func(tx store.Tx) error { return tx.SetState(state.BackupsEncrypted, value) })
 }
 
 // checkEncryptionSettings returns ErrRefused if the settings ask for encryption, but give no recipient.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // Kinds of store.Entry through which replicas share what status reports. They never expire.
@@ -57,7 +56,7 @@ func (m *Manager) NewestBackup(r store.Reader, folder []backup.Entry, peers map[
 	if m.Leader == nil {
 		return newest, nil
 	}
-	last, err := storeio.EntryJSON[backupRecord](r, entryBackup, backupKey)
+	last, err := store.EntryJSON[backupRecord](r, entryBackup, backupKey)
 	others := slices.Collect(maps.Values(peers))
 	if _, live := peers[last.By]; live { // it may not have reported the backup yet, and will report its loss
 		others = append(others, &last.Receipt)

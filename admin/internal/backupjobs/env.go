@@ -8,7 +8,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // env is the configuration that the manager, the folder and the bucket share.
@@ -45,7 +44,7 @@ func (e *env) currentFolder() *backup.Folder {
 }
 
 // now reads this process's clock, not the database's, at the precision of stored times.
-func (e *env) now() time.Time { return storeio.Time(e.Now()) }
+func (e *env) now() time.Time { return store.Time(e.Now()) }
 
 // isLeader reports whether ctx belongs to the one process that does the store's background work.
 func (e *env) isLeader(ctx context.Context) bool { return e.Leader == nil || store.Term(ctx) != 0 }

@@ -9,7 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // failedBackups reports the backups that have failed a verification or a drill since
@@ -28,7 +28,7 @@ func failedBackups(list []backup.Entry) (found []health.Condition) {
 	return found
 }
 
-// legacyFailure is one entry of store.StateBadBackups, in its released format.
+// legacyFailure is one entry of state.BadBackups, in its released format.
 type legacyFailure struct {
 	SHA256 string    `json:"sha256"`
 	At     time.Time `json:"at"`
@@ -37,8 +37,8 @@ type legacyFailure struct {
 
 // migrateFailures moves the failures of the backups in list from that row to the folder.
 func (f *folder) migrateFailures(ctx context.Context, list []backup.Entry) error {
-	failures, err := storeio.View(ctx, f.Store, func(r store.Reader) (map[string]legacyFailure, error) {
-		return storeio.StateJSON[map[string]legacyFailure](r, store.StateBadBackups)
+	failures, err := store.View(ctx, f.Store, func(r store.Reader) (map[string]legacyFailure, error) {
+		return store.StateJSON[map[string]legacyFailure](r, state.BadBackups)
 	})
 	if err != nil {
 		return err
@@ -55,5 +55,5 @@ func (f *folder) migrateFailures(ctx context.Context, list []backup.Entry) error
 	if !moved { // this may be a command with another folder
 		return nil
 	}
-	return f.Store.Update(ctx, func(tx store.Tx) error { return tx.SetState(store.StateBadBackups, nil) })
+	return f.Store.Update(ctx, func(tx store.Tx) error { return tx.SetState(state.BadBackups, nil) })
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // FolderStatus is the state of the backup folder.
@@ -127,8 +126,8 @@ func (m *Manager) Download(ctx context.Context, path string, offset int64, w io.
 
 // StoredBucketStatus returns the state of the bucket at url as the replicas last stored it.
 func StoredBucketStatus(r store.Reader, url string, now time.Time) (BucketStatus, error) {
-	listing, errListing := storeio.EntryJSON[bucketListing](r, entryListing, url)
-	sync, errSync := storeio.EntryJSON[bucketSync](r, entrySync, url)
+	listing, errListing := store.EntryJSON[bucketListing](r, entryListing, url)
+	sync, errSync := store.EntryJSON[bucketSync](r, entrySync, url)
 	change, err := relay.PendingAccessChange(r)
 	return newBucketStatus(url, listing, sync, change, now), cmp.Or(errListing, errSync, err)
 }

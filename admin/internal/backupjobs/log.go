@@ -10,7 +10,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // The relay log entries of a backup and of a drill.
@@ -28,8 +27,8 @@ type (
 // appendLog writes an entry to the relay log, together with its evidence event.
 func (e *env) appendLog(ctx context.Context, op string, entry any) error {
 	at := e.Now().UTC()
-	return storeio.Record(ctx, e.Store, func(tx store.Tx) error {
-		return errors.Join(storeio.AppendLog(tx, at, op, entry), e.addEvidence(tx, at, entry))
+	return store.Record(ctx, e.Store, func(tx store.Tx) error {
+		return errors.Join(store.AppendLog(tx, at, op, entry), e.addEvidence(tx, at, entry))
 	})
 }
 

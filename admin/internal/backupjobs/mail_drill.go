@@ -10,7 +10,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // drillMail reads the waiting mail in the bucket back, and adds that time to the RTO of r. It sets the RPO by comparing
@@ -28,7 +27,7 @@ func (b *bucket) drillMail(ctx context.Context, r *drill.Receipt, of offsite.Bac
 	reading := time.Now()
 	check, problem := b.Bucket.DrillMail(ctx, of, o, func(it store.Item) { inBucket[it.Hash] = true })
 	r.AddRestoreTime(time.Since(reading))
-	lacked, err := storeio.View(ctx, b.Store, func(v store.Reader) (lackedMail, error) {
+	lacked, err := store.View(ctx, b.Store, func(v store.Reader) (lackedMail, error) {
 		return findLacked(v, inBucket, r.TakenAt, began.Add(-maxLag))
 	})
 	if err != nil {

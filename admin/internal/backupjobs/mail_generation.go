@@ -9,7 +9,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 const (
@@ -151,7 +150,7 @@ func (u *mailUploader) beginGeneration(ctx context.Context, found mailFacts) (er
 	if err := b.checkUpload(len(recipients) > 0); err != nil {
 		return err
 	}
-	has, err := storeio.View(ctx, b.Store, readSegments)
+	has, err := store.View(ctx, b.Store, readSegments)
 	switch crowded := len(has) >= maxGenerations; {
 	case err != nil:
 		return err

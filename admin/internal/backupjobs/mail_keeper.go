@@ -14,7 +14,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // mailKeeper looks after the generations of waiting mail that the mailUploader is not writing. It removes those
@@ -160,7 +159,7 @@ func (k *mailKeeper) compare(ctx context.Context) (found offsite.MailReview, sta
 	b := k.bucket
 	k.listing.Lock()
 	defer k.listing.Unlock()
-	if state, err = storeio.View(ctx, b.Store, k.readState); err != nil {
+	if state, err = store.View(ctx, b.Store, k.readState); err != nil {
 		return found, state, err
 	}
 	if !b.copiesMail() && len(state.Has) == 0 { // the store has never used that part of the bucket
@@ -191,7 +190,7 @@ func (k *mailKeeper) compare(ctx context.Context) (found offsite.MailReview, sta
 // recordReplaced follows run. If a stop has preceded the review of a new generation, it marks the replaced
 // ones for the next start to remove. That start would otherwise add another, even if deletes are refused.
 func (k *mailKeeper) recordReplaced(ctx context.Context) error {
-	has, err := storeio.View(ctx, k.bucket.Store, readSegments)
+	has, err := store.View(ctx, k.bucket.Store, readSegments)
 	for name := range k.bucket.uploader.lastProgress().replaced {
 		if n, known := has[name]; known && n != offsite.AllSegments {
 			_, _, err = k.compare(ctx)

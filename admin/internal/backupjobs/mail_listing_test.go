@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 )
 
@@ -111,5 +111,5 @@ func TestRemovedGenerationCostsNoRequests(t *testing.T) {
 	}
 	testkit.Equal(t, "the requests of the last start", requests[4], requests[1])
 	testkit.Equal(t, "the requests of the last recovery", recovery[4], recovery[1])
-	testkit.Equal(t, "generations in the store's row", len(testkit.Must(storeio.View(t.Context(), r.store, readSegments))), 2)
+	testkit.Equal(t, "generations in the store's row", len(testkit.Must(store.View(t.Context(), r.store, readSegments))), 2)
 }

@@ -24,7 +24,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -323,7 +322,7 @@ func (r *mailRig) wantWaiting(want ...string) {
 }
 
 func (r *mailRig) epoch() string {
-	return testkit.Must(storeio.View(r.t.Context(), r.store, store.Reader.Info)).Epoch
+	return testkit.Must(store.View(r.t.Context(), r.store, store.Reader.Info)).Epoch
 }
 
 // wantNotices checks the IDs of the conditions about waiting mail, and returns their texts and the status.

@@ -10,7 +10,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // recordPriority is how long freed space is kept for a record that is refused with an unknown code.
@@ -82,11 +81,11 @@ func (m *mailReclaimer) readDemand(r store.Reader) (d spaceDemand, err error) {
 // removeGenerations removes those that nothing needs or, if there are none, one for a revocation.
 func (m *mailReclaimer) removeGenerations(ctx context.Context) error {
 	b := m.bucket
-	has, err := storeio.View(ctx, b.Store, readSegments)
+	has, err := store.View(ctx, b.Store, readSegments)
 	if err != nil || len(has) == 0 {
 		return err
 	}
-	demand, err := storeio.View(ctx, b.Store, m.readDemand) // after has, so that it includes all of that mail
+	demand, err := store.View(ctx, b.Store, m.readDemand) // after has, so that it includes all of that mail
 	if err != nil {
 		return err
 	}

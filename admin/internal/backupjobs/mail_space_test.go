@@ -15,7 +15,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -104,7 +103,7 @@ func (r *mailRig) wantRevocationUploaded() {
 	r.t.Helper()
 	testkit.ErrorIs(r.t, "the first sync", r.syncAndSettle(), offsite.ErrRejected)
 	testkit.NoError(r.t, r.syncAndSettle())
-	testkit.Equal(r.t, "pending changes", testkit.Must(storeio.View(r.t.Context(), r.store, relay.PendingAccessChange)).Count, 0)
+	testkit.Equal(r.t, "pending changes", testkit.Must(store.View(r.t.Context(), r.store, relay.PendingAccessChange)).Count, 0)
 }
 
 func (w *mailWorld) wantLoss() {
@@ -308,7 +307,7 @@ func TestRemovedMailIsReportedEvenIfTheBucketAcceptsNothing(t *testing.T) {
 func TestRemovedMailIsReportedAfterALaterBackup(t *testing.T) {
 	r := newMailRig(t)
 	r.copyThree()
-	inBackup := testkit.Must(storeio.View(t.Context(), r.store, readSegments))
+	inBackup := testkit.Must(store.View(t.Context(), r.store, readSegments))
 	r.send("later")
 	r.settle()
 	r.limitSpace(-r.usedBytes(), quotaExceeded)

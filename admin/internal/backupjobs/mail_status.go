@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -96,13 +96,13 @@ func (b *bucket) findKeptMail(ctx context.Context, review reviewResult) (health.
 	if len(review.kept) == 0 {
 		return health.BucketMailKept.If(false), nil
 	}
-	return storeio.View(ctx, b.Store, review.describeKept)
+	return store.View(ctx, b.Store, review.describeKept)
 }
 
 // describeKept returns the notice about the kept mail that the operator has not acknowledged.
 func (review reviewResult) describeKept(r store.Reader) (health.Condition, error) {
 	kind := health.BucketMailKept
-	dismissed, err := storeio.StateJSON[[]string](r, store.StateMailDismissed)
+	dismissed, err := store.StateJSON[[]string](r, state.OffsiteMailDismissed)
 	kept := slices.DeleteFunc(slices.Clone(review.kept), func(k keptMail) bool { return slices.Contains(dismissed, k.Generation) })
 	if err != nil || len(kept) == 0 {
 		return kind.If(false), err
@@ -136,5 +136,5 @@ func (m *Manager) DismissKeptMail(tx store.Tx) (c health.Condition, err error) {
 	for _, k := range review.kept {
 		names = append(names, k.Generation)
 	}
-	return c, storeio.SetStateJSON(tx, store.StateMailDismissed, names)
+	return c, store.SetStateJSON(tx, state.OffsiteMailDismissed, names)
 }

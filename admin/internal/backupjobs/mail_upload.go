@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 const (
@@ -156,7 +156,7 @@ func (u *mailUploader) flush(ctx context.Context) error {
 // uploadNewMail uploads the mail after the cursor that has waited for minAge.
 func (u *mailUploader) uploadNewMail(ctx context.Context, minAge time.Duration) error {
 	b, now := u.bucket, u.bucket.now()
-	found, err := storeio.View(ctx, b.Store, readMailFacts)
+	found, err := store.View(ctx, b.Store, readMailFacts)
 	if err != nil {
 		return err
 	}
@@ -258,7 +258,7 @@ func (u *mailUploader) uploadRanges(ctx context.Context, ranges []mailRange, min
 // addBatch reads the next batch and, unless that is empty, makes it the pending segment.
 func (u *mailUploader) addBatch(ctx context.Context, ranges []mailRange, minAge time.Duration, isBase bool) (mailBatch, error) {
 	b, g := u.bucket, u.generation
-	batch, err := storeio.View(ctx, b.Store, func(r store.Reader) (mailBatch, error) { return readBatch(r, ranges, b.now(), minAge) })
+	batch, err := store.View(ctx, b.Store, func(r store.Reader) (mailBatch, error) { return readBatch(r, ranges, b.now(), minAge) })
 	if err != nil || len(batch.items) == 0 {
 		return batch, err
 	}
@@ -347,7 +347,7 @@ func (u *mailUploader) recordSegment(ctx context.Context, n int64) error {
 
 // readSegments returns which of the waiting mail in the bucket the store has. It is never nil.
 func readSegments(r store.Reader) (offsite.Segments, error) {
-	has, err := storeio.StateJSON[offsite.Segments](r, store.StateOffsiteMail)
+	has, err := store.StateJSON[offsite.Segments](r, state.OffsiteMail)
 	if has == nil {
 		has = offsite.Segments{}
 	}
@@ -362,9 +362,9 @@ func (b *bucket) editSegments(ctx context.Context, edit func(offsite.Segments)) 
 			return err
 		}
 		if edit(has); len(has) == 0 {
-			return tx.SetState(store.StateOffsiteMail, nil)
+			return tx.SetState(state.OffsiteMail, nil)
 		}
-		return storeio.SetStateJSON(tx, store.StateOffsiteMail, has)
+		return store.SetStateJSON(tx, state.OffsiteMail, has)
 	})
 }
 

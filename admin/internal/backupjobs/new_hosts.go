@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // Only a backup has enrolments, so a lost volume drops the hosts that are newer than the last one
@@ -100,11 +100,11 @@ func (w *hostWatcher) scanHosts(ctx context.Context, newest *backup.Entry, now t
 	if newest != nil {
 		manifest = newest.Receipt
 	}
-	changes, counted := storeio.CountChanges(w.Store)
+	changes, counted := store.CountChanges(w.Store)
 	if counted && newest != nil && changes == w.coveredChanges && manifest.SHA256 == w.coveredBy {
 		return false, settleTime, nil
 	}
-	joined, err := storeio.View(ctx, w.Store, func(r store.Reader) ([]time.Time, error) { return readJoinTimes(r, manifest.At) })
+	joined, err := store.View(ctx, w.Store, func(r store.Reader) ([]time.Time, error) { return readJoinTimes(r, manifest.At) })
 	if err != nil {
 		return false, 0, err
 	}
@@ -186,7 +186,7 @@ func (w *hostWatcher) delay(ctx context.Context, v bucketView, now time.Time) (t
 	var attempted time.Time
 	var last store.Run
 	err := w.Store.View(ctx, func(r store.Reader) (err error) {
-		if attempted, err = storeio.StateJSON[time.Time](r, store.StateBackupForHosts); err != nil {
+		if attempted, err = store.StateJSON[time.Time](r, state.BackupForHosts); err != nil {
 			return err
 		}
 		last, err = readLastSuccess(r)
@@ -228,7 +228,7 @@ func (m *Manager) beginForNewHosts(ctx context.Context, t *jobs.Task, p period) 
 		return false, nil
 	}
 	readWhy := func(r store.Reader) (string, error) { return jobs.Wanted(r, JobBackup) }
-	if why, err := storeio.View(ctx, m.Store, readWhy); err != nil || why != whyNewHosts {
+	if why, err := store.View(ctx, m.Store, readWhy); err != nil || why != whyNewHosts {
 		return false, err
 	}
 	return true, m.Store.Update(ctx, func(tx store.Tx) error {
@@ -236,6 +236,6 @@ func (m *Manager) beginForNewHosts(ctx context.Context, t *jobs.Task, p period) 
 		if why == whyNewHosts {
 			err = jobs.Withdraw(tx, JobBackup)
 		}
-		return errors.Join(err, storeio.SetStateJSON(tx, store.StateBackupForHosts, t.Started))
+		return errors.Join(err, store.SetStateJSON(tx, state.BackupForHosts, t.Started))
 	})
 }

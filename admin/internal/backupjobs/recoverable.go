@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // This file checks that the relay's current keys could decrypt its newest backup.
@@ -43,7 +43,7 @@ func (e *env) recipientsDigest() string {
 }
 
 func (e *env) saveRecipients(tx store.Tx) error {
-	return storeio.SetStateJSON(tx, store.StateBackupRecipients, e.recipientsDigest())
+	return store.SetStateJSON(tx, state.BackupRecipients, e.recipientsDigest())
 }
 
 // followRecipients asks for a backup if the last one has other recipients than the next would.
@@ -52,7 +52,7 @@ func (m *Manager) followRecipients(ctx context.Context) error {
 	if err != nil || j.Wanted != "" {
 		return err
 	}
-	saved, err := storeio.View(ctx, m.Store, readRecipients)
+	saved, err := store.View(ctx, m.Store, readRecipients)
 	if err != nil || saved == m.recipientsDigest() {
 		return err
 	}
@@ -68,7 +68,7 @@ func (m *Manager) followRecipients(ctx context.Context) error {
 }
 
 func readRecipients(r store.Reader) (string, error) {
-	return storeio.StateJSON[string](r, store.StateBackupRecipients)
+	return store.StateJSON[string](r, state.BackupRecipients)
 }
 
 // CheckRecipients returns the condition that the last backup is encrypted to other recipients

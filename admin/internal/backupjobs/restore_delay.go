@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 const (
@@ -36,7 +35,7 @@ func (m *Manager) DelayAfterRestore(ctx context.Context) (time.Duration, error) 
 			return 0, err
 		}
 	}
-	totals, err := storeio.View(ctx, m.Store, store.Reader.Totals)
+	totals, err := store.View(ctx, m.Store, store.Reader.Totals)
 	return min(time.Duration(totals.Enrolments)*reconnectTime, maxRestoreDelay), err
 }
 

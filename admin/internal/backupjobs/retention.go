@@ -13,7 +13,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // shortfallProblem describes a retention shortfall and the next step, or returns "".
@@ -82,7 +81,7 @@ func (f *folder) measureSpace(list []backup.Entry) {
 
 // readLastRestore returns when the store was last restored, or zero. A failure must not prevent a backup.
 func (e *env) readLastRestore(ctx context.Context) time.Time {
-	at, err := storeio.View(ctx, e.Store, func(r store.Reader) (time.Time, error) {
+	at, err := store.View(ctx, e.Store, func(r store.Reader) (time.Time, error) {
 		restores, err := r.Log("restore", 0, 1)
 		if len(restores) == 0 {
 			return time.Time{}, err

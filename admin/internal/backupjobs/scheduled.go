@@ -9,7 +9,6 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // period places a run of JobBackup in the schedule. Retention needs one scheduled backup for
@@ -51,7 +50,7 @@ func (m *Manager) periodOf(ctx context.Context, t *jobs.Task) period {
 		return p
 	}
 	p.due = t.AskedBy == jobs.BySchedule
-	last, err := storeio.View(ctx, m.Store, readLastSuccess)
+	last, err := store.View(ctx, m.Store, readLastSuccess)
 	if err != nil {
 		m.Log.Warn("cannot read when the last backup was taken; this one counts as scheduled if the scheduler started it", "err", err)
 		return p

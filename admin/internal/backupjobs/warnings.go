@@ -9,10 +9,10 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
-// releasedMarker is how releases without store.StateBackupWarnings marked a warning in a run's
+// releasedMarker is how releases without state.BackupWarnings marked a warning in a run's
 // detail. It is stored data, so it must not change with the wording of addWarning.
 const releasedMarker = "; WARNING: "
 
@@ -30,7 +30,7 @@ func (b LastBackup) CoveredBy(e *backup.Entry) bool {
 	return e != nil && !e.Receipt.At.Before(b.TakenAt)
 }
 
-// lastBackupRecord is the value of the store.StateBackupWarnings row.
+// lastBackupRecord is the value of the state.BackupWarnings row.
 type lastBackupRecord struct {
 	Run       int64     `json:"run"`
 	StartedAt time.Time `json:"started_at"`
@@ -64,12 +64,12 @@ func (m *Manager) RecordRun(tx store.Tx, run jobs.Run) error {
 			return err
 		}
 	}
-	return storeio.SetStateJSON(tx, store.StateBackupWarnings, lastBackupRecord{run.ID, run.StartedAt, *last})
+	return store.SetStateJSON(tx, state.BackupWarnings, lastBackupRecord{run.ID, run.StartedAt, *last})
 }
 
 // ReadLastBackup describes the backup of the last successful run of JobBackup.
 func ReadLastBackup(r store.Reader, run jobs.Run) (LastBackup, error) {
-	record, err := storeio.StateJSON[lastBackupRecord](r, store.StateBackupWarnings)
+	record, err := store.StateJSON[lastBackupRecord](r, state.BackupWarnings)
 	if record.Run == run.ID && record.StartedAt.Equal(run.StartedAt) {
 		return record.LastBackup, err
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 const (
@@ -63,7 +63,7 @@ func (b Baselines) equal(other Baselines) bool {
 
 // ReadLedger returns the store's Ledger.
 func ReadLedger(r store.Reader) (Ledger, error) {
-	return storeio.StateJSON[Ledger](r, store.StateAlertLedger)
+	return store.StateJSON[Ledger](r, state.AlertLedger)
 }
 
 // IsOpen reports whether the alert of c has been raised and not resolved.
@@ -117,7 +117,7 @@ func (u *Update) Commit(tx store.Tx) ([]store.Alert, error) {
 	if !changed {
 		return nil, nil
 	}
-	return alerts, storeio.SetStateJSON(tx, store.StateAlertLedger, next)
+	return alerts, store.SetStateJSON(tx, state.AlertLedger, next)
 }
 
 // apply returns the ledger after u, and the alerts that this makes due. It does not change old.

@@ -14,7 +14,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -72,7 +71,7 @@ func (e *episode) isOver(now time.Time) bool {
 
 // NewRegistry returns an empty Registry that logs when conditions begin and end.
 func NewRegistry(log *slog.Logger, now func() time.Time) *Registry {
-	return &Registry{log: log, now: func() time.Time { return storeio.Time(now()) }, wake: make(chan struct{}, 1),
+	return &Registry{log: log, now: func() time.Time { return store.Time(now()) }, wake: make(chan struct{}, 1),
 		episodes: map[key]*episode{}, succeeded: map[key]bool{}}
 }
 

@@ -17,7 +17,6 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/liveness"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // Options configures an [Elector].
@@ -369,6 +368,6 @@ func Epoch(ctx context.Context, st store.Store) (string, error) {
 	if !st.IsShared() {
 		return "", nil
 	}
-	in, err := storeio.View(ctx, st, store.Reader.Info)
+	in, err := store.View(ctx, st, store.Reader.Info)
 	return in.Epoch, err
 }

@@ -16,7 +16,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -134,7 +134,7 @@ func TestFailureCountsOnlyOnceTheURLHasWorked(t *testing.T) {
 
 	saveAsEarlierRelease := func() {
 		old := record{URL: "https://a.example", At: clock.Now()}
-		testkit.NoError(t, st.Update(t.Context(), func(tx store.Tx) error { return storeio.SetStateJSON(tx, store.StatePublicURL, old) }))
+		testkit.NoError(t, st.Update(t.Context(), func(tx store.Tx) error { return store.SetStateJSON(tx, state.PublicURL, old) }))
 	}
 	saveAsEarlierRelease()
 	log("restore")

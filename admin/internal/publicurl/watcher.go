@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 const (
@@ -104,7 +104,7 @@ func (w *Watcher) probeOnce(ctx context.Context) (pause time.Duration) {
 // syncRecord reads the store's record once, and writes it once the URL has worked.
 func (w *Watcher) syncRecord(ctx context.Context) (err error) {
 	if !w.loaded {
-		saved, err := storeio.View(ctx, w.Store, w.readRecord)
+		saved, err := store.View(ctx, w.Store, w.readRecord)
 		if err != nil {
 			return err
 		}
@@ -113,7 +113,7 @@ func (w *Watcher) syncRecord(ctx context.Context) (err error) {
 	hasWorked := w.worked || w.recorded
 	if hasWorked && !w.lasting {
 		err = w.Store.Update(ctx, func(tx store.Tx) error {
-			return storeio.SetStateJSON(tx, store.StatePublicURL, record{w.URL, w.Now(), true})
+			return store.SetStateJSON(tx, state.PublicURL, record{w.URL, w.Now(), true})
 		})
 		w.lasting = err == nil
 	}
@@ -122,7 +122,7 @@ func (w *Watcher) syncRecord(ctx context.Context) (err error) {
 
 // readRecord returns the store's record, or the zero record if that does not apply to this relay.
 func (w *Watcher) readRecord(r store.Reader) (record, error) {
-	saved, err := storeio.StateJSON[record](r, store.StatePublicURL)
+	saved, err := store.StateJSON[record](r, state.PublicURL)
 	if err != nil || saved.URL != w.URL {
 		return record{}, err
 	}

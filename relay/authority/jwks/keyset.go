@@ -15,9 +15,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/fault"
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 const (
@@ -237,11 +236,11 @@ func (s *keySet) saveKeys(ctx context.Context, keys map[string]publicKey, discov
 		row.Keys = append(row.Keys, keys[kid].jwk)
 	}
 	return s.store.Update(ctx, func(tx store.Tx) error {
-		b, err := storeio.State(tx, staterow.IssuerKeys)
+		b, err := store.State(tx, state.IssuerKeys)
 		if err != nil || s.isNewerSet(b, at) {
 			return err
 		}
-		return storeio.SetStateJSON(tx, staterow.IssuerKeys, row)
+		return store.SetStateJSON(tx, state.IssuerKeys, row)
 	})
 }
 
@@ -253,7 +252,7 @@ func (s *keySet) isNewerSet(saved []byte, at time.Time) bool {
 
 // readSaved returns the saved set, or nil.
 func (s *keySet) readSaved(ctx context.Context) ([]byte, error) {
-	b, err := storeio.View(ctx, s.store, func(r store.Reader) ([]byte, error) { return r.State(staterow.IssuerKeys) })
+	b, err := store.View(ctx, s.store, func(r store.Reader) ([]byte, error) { return r.State(state.IssuerKeys) })
 	if errors.Is(err, store.ErrNotFound) {
 		return nil, nil
 	}

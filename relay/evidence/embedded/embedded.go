@@ -18,7 +18,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // Outbox is the evidence outbox in a relay's store. It is safe for concurrent use.
@@ -59,7 +58,7 @@ func rowsOf(list []store.Evidence) []evidence.Row {
 // Claim implements [evidence.Outbox].
 func (o *Outbox) Claim(ctx context.Context, n int, now time.Time) (rows []evidence.Row, err error) {
 	now = backend.Millis(now)
-	return storeio.Update(ctx, o.store, func(tx store.Tx) ([]evidence.Row, error) {
+	return store.Update(ctx, o.store, func(tx store.Tx) ([]evidence.Row, error) {
 		due, err := tx.DueEvidence(now, n)
 		if err != nil {
 			return nil, err
@@ -151,11 +150,11 @@ func (o *Outbox) Recover(ctx context.Context, claimedBefore, now time.Time) (rec
 		return append(stale, ahead...), errors.Join(err, err2)
 	}
 	// Usually there is nothing to recover, so avoid a write transaction.
-	first, err := storeio.View(ctx, o.store, func(r store.Reader) ([]store.Evidence, error) { return find(r, 1) })
+	first, err := store.View(ctx, o.store, func(r store.Reader) ([]store.Evidence, error) { return find(r, 1) })
 	if len(first) == 0 {
 		return 0, err
 	}
-	return storeio.Update(ctx, o.store, func(tx store.Tx) (recovered int, err error) {
+	return store.Update(ctx, o.store, func(tx store.Tx) (recovered int, err error) {
 		list, err := find(tx, recoverBatchSize)
 		if err != nil {
 			return 0, err

@@ -7,7 +7,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -17,7 +16,7 @@ func (o *Outbox) Fence(ctx context.Context, e evidence.Event) (found evidence.Fe
 	if bad != nil {
 		return evidence.NotFound, nil
 	}
-	found, err = storeio.View(ctx, o.store, func(r store.Reader) (evidence.Fencing, error) { return lookUpFence(r, key) })
+	found, err = store.View(ctx, o.store, func(r store.Reader) (evidence.Fencing, error) { return lookUpFence(r, key) })
 	if found == evidence.Alive && e.Fence.Version != 1 {
 		return evidence.StaleVersion, nil
 	}

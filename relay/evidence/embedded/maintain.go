@@ -10,7 +10,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // Put writes events in their own transaction, like [evidence.Producer.Put]. The relay's own
@@ -26,7 +25,7 @@ func (o *Outbox) Put(ctx context.Context, events []evidence.Event) (written int,
 			return 0, err
 		}
 	}
-	return storeio.Update(ctx, o.store, func(tx store.Tx) (written int, err error) {
+	return store.Update(ctx, o.store, func(tx store.Tx) (written int, err error) {
 		for _, e := range rows {
 			was, err := tx.EvidenceOf(e.EventID)
 			switch {
@@ -61,7 +60,7 @@ func eventRow(e evidence.Event, now time.Time) (store.Evidence, error) {
 
 // Counts implements [evidence.Maintainer].
 func (o *Outbox) Counts(ctx context.Context) (c evidence.Counts, err error) {
-	counts, err := storeio.View(ctx, o.store, store.Reader.EvidenceCounts)
+	counts, err := store.View(ctx, o.store, store.Reader.EvidenceCounts)
 	return CountsOf(counts), err
 }
 
@@ -76,7 +75,7 @@ func CountsOf(n store.EvidenceCounts) evidence.Counts {
 
 // Poisoned implements [evidence.Maintainer].
 func (o *Outbox) Poisoned(ctx context.Context, before int64, n int) (rows []evidence.Row, err error) {
-	list, err := storeio.View(ctx, o.store, func(r store.Reader) ([]store.Evidence, error) { return r.PoisonEvidence(before, n) })
+	list, err := store.View(ctx, o.store, func(r store.Reader) ([]store.Evidence, error) { return r.PoisonEvidence(before, n) })
 	return rowsOf(list), err
 }
 
@@ -127,6 +126,6 @@ func readPoisoned(r store.Reader, id int64) (store.Evidence, error) {
 
 // Prune implements [evidence.Maintainer].
 func (o *Outbox) Prune(ctx context.Context, before time.Time, n int) (pruned int, err error) {
-	count, err := storeio.Update(ctx, o.store, func(tx store.Tx) (int64, error) { return tx.PruneEvidence(backend.Millis(before), n) })
+	count, err := store.Update(ctx, o.store, func(tx store.Tx) (int64, error) { return tx.PruneEvidence(backend.Millis(before), n) })
 	return int(count), err
 }

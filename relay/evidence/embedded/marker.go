@@ -10,9 +10,8 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // fileSink is a sink in a file that can be read back, such as sink.SQLite.
@@ -37,7 +36,7 @@ type marker struct {
 }
 
 func storedMarker(r store.Reader) (m marker, err error) {
-	value, err := r.State(staterow.EvidenceMarker)
+	value, err := r.State(state.EvidenceMarker)
 	if errors.Is(err, store.ErrNotFound) {
 		return m, nil
 	}
@@ -47,7 +46,7 @@ func storedMarker(r store.Reader) (m marker, err error) {
 	return m, err
 }
 
-func (m marker) save(tx store.Tx) error { return storeio.SetStateJSON(tx, staterow.EvidenceMarker, m) }
+func (m marker) save(tx store.Tx) error { return store.SetStateJSON(tx, state.EvidenceMarker, m) }
 
 // currentMarker returns the stored marker. If there is none yet, it uses the newest event
 // that was delivered under the current setting.
@@ -73,7 +72,7 @@ type Received func(ctx context.Context, event uuid.UUID, session string) (bool, 
 // HistoryLost reports whether the sink's file has lost events since the last Rebuild.
 // Events that happened more than keep ago may be missing; 0 means that none may.
 func HistoryLost(ctx context.Context, st store.Store, received Received, keep time.Duration, now time.Time) (bool, error) {
-	m, err := storeio.View(ctx, st, currentMarker)
+	m, err := store.View(ctx, st, currentMarker)
 	if err != nil {
 		return false, err
 	}
@@ -87,7 +86,7 @@ func HistoryLost(ctx context.Context, st store.Store, received Received, keep ti
 
 // updateMarker moves the marker to the file's last event, or records that the file has lost events.
 func (p *Projector) updateMarker(ctx context.Context, file fileSink) error {
-	old, err := storeio.View(ctx, p.options.Store, storedMarker)
+	old, err := store.View(ctx, p.options.Store, storedMarker)
 	if err != nil || old.Lost {
 		return err
 	}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 const (
@@ -152,7 +151,7 @@ func (p *Projector) closeFile() error {
 
 func (p *Projector) pruneOutbox(ctx context.Context, now time.Time, over func() bool) (pruned int, err error) {
 	// Usually no event is old enough, so avoid a write transaction.
-	counts, err := storeio.View(ctx, p.options.Store, func(r store.Reader) (store.EvidenceCounts, error) {
+	counts, err := store.View(ctx, p.options.Store, func(r store.Reader) (store.EvidenceCounts, error) {
 		if suspected, err := store.ClockSuspected(r); suspected || err != nil {
 			return store.EvidenceCounts{}, err
 		}
@@ -195,7 +194,7 @@ func (p *Projector) pruneSink(ctx context.Context, now time.Time) (expired int, 
 		return 0, nil
 	}
 	p.pruneAt.CompareAndSwap(nil, &now) // it stays due if this call cannot prune
-	suspected, err := storeio.View(ctx, p.options.Store, store.ClockSuspected)
+	suspected, err := store.View(ctx, p.options.Store, store.ClockSuspected)
 	if suspected || err != nil {
 		return 0, err
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -114,7 +113,7 @@ func (p *Projector) tombstonePurged(ctx context.Context, file fileSink) error {
 
 // matchingHosts returns the sessions that are keys of hosts whose enrolment matches.
 func (p *Projector) matchingHosts(ctx context.Context, sessions []string, match func(store.Enrolment) bool) (map[string]bool, error) {
-	return storeio.View(ctx, p.options.Store, func(r store.Reader) (map[string]bool, error) {
+	return store.View(ctx, p.options.Store, func(r store.Reader) (map[string]bool, error) {
 		found := map[string]bool{}
 		for _, id := range sessions {
 			key, err := wire.ParsePublicKey(id)

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -29,7 +28,7 @@ func (env *Env) readCursor(v store.Reader, series string) (int64, error) {
 }
 
 func (env *Env) putCursor(tx store.Tx, series string, n int64) error {
-	return storeio.PutEntry(tx, entryCursor, series+" "+env.Process, n, cursorLife)
+	return store.PutEntry(tx, entryCursor, series+" "+env.Process, n, cursorLife)
 }
 
 // mergeQueue adds batches of counts to a shared store exactly once. A batch stays

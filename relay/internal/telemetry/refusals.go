@@ -6,9 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -41,7 +40,7 @@ type refusalList struct {
 
 // readRefusals returns the stored list. A malformed one counts as empty.
 func readRefusals(v store.Reader) (refusalList, error) {
-	s, err := storeio.StateJSON[refusalList](v, staterow.Refusals)
+	s, err := store.StateJSON[refusalList](v, state.Refusals)
 	if len(s.List) > maxRefusals {
 		return refusalList{}, err
 	}
@@ -146,7 +145,7 @@ func (l *RefusalLog) MoveStored(tx store.Tx, from, to wire.PublicKey) error {
 	if err != nil || !s.moveSender(from, to) {
 		return err
 	}
-	return storeio.SetStateJSON(tx, staterow.Refusals, s)
+	return store.SetStateJSON(tx, state.Refusals, s)
 }
 
 // RefusalSnapshot is a copy of the refusals in memory.
@@ -168,7 +167,7 @@ func (s RefusalSnapshot) Save(tx store.Tx) error {
 	if !s.unsaved {
 		return nil
 	}
-	return storeio.SetStateJSON(tx, staterow.Refusals, s.list)
+	return store.SetStateJSON(tx, state.Refusals, s.list)
 }
 
 // MarkSaved records that the transaction that saved s has committed.
@@ -209,7 +208,7 @@ func (l *RefusalLog) Remove(chosen func(Refusal) bool, dry bool, inTx func(remov
 		if len(removed) == 0 {
 			return nil, nil
 		}
-		return removed, storeio.SetStateJSON(tx, staterow.Refusals, s)
+		return removed, store.SetStateJSON(tx, state.Refusals, s)
 	})
 	if err != nil {
 		return 0, err
@@ -249,7 +248,7 @@ func (l *RefusalLog) Merge(ctx context.Context) error {
 				return err
 			}
 			s.mergeList(list)
-			return storeio.SetStateJSON(tx, staterow.Refusals, s)
+			return store.SetStateJSON(tx, state.Refusals, s)
 		},
 	})
 }

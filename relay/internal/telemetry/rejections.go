@@ -7,9 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -121,14 +120,14 @@ func (s *rejectionShard) mergeList(list []Rejection) {
 	}
 }
 
-func shardName(i int) string { return staterow.Rejections + fmt.Sprintf("%02d", i) }
+func shardName(i int) string { return state.Rejections + fmt.Sprintf("%02d", i) }
 
 func shardOf(sender wire.PublicKey) int { return int(sender[0] % rejectionShards) }
 
 // readShard reads a state row. A malformed one counts as empty, so that it cannot stop
 // the relay.
 func readShard(v store.Reader, i int) ([]Rejection, error) {
-	return storeio.StateJSON[[]Rejection](v, shardName(i))
+	return store.StateJSON[[]Rejection](v, shardName(i))
 }
 
 // mergeIntoShards merges rejections into their stored shards.
@@ -145,7 +144,7 @@ func mergeIntoShards(tx store.Tx, list []Rejection) error {
 		var s rejectionShard
 		s.mergeList(stored)
 		s.mergeList(byShard[i])
-		if err := storeio.SetStateJSON(tx, shardName(i), s.listEntries()); err != nil {
+		if err := store.SetStateJSON(tx, shardName(i), s.listEntries()); err != nil {
 			return err
 		}
 	}
@@ -159,5 +158,5 @@ func cutFromShard(tx store.Tx, shard int, match func(Rejection) bool) ([]Rejecti
 	if len(cut) == 0 {
 		return nil, err
 	}
-	return cut, storeio.SetStateJSON(tx, shardName(shard), append([]Rejection{}, kept...)) // [] and not null
+	return cut, store.SetStateJSON(tx, shardName(shard), append([]Rejection{}, kept...)) // [] and not null
 }

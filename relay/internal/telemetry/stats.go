@@ -7,9 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // maxPendingSamples bounds the samples in memory while the store refuses writes.
@@ -55,7 +54,7 @@ func (h *History) unstoredSamples(ctx context.Context, keep bool) (list []Sample
 	if err != nil {
 		return nil, err
 	}
-	totals, err := storeio.View(store.WithRecurring(ctx, "totals"), h.Store, store.Reader.Totals)
+	totals, err := store.View(store.WithRecurring(ctx, "totals"), h.Store, store.Reader.Totals)
 	if err != nil {
 		return nil, err
 	}
@@ -89,9 +88,9 @@ func samplesAfter(n int64, list []Sample) []Sample {
 // readCursor returns the number of this process's last sample in the rollups, or 0.
 func (h *History) readCursor(v store.Reader) (int64, error) {
 	if h.Env.Shared {
-		return h.Env.readCursor(v, staterow.StatsCursor)
+		return h.Env.readCursor(v, state.StatsCursor)
 	}
-	c, err := storeio.StateJSON[statsCursor](v, staterow.StatsCursor)
+	c, err := store.StateJSON[statsCursor](v, state.StatsCursor)
 	if c.Process != h.Env.Process {
 		return 0, err
 	}
@@ -100,9 +99,9 @@ func (h *History) readCursor(v store.Reader) (int64, error) {
 
 func (h *History) putCursor(tx store.Tx, n int64) error {
 	if h.Env.Shared {
-		return h.Env.putCursor(tx, staterow.StatsCursor, n)
+		return h.Env.putCursor(tx, state.StatsCursor, n)
 	}
-	return storeio.SetStateJSON(tx, staterow.StatsCursor, statsCursor{h.Env.Process, n})
+	return store.SetStateJSON(tx, state.StatsCursor, statsCursor{h.Env.Process, n})
 }
 
 // Record takes a sample and adds it to the rollups. Samples that cannot be stored are kept

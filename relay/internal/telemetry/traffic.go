@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // Activity is a relay's recent traffic, in slots of [ActivitySlot], oldest first. The
@@ -121,7 +120,7 @@ func (t *Traffic) Publish(ctx context.Context, env *Env, now time.Time) error {
 		return nil
 	}
 	return env.Update(ctx, func(tx store.Tx) error {
-		return storeio.PutEntry(tx, entryActivity, env.Process, report, ActivitySlots*ActivitySlot)
+		return store.PutEntry(tx, entryActivity, env.Process, report, ActivitySlots*ActivitySlot)
 	})
 }
 

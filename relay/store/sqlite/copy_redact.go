@@ -5,10 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store/internal/dump"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // applicationIDOffset is the position of the application ID in an SQLite header.
@@ -19,7 +19,7 @@ const applicationIDOffset = 68
 var redactedRows = map[string]string{
 	"items": "false", "quarantine": "false", "shares": "false", "accounts": "false", "deliveries": "false",
 	"evidence_outbox": "state <> 'delivered' AND redaction_class = 'metadata'",
-	"state":           "NOT " + staterow.Where(func(k staterow.Kind) bool { return k.Redact == staterow.Remove }),
+	"state":           "NOT " + state.Where(func(k state.Kind) bool { return k.Redact == state.Remove }),
 }
 
 // forgetRedacted updates the dedup rows and counters of a copy of src that has only the
@@ -91,7 +91,7 @@ func putConfig(t *tx, file []byte) error {
 	if len(file) == 0 {
 		return nil
 	}
-	return t.SetJSON(staterow.ConfigFile, file)
+	return t.SetJSON(state.ConfigFile, file)
 }
 
 // TakeConfig returns the configuration file in a private copy of a backup, or nil, and
@@ -101,7 +101,7 @@ func TakeConfig(path string, schema int) (file []byte, err error) {
 		return nil, nil
 	}
 	err = dbfile.With(path, []string{"journal_mode(delete)", "trusted_schema(off)", "secure_delete(on)"}, func(c *conn) error {
-		return c.Query(func(r row) error { return json.Unmarshal([]byte(r.Text(0)), &file) }, "DELETE FROM state WHERE name = ? RETURNING value", staterow.ConfigFile)
+		return c.Query(func(r row) error { return json.Unmarshal([]byte(r.Text(0)), &file) }, "DELETE FROM state WHERE name = ? RETURNING value", state.ConfigFile)
 	})
 	return file, err
 }

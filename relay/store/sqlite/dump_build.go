@@ -13,13 +13,12 @@ import (
 	sqlite3 "modernc.org/sqlite/lib"
 
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/dump"
-	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // Build writes every row of src to a new store file of the newest schema at path, and syncs it.
@@ -130,9 +129,9 @@ func RevocationRecordOf(ctx context.Context, src dump.Source) (rec revocation.Re
 	err = readPart(ctx, src, map[string]string{
 		"meta": "", "rotations": "", "published_rotations": "", "deny": "", "deny_lists": "", "policies": "", dump.Sequences: "",
 		"enrolments": "revoked_at IS NOT NULL OR host_pubkey IN (SELECT old_pubkey FROM published_rotations)",
-		"state":      "name = '" + staterow.LiftedDenials + "'",
+		"state":      "name = '" + state.LiftedDenials + "'",
 		"ops":        "op = 'rekey'",
-	}, func(r reader) (err error) { rec, err = revrecord.Read(r); return err })
+	}, func(r reader) (err error) { rec, err = revocation.Read(r); return err })
 	return rec, err
 }
 
@@ -144,7 +143,7 @@ func InfoOf(ctx context.Context, src dump.Source) (in store.Info, err error) {
 
 // RestoredPathsOf is [RestoredPaths] for src.
 func RestoredPathsOf(ctx context.Context, src dump.Source) (paths map[string]time.Time, err error) {
-	err = readPart(ctx, src, map[string]string{"state": "name = '" + staterow.RestoredPaths + "'"},
+	err = readPart(ctx, src, map[string]string{"state": "name = '" + state.RestoredPaths + "'"},
 		func(r reader) (err error) { paths, err = dbfile.RestoredPaths(r); return err })
 	return paths, err
 }

@@ -10,18 +10,18 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/rekey"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Rekeyed is the result of a rekey, and its entry in the relay log. [revrecord.Rekey]
+// Rekeyed is the result of a rekey, and its entry in the relay log. [revocation.Rekey]
 // describes its fields.
-type Rekeyed = revrecord.Rekey
+type Rekeyed = revocation.Rekey
 
 // Rekey binds the store to a new key. In one transaction it sets the key and a new epoch,
 // adds a log entry and an alert, and signs every waiting expiry notice again, because hosts
@@ -51,7 +51,7 @@ func (s *Store) Rekey(ctx context.Context, from wire.PublicKey, to wire.PrivateK
 			func() error { return rekey.Bind(t, from, to, &result) },
 			func() error { return t.SetEpoch(result.Epoch) },
 			func() error { return store.AdvanceHeartbeat(t, at) },
-			func() error { return t.SetJSON(staterow.JobRequest+"backup", "a rekey") }, // existing backups have the old key
+			func() error { return t.SetJSON(state.JobRequest+"backup", "a rekey") }, // existing backups have the old key
 		); err != nil {
 			return err
 		}

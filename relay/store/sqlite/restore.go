@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/merge"
@@ -92,7 +91,7 @@ func PrepareRestore(ctx context.Context, path, current string, o RestoreOptions)
 
 // run merges snapshot, if that is not nil, in place of the file current.
 func (o RestoreOptions) run(ctx context.Context, path, current string, snapshot *dbfile.File) (MergeResult, error) {
-	if err := revrecord.ValidateAll(o.Access); err != nil {
+	if err := revocation.ValidateAll(o.Access); err != nil {
 		return MergeResult{}, err
 	}
 	opts := merge.Options{Epoch: o.Epoch, At: o.At, Now: o.Now, Consume: o.Consume, Records: o.Access, Key: o.Key, Disposable: o.Disposable,

@@ -6,9 +6,9 @@ import (
 	"os"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -67,5 +67,5 @@ func (s *Store) FormerKeys(ctx context.Context, key wire.PublicKey) ([]string, e
 		}
 		return err
 	})
-	return revrecord.FormerKeysIn(receipts, key), err
+	return revocation.FormerKeysIn(receipts, key), err
 }

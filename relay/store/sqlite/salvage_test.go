@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/pagefile"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
@@ -125,7 +125,7 @@ func TestSalvageReadsTheWAL(t *testing.T) {
 		clear(db[:100])
 		writeFile(t, path, db)
 		writeFile(t, path+"-wal", wal)
-		if a, err := revrecord.Read(reader{Conn: mustSalvage(t, path).db.Conn}); err != nil || len(a.Revoked) != want {
+		if a, err := revocation.Read(reader{Conn: mustSalvage(t, path).db.Conn}); err != nil || len(a.Revoked) != want {
 			t.Errorf("got %d revocations, %v; want %d", len(a.Revoked), err, want)
 		}
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/pagefile"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // UpgradeCopyPrefix begins the path, within a store's folder, of each copy that [Open]
@@ -84,7 +85,7 @@ func (s *Store) identityForCopy(schema int, o UpgradeOptions) (*age.X25519Identi
 	case schema < 2:
 		return nil, nil
 	default:
-		if _, err := (reader{Conn: s.writer.conn}).State(store.StateBackupsEncrypted); errors.Is(err, store.ErrNotFound) {
+		if _, err := (reader{Conn: s.writer.conn}).State(state.BackupsEncrypted); errors.Is(err, store.ErrNotFound) {
 			return nil, nil
 		} else if err != nil {
 			return nil, err

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
@@ -83,7 +82,7 @@ func (s *Store) withSnapshot(c *conn, fn func(store.Reader) error) (err error) {
 // RevocationRecord returns the store's revocation record, read from one snapshot.
 func (s *Store) RevocationRecord(ctx context.Context) (rec revocation.Record, err error) {
 	err = s.View(ctx, func(r store.Reader) (err error) {
-		rec, err = revrecord.Read(r.(reader))
+		rec, err = revocation.Read(r.(reader))
 		return err
 	})
 	return rec, err

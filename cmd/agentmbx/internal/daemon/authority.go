@@ -10,7 +10,6 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // readSettings reads and checks the settings. An issuer without an authority means jwks if
@@ -31,7 +30,7 @@ func readSettings(reader *config.Reader) (config.Settings, error) {
 // readAuthority returns the configured and the stored authority. Without a setting, it
 // refuses a stored authority that the remaining settings cannot enforce.
 func (s *starter) readAuthority(ctx context.Context, st store.Store) (*relay.AuthorityState, error) {
-	stored, err := storeio.View(ctx, st, relay.ReadAuthority)
+	stored, err := store.View(ctx, st, relay.ReadAuthority)
 	if err != nil {
 		return nil, fmt.Errorf("read the stored authority: %w", err)
 	}

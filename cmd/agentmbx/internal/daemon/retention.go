@@ -7,19 +7,19 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
-// recordRetention updates store.StateBackupRetention. A full disk must not prevent a start or a reload,
+// recordRetention updates state.BackupRetention. A full disk must not prevent a start or a reload,
 // so a failure is only logged.
 func (lr *liveRelay) recordRetention(ctx context.Context) {
 	current := lr.current.Load().Retention()
-	err := storeio.Record(ctx, lr.store, func(tx store.Tx) error {
-		stored, err := storeio.StateJSON[config.Retention](tx, store.StateBackupRetention)
+	err := store.Record(ctx, lr.store, func(tx store.Tx) error {
+		stored, err := store.StateJSON[config.Retention](tx, state.BackupRetention)
 		if err != nil || stored == current {
 			return err
 		}
-		return storeio.SetStateJSON(tx, store.StateBackupRetention, current)
+		return store.SetStateJSON(tx, state.BackupRetention, current)
 	})
 	if err != nil {
 		lr.log.Warn("cannot record backup.keep and backup.keep_daily in the store; until the next reload or start, set them for commands on the stopped relay", "err", err)
@@ -30,7 +30,7 @@ func (lr *liveRelay) recordRetention(ctx context.Context) {
 func adoptRelaySettings(r store.Reader, s *config.Settings) error {
 	agreed, errAgreed := admin.ReplicaSettings(r)
 	errAdopt := s.Adopt(agreed)
-	retention, err := storeio.StateJSON[config.Retention](r, store.StateBackupRetention)
+	retention, err := store.StateJSON[config.Retention](r, state.BackupRetention)
 	if retention.Keep == 0 && agreed != nil { // replicas of an earlier release
 		retention = config.Retention{Keep: s.BackupKeep, AppendOnly: agreed["MBX_BACKUP_APPEND_ONLY"] == "true"}
 	}

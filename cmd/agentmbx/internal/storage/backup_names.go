@@ -23,6 +23,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -50,7 +51,7 @@ func ResolveBackup(ctx context.Context, warnings io.Writer, s config.Settings, n
 			return findInRelay(ctx, warnings, s, running.Client, name)
 		}
 		// A lost or damaged store is when backups are needed, so go on without it.
-		key, states, _ := location.peekStates(ctx, offsite.StateName, store.StateBackupWarnings)
+		key, states, _ := location.peekStates(ctx, offsite.StateName, state.BackupWarnings)
 		if key.IsZero() {
 			private, err := OptionalKey(s)
 			if err != nil {
@@ -61,7 +62,7 @@ func ResolveBackup(ctx context.Context, warnings io.Writer, s config.Settings, n
 		lineage := states[offsite.StateName]
 		hasOtherPlaces := location.Shared() || len(lineage) > 0
 		if admin.IsLatest(name) && hasOtherPlaces && s.BackupURL == "" {
-			if err := checkFolderHasLast(ctx, s, key, states[store.StateBackupWarnings]); err != nil {
+			if err := checkFolderHasLast(ctx, s, key, states[state.BackupWarnings]); err != nil {
 				return "", err
 			}
 		}

@@ -13,7 +13,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // OpenOptions configures [Location.Open].
@@ -66,6 +65,6 @@ func InfoOf(ctx context.Context, l Location) (in store.Info, err error) {
 	if err != nil {
 		return in, err
 	}
-	in, err = storeio.View(ctx, st, store.Reader.Info)
+	in, err = store.View(ctx, st, store.Reader.Info)
 	return in, errors.Join(err, st.Close())
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -54,7 +54,7 @@ func (u usedValues) has(value string) bool {
 func (u usedValues) add(value string) (changed bool) {
 	at, ok := u.find(value)
 	if !ok {
-		at = storeio.Time(time.Now())
+		at = store.Time(time.Now())
 	}
 	for _, key := range spellings(value) {
 		if _, ok := u[key]; !ok {
@@ -76,7 +76,7 @@ func (u usedValues) nextSetting(source string) string {
 // readUsedValues returns the record in a store or a backup.
 func readUsedValues(r store.Reader) (usedValues, error) {
 	used := usedValues{}
-	value, err := storeio.State(r, store.StateRestoredPaths)
+	value, err := store.State(r, state.RestoredPaths)
 	if err != nil || value == nil {
 		return used, err
 	}
@@ -92,7 +92,7 @@ func recordUsedValue(ctx context.Context, s config.Settings, st admin.Store) err
 	if s.RestoreFrom == "" {
 		return nil
 	}
-	if used, err := storeio.View(ctx, st, readUsedValues); err != nil || !used.add(s.RestoreFrom) {
+	if used, err := store.View(ctx, st, readUsedValues); err != nil || !used.add(s.RestoreFrom) {
 		return err
 	}
 	return st.Update(ctx, func(tx store.Tx) error {
@@ -101,7 +101,7 @@ func recordUsedValue(ctx context.Context, s config.Settings, st admin.Store) err
 			return err
 		}
 		used.add(s.RestoreFrom)
-		return storeio.SetStateJSON(tx, store.StateRestoredPaths, used)
+		return store.SetStateJSON(tx, state.RestoredPaths, used)
 	})
 }
 

@@ -17,7 +17,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -92,7 +91,7 @@ func (p *PlannedRestore) Check(ctx context.Context) error {
 	if _, err := safefile.Within(folderTimeout, func() (os.FileInfo, error) { return os.Lstat(p.restorer.chosen.path) }); err != nil {
 		return errkind.FromRestore(fmt.Errorf("the backup can no longer be read, and may have been pruned: %w", err))
 	}
-	in, err := storeio.View(ctx, p.o.Store, store.Reader.Info)
+	in, err := store.View(ctx, p.o.Store, store.Reader.Info)
 	if err != nil && !sqlite.Damaged(err) {
 		return err
 	}
@@ -161,7 +160,7 @@ func (f servingFolder) hasStore() (bool, error) { return true, nil }
 func (f servingFolder) workFolder() string      { return f.work }
 
 func (f servingFolder) readState(ctx context.Context, name string) ([]byte, error) {
-	return storeio.View(ctx, f.store, func(r store.Reader) ([]byte, error) { return r.State(name) })
+	return store.View(ctx, f.store, func(r store.Reader) ([]byte, error) { return r.State(name) })
 }
 
 func (f servingFolder) prepareRestore(_ context.Context, o *backup.RestoreOptions) error {

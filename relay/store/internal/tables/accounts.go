@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -60,8 +60,8 @@ func (t *Tx) PruneDeparted(key wire.PublicKey) error {
 	if err := t.deleteQueue(key); err != nil {
 		return err
 	}
-	for _, kind := range staterow.PolicyKinds {
-		if kind.Prune != staterow.WithDeparture {
+	for _, kind := range state.PolicyKinds {
+		if kind.Prune != state.WithDeparture {
 			continue
 		}
 		if err := t.Conn.Send("DELETE FROM policies WHERE subject = ? AND kind = ?", key.String(), kind.Name); err != nil {

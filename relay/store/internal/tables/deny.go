@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // DenialColumns are the columns that DenialOf reads.
@@ -150,7 +150,7 @@ const KeepLifted = 1000
 // LiftedDenials returns the tombstones, oldest first. A list that cannot be
 // decoded counts as empty, so that it never prevents an unblock or a restore.
 func (r Reader) LiftedDenials() (list []Tombstone, err error) {
-	value, err := r.State(staterow.LiftedDenials)
+	value, err := r.State(state.LiftedDenials)
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return nil, err
 	}
@@ -171,7 +171,7 @@ func (t *Tx) AddLifted(more ...Tombstone) error {
 			list = append(list, l)
 		}
 	}
-	return t.SetJSON(staterow.LiftedDenials, list[max(len(list)-KeepLifted, 0):])
+	return t.SetJSON(state.LiftedDenials, list[max(len(list)-KeepLifted, 0):])
 }
 
 // RemoveDenial deletes a denial and stores its tombstone.

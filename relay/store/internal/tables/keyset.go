@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -83,7 +83,7 @@ func (r Reader) PeersDigest(host wire.PublicKey) (string, error) {
 		return "", err
 	}
 	for _, key := range revoked {
-		if _, err := r.Policy(staterow.PolicyStolen, key.String()); err == nil {
+		if _, err := r.Policy(state.PolicyStolen, key.String()); err == nil {
 			sum.Write(key[:])
 		} else if !errors.Is(err, store.ErrNotFound) {
 			return "", err

@@ -6,14 +6,14 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // RestoredPaths returns the paths that MBX_RELAY_RESTORE_FROM restored, with their times.
 func RestoredPaths(r tables.Reader) (map[string]time.Time, error) {
-	value, err := r.State(staterow.RestoredPaths)
+	value, err := r.State(state.RestoredPaths)
 	if errors.Is(err, store.ErrNotFound) {
 		return map[string]time.Time{}, nil
 	}
@@ -23,7 +23,7 @@ func RestoredPaths(r tables.Reader) (map[string]time.Time, error) {
 	return DecodeRestoredPaths(value)
 }
 
-// DecodeRestoredPaths parses the value of staterow.RestoredPaths.
+// DecodeRestoredPaths parses the value of state.RestoredPaths.
 func DecodeRestoredPaths(value []byte) (paths map[string]time.Time, err error) {
 	if err := json.Unmarshal(value, &paths); err != nil || paths == nil {
 		return nil, tables.Tag(fmt.Errorf("the list of restored paths cannot be read: %.100q", value), tables.ErrDamaged)

@@ -7,8 +7,8 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/holdlog"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -17,7 +17,7 @@ const discardedReasonPrefix = "discarded before the restore: "
 
 // replacedHold is a hold or a discard in the replaced store.
 type replacedHold struct {
-	revrecord.Hold
+	revocation.Hold
 	// item has only a target, a sender and an ID if it was discarded. Otherwise it is complete.
 	item store.Item
 }
@@ -41,7 +41,7 @@ type itemCopy struct {
 // holdSteps preserve the holds and discards of the replaced store. Its policies list them too,
 // but without their actors, reasons and items, and not at all before version 0.8.0. Items that
 // are held in the backup stay held, whatever happened to them later.
-func (m *merger) holdSteps() []revrecord.Step {
+func (m *merger) holdSteps() []revocation.Step {
 	hm := holdMerger{merger: m, keysOf: m.tx.MemoizeAllKeys(math.MaxInt), queueOf: tables.Memoize(m.readQueue), applied: map[store.ItemMark]bool{}}
 	return slices.Concat(
 		m.stepSince(2, "held items", hm.mergeQuarantine),
@@ -58,7 +58,7 @@ func (hm holdMerger) mergeQuarantine() error {
 	hm.result.HeldAgain = int(heldInBackup) // preserve subtracts those that the replaced store accounts for
 	var failed error
 	err = hm.replaced.Held(func(h store.HeldItem) bool {
-		failed = hm.preserve(replacedHold{revrecord.Hold{At: h.HeldAt, Actor: h.Actor, Reason: h.Reason}, h.Item})
+		failed = hm.preserve(replacedHold{revocation.Hold{At: h.HeldAt, Actor: h.Actor, Reason: h.Reason}, h.Item})
 		return failed == nil
 	})
 	return errors.Join(err, failed)
@@ -81,7 +81,7 @@ func (hm holdMerger) mergeDiscards() error {
 		if a.Op != holdlog.Discard {
 			continue
 		}
-		h := revrecord.Hold{Discarded: true, At: a.At, Actor: a.Actor, Reason: discardedReasonPrefix + a.Reason}
+		h := revocation.Hold{Discarded: true, At: a.At, Actor: a.Actor, Reason: discardedReasonPrefix + a.Reason}
 		if err := hm.preserve(replacedHold{h, store.Item{Target: a.Target, Sender: a.Sender, ID: a.ItemID}}); err != nil {
 			return err
 		}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -22,7 +22,7 @@ const maxHoldGroups = 10
 type holdGroup struct {
 	target wire.PublicKey
 	reason string
-	last   revrecord.LastAction
+	last   revocation.LastAction
 }
 
 // describeHeldAgain sets Result.Holds if no replaced store shows which holds had ended. A release
@@ -91,7 +91,7 @@ func (m *merger) countHeldAgain() (map[holdGroup]int, error) {
 		g := holdGroup{target: h.Target, reason: h.Reason}
 		stolen, stolenErr := isStolen(h.Sender)
 		g.last, failed = lastAction(h.Item)
-		if !stolen || g.last == revrecord.Released {
+		if !stolen || g.last == revocation.Released {
 			counts[g]++
 		}
 		failed = errors.Join(failed, stolenErr)
@@ -117,9 +117,9 @@ func (m *merger) describeHoldGroup(g holdGroup, count int) (string, error) {
 	}
 	history := ""
 	switch g.last {
-	case revrecord.Released:
+	case revocation.Released:
 		history = ", since released"
-	case revrecord.Discarded:
+	case revocation.Discarded:
 		history = ", since discarded"
 	}
 	return fmt.Sprintf("%d for %s (reason %.60q%s)", count, name, g.reason, history), err

@@ -6,8 +6,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -29,11 +29,11 @@ type mailHost struct {
 }
 
 // mailSteps preserve the queued mail that the backup lacks, because its senders may be gone.
-func (m *merger) mailSteps() []revrecord.Step {
+func (m *merger) mailSteps() []revocation.Step {
 	if m.replacedRecord == nil {
 		return nil
 	}
-	return []revrecord.Step{{What: "queued mail", Merge: m.mergeQueuedMail}}
+	return []revocation.Step{{What: "queued mail", Merge: m.mergeQueuedMail}}
 }
 
 func (m *merger) mergeQueuedMail() error {
@@ -174,7 +174,7 @@ func (mm mailMerger) insertQueued(it store.Item, sender mailHost) (_ store.Item,
 	if it.Held = missedRevocation && !justBeforeRotation && !it.AcceptedAt.Before(sender.enrolment.RevokedAt); !it.Held {
 		return it, nil
 	}
-	hold := revrecord.Hold{At: mm.opts.At, Actor: store.ActorRestore, Reason: revokedSenderReason}
+	hold := revocation.Hold{At: mm.opts.At, Actor: store.ActorRestore, Reason: revokedSenderReason}
 	return it, mm.record.ApplyHold(store.ItemMark{Target: it.Target, Seq: it.Seq}, false, hold)
 }
 

@@ -7,15 +7,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// OffsiteMail reads the waiting mail in a bucket. has is the store's staterow.OffsiteMail: the function
+// OffsiteMail reads the waiting mail in a bucket. has is the store's state.OffsiteMail: the function
 // passes the mail of the other segments to add, and records them there. It returns an error of add
 // as it is, and describes in losses what it could not read. It may be called again.
 type OffsiteMail func(has map[string]int64, add func([]store.Item) error) (losses []string, err error)
@@ -37,7 +36,7 @@ func (m *merger) mergeOffsiteMail() error {
 	if len(has) == 0 {
 		return nil
 	}
-	return m.tx.SetJSON(staterow.OffsiteMail, has)
+	return m.tx.SetJSON(state.OffsiteMail, has)
 }
 
 // readSegments returns the backup's segments, and the replaced store's if none of its mail was left
@@ -49,7 +48,7 @@ func (m *merger) readSegments() (map[string]int64, error) {
 	}
 	has := map[string]int64{}
 	for _, source := range sources {
-		row, err := storeio.StateJSON[map[string]int64](source, staterow.OffsiteMail)
+		row, err := store.StateJSON[map[string]int64](source, state.OffsiteMail)
 		if err != nil {
 			return nil, err
 		}
@@ -114,7 +113,7 @@ func (mm mailMerger) mergeOffsiteItem(it store.Item) (_ store.Item, err error) {
 		return it, err
 	}
 	it.Held = true
-	hold := revrecord.Hold{At: mm.opts.At, Actor: store.ActorRestore, Reason: reason}
+	hold := revocation.Hold{At: mm.opts.At, Actor: store.ActorRestore, Reason: reason}
 	return it, mm.record.ApplyHold(store.ItemMark{Target: it.Target, Seq: it.Seq}, false, hold)
 }
 
@@ -145,7 +144,7 @@ func (m *merger) readStolen(key wire.PublicKey) (bool, error) {
 	if err != nil || host.enrolment.Live() {
 		return false, err
 	}
-	if _, err := m.tx.Policy(staterow.PolicyStolen, key.String()); !errors.Is(err, store.ErrNotFound) {
+	if _, err := m.tx.Policy(state.PolicyStolen, key.String()); !errors.Is(err, store.ErrNotFound) {
 		return err == nil, err
 	}
 	// Versions before 0.12.0 record a theft only in the relay log.
@@ -161,7 +160,7 @@ func (m *merger) readStolen(key wire.PublicKey) (bool, error) {
 
 // IntoOpenStore adds items from the bucket to a store that is being served, as sqlite.MergeMail describes.
 func IntoOpenStore(tx *tables.Tx, items []store.Item, at time.Time) (added []store.Item, err error) {
-	m := &merger{tx: tx, opts: Options{At: at}, record: &revrecord.Merger{Options: revrecord.Options{Tx: tx, At: at}}}
+	m := &merger{tx: tx, opts: Options{At: at}, record: &revocation.Merger{Options: revocation.Options{Tx: tx, At: at}}}
 	mm := m.newMailMerger()
 	for _, it := range items {
 		if it, err = mm.mergeOffsiteItem(it); err != nil {

@@ -1,6 +1,6 @@
 // Package merge turns a backup file into the successor of a store. It preserves the mail,
 // sender lists, history and other changes that were made after the backup, and has package
-// revrecord merge the revocation records.
+// revocation merge the revocation records.
 package merge
 
 import (
@@ -17,8 +17,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/salvage"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -30,7 +30,7 @@ type Options struct {
 	At         time.Time
 	Now        func() time.Time
 	Consume    string
-	Records    []revrecord.Record
+	Records    []revocation.Record
 	Salvage    *salvage.DB
 	Key        wire.PrivateKey
 	Disposable bool
@@ -143,15 +143,15 @@ func Run(ctx context.Context, path, current string, o Options) (result Result, e
 
 // merger holds the state of one Run.
 type merger struct {
-	tx             *tables.Tx        // writes to the copy of the backup
-	replaced       tables.Reader     // reads the replaced store
-	replacedSchema int               // 0 if there is no replaced store
-	replacedRecord *revrecord.Record // nil if there is no replaced store
-	backupSchema   int               // the backup's schema before migration
-	backupKey      wire.PublicKey    // the backup's key if rekey replaced it
-	descends       bool              // the replaced store is a continuation of the backup
-	maxPages       int64             // of the merged file, with its mail; 0 means no limit
-	record         *revrecord.Merger // merges the revocation records
+	tx             *tables.Tx         // writes to the copy of the backup
+	replaced       tables.Reader      // reads the replaced store
+	replacedSchema int                // 0 if there is no replaced store
+	replacedRecord *revocation.Record // nil if there is no replaced store
+	backupSchema   int                // the backup's schema before migration
+	backupKey      wire.PublicKey     // the backup's key if rekey replaced it
+	descends       bool               // the replaced store is a continuation of the backup
+	maxPages       int64              // of the merged file, with its mail; 0 means no limit
+	record         *revocation.Merger // merges the revocation records
 	opts           Options
 	result         Result
 }
@@ -210,7 +210,7 @@ func (m *merger) finishAfterCheck(ctx context.Context, checkErr error) error {
 // steps returns the steps of the merge. Their order matters: the seq floors must be raised
 // before any seq is assigned, and the record's rotations must precede the steps that look data
 // up by key. Mail must be in its queues before holds, discards and purges apply.
-func (m *merger) steps() []revrecord.Step {
+func (m *merger) steps() []revocation.Step {
 	return slices.Concat(
 		m.stepSince(1, "sequence floors", m.raiseSeqFloors),
 		m.record.EntrySteps(),
@@ -219,32 +219,32 @@ func (m *merger) steps() []revrecord.Step {
 		m.stepSince(1, "v2 encryption keys", m.mergeEncAds),
 		m.mailSteps(),
 		m.holdSteps(),
-		[]revrecord.Step{{What: "the waiting mail in the bucket", Merge: m.mergeOffsiteMail}},
+		[]revocation.Step{{What: "the waiting mail in the bucket", Merge: m.mergeOffsiteMail}},
 		m.record.HoldSteps(),
 		m.record.RemovalSteps(),
-		[]revrecord.Step{{What: "the items that are held again", Merge: m.describeHeldAgain}},
+		[]revocation.Step{{What: "the items that are held again", Merge: m.describeHeldAgain}},
 		m.stepSince(5, "alerts", m.mergeAlerts),
 		m.stepSince(5, "deliveries", m.mergeDeliveries),
 		m.stepSince(6, "evidence", m.mergeEvidence),
 		m.stepSince(8, "rollups", m.mergeRollups),
 		m.stepSince(2, "runs", m.mergeRuns),
-		[]revrecord.Step{{What: "state", Merge: m.dropOutdatedState}},
+		[]revocation.Step{{What: "state", Merge: m.dropOutdatedState}},
 		m.stepSince(2, "state", m.mergeRestoredPaths),
 		m.stepSince(2, "state", m.copyState),
 		m.stepSince(1, "log", m.mergeLog),
 		m.record.LogSteps(),
 		m.record.IndexSteps(),
-		[]revrecord.Step{{What: "hosts", Merge: m.findLostHosts}},
+		[]revocation.Step{{What: "hosts", Merge: m.findLostHosts}},
 	)
 }
 
 // stepSince returns a step that reads the replaced store, or none if there is no such store or
 // its schema is older than the given one.
-func (m *merger) stepSince(schema int, what string, merge func() error) []revrecord.Step {
+func (m *merger) stepSince(schema int, what string, merge func() error) []revocation.Step {
 	if m.replacedSchema < schema {
 		return nil
 	}
-	return []revrecord.Step{{What: what, Merge: merge}}
+	return []revocation.Step{{What: what, Merge: merge}}
 }
 
 // withContext runs fn, interrupting its queries on both stores when ctx ends.
@@ -260,7 +260,7 @@ func (m *merger) readReplacedRecord() (err error) {
 	if m.replacedSchema == 0 {
 		return nil
 	}
-	rec, err := revrecord.Read(m.replaced)
+	rec, err := revocation.Read(m.replaced)
 	if err != nil {
 		return err
 	}
@@ -275,11 +275,11 @@ func (m *merger) readReplacedRecord() (err error) {
 }
 
 // recordOptions returns the options for merging the revocation records.
-func (m *merger) recordOptions() revrecord.Options {
-	o := revrecord.Options{Tx: m.tx, At: m.opts.At, Records: m.opts.Records, Warn: m.addWarning,
+func (m *merger) recordOptions() revocation.Options {
+	o := revocation.Options{Tx: m.tx, At: m.opts.At, Records: m.opts.Records, Warn: m.addWarning,
 		IsRestore: true, Epoch: m.opts.Epoch, BackupKey: m.backupKey}
 	if m.replacedRecord != nil {
-		o.Replaced = &revrecord.ReplacedStore{
+		o.Replaced = &revocation.ReplacedStore{
 			Record:      *m.replacedRecord,
 			Descends:    m.descends,
 			Salvaged:    m.opts.Salvage != nil,
@@ -309,7 +309,7 @@ func (m *merger) mergeAll(ctx context.Context) (err error) {
 	if err := m.dropStaleRows(); err != nil {
 		return err
 	}
-	if m.record, err = revrecord.NewMerger(m.recordOptions()); err != nil {
+	if m.record, err = revocation.NewMerger(m.recordOptions()); err != nil {
 		return err
 	}
 	if err := m.runSteps(ctx); err != nil {

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/rekey"
 )
 
@@ -16,7 +16,7 @@ func (m *merger) rebindBackup() error {
 		return err
 	}
 	m.backupKey = in.RelayKey
-	var receipt revrecord.Rekey
+	var receipt revocation.Rekey
 	if err := rekey.Bind(m.tx, in.RelayKey, m.opts.Key, &receipt); err != nil {
 		return fmt.Errorf("bind the backup to the current key: %w", err)
 	}

@@ -3,26 +3,25 @@ package merge
 import (
 	"errors"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // dropOutdatedState deletes the backup's state rows that a restore must not bring back.
 func (m *merger) dropOutdatedState() error {
-	isOutdated := func(k staterow.Kind) bool {
-		if k.Restore == staterow.Replaced {
+	isOutdated := func(k state.Kind) bool {
+		if k.Restore == state.Replaced {
 			return m.replacedSchema >= 2 // there is a replaced store with a state table
 		}
-		return k.Restore == staterow.NeverBackup
+		return k.Restore == state.NeverBackup
 	}
-	issuerKeys, err := storeio.State(m.tx, staterow.IssuerKeys)
+	issuerKeys, err := store.State(m.tx, state.IssuerKeys)
 	if err != nil {
 		return err
 	}
-	if err := m.tx.Conn.Run("DELETE FROM state WHERE " + staterow.Where(isOutdated)); err != nil {
+	if err := m.tx.Conn.Run("DELETE FROM state WHERE " + state.Where(isOutdated)); err != nil {
 		return err
 	}
 	return m.keepIssuer(issuerKeys)
@@ -37,23 +36,23 @@ func (m *merger) keepIssuer(issuerKeys []byte) error {
 	if _, err := m.tx.Policy(store.PolicyAuthority, ""); !errors.Is(err, store.ErrNotFound) {
 		return err
 	}
-	use, ok := staterow.DecodeIssuer(issuerKeys)
+	use, ok := state.DecodeIssuer(issuerKeys)
 	if !ok {
-		use = staterow.IssuerUse{} // still malformed, which refuses hosts
+		use = state.IssuerUse{} // still malformed, which refuses hosts
 	}
-	return m.tx.SetJSON(staterow.IssuerKeys, use)
+	return m.tx.SetJSON(state.IssuerKeys, use)
 }
 
 // copyState copies the replaced store's state rows, which are the newer.
 func (m *merger) copyState() error {
-	isSkipped := func(k staterow.Kind) bool {
-		if k.Restore == staterow.NewestIfIntact {
+	isSkipped := func(k state.Kind) bool {
+		if k.Restore == state.NewestIfIntact {
 			return m.opts.Salvage != nil
 		}
-		return k.Restore == staterow.Union
+		return k.Restore == state.Union
 	}
 	return m.replaced.Conn.Query(func(r tables.Row) error { return m.tx.SetState(r.Text(0), []byte(r.Text(1))) },
-		"SELECT name, value FROM state WHERE NOT "+staterow.Where(isSkipped))
+		"SELECT name, value FROM state WHERE NOT "+state.Where(isSkipped))
 }
 
 // mergeRestoredPaths keeps the restored paths of both stores, so that none is restored twice.
@@ -75,7 +74,7 @@ func (m *merger) mergeRestoredPaths() error {
 	if len(inBackup) == 0 {
 		return nil
 	}
-	return m.tx.SetJSON(staterow.RestoredPaths, inBackup)
+	return m.tx.SetJSON(state.RestoredPaths, inBackup)
 }
 
 // setInitialState writes the state rows that a restored store starts with.
@@ -86,9 +85,9 @@ func (m *merger) setInitialState() error {
 			return err
 		}
 		paths[m.opts.Consume] = m.opts.At.UTC()
-		if err := m.tx.SetJSON(staterow.RestoredPaths, paths); err != nil {
+		if err := m.tx.SetJSON(state.RestoredPaths, paths); err != nil {
 			return err
 		}
 	}
-	return m.tx.SetJSON(staterow.JobRequest+"backup", "a restore")
+	return m.tx.SetJSON(state.JobRequest+"backup", "a restore")
 }

@@ -8,8 +8,8 @@ import (
 	"io/fs"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/internal/revrecord"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/pagefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -17,7 +17,7 @@ import (
 // Bind replaces the store's key from with to. It signs the queued and held expiry notices
 // again, keeping their IDs and seqs, and counts them in result. All dedup rows of notices
 // move to the new key, so that no sender gets a notice twice.
-func Bind(t *tables.Tx, from wire.PublicKey, to wire.PrivateKey, result *revrecord.Rekey) error {
+func Bind(t *tables.Tx, from wire.PublicKey, to wire.PrivateKey, result *revocation.Rekey) error {
 	if err := t.Conn.Run("UPDATE OR REPLACE dedup SET sender_pubkey = ? WHERE sender_pubkey = ?", to.Public(), from); err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func noticesAfter(t *tables.Tx, last store.Item, held bool, from wire.PublicKey)
 		ORDER BY target_pubkey, seq LIMIT ?`, store.KindExpired, from, last.Target, last.Seq, BatchSize)
 }
 
-func signNotice(t *tables.Tx, it store.Item, held bool, from wire.PublicKey, to wire.PrivateKey, result *revrecord.Rekey) error {
+func signNotice(t *tables.Tx, it store.Item, held bool, from wire.PublicKey, to wire.PrivateKey, result *revocation.Rekey) error {
 	body := it.Wire
 	if n, err := wire.ParseExpiryNotice(it.Wire, from); err == nil {
 		sign := wire.MakeExpiryNotice
@@ -78,7 +78,7 @@ func signNotice(t *tables.Tx, it store.Item, held bool, from wire.PublicKey, to 
 	return t.Charge(it) // it keeps its seq, and Uncharge has marked the queue's oldest time as stale
 }
 
-// FormerKeysInFile is like revrecord.FormerKeys, but reads the pages of the store at path, which may
+// FormerKeysInFile is like revocation.FormerKeys, but reads the pages of the store at path, which may
 // be damaged or missing. This process must not have it open.
 func FormerKeysInFile(ctx context.Context, path string, key wire.PublicKey) ([]string, error) {
 	var receipts []string
@@ -96,5 +96,5 @@ func FormerKeysInFile(ctx context.Context, path string, key wire.PublicKey) ([]s
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read the rekeys in the store's log: %w", err)
 	}
-	return revrecord.FormerKeysIn(receipts, key), nil
+	return revocation.FormerKeysIn(receipts, key), nil
 }

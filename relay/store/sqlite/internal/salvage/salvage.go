@@ -15,10 +15,10 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/pagefile"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -217,7 +217,7 @@ func isConsistentRow(table string, v tables.Row) bool {
 	case "sqlite_sequence":
 		return len(v) == 2 && v.Int(1) <= tables.MaxDenialID
 	case "state":
-		if len(v) == 2 && v.Text(0) == staterow.RestoredPaths {
+		if len(v) == 2 && v.Text(0) == state.RestoredPaths {
 			_, err := dbfile.DecodeRestoredPaths([]byte(v.Text(1)))
 			return err == nil
 		}

@@ -11,9 +11,9 @@ import (
 	sqlite3 "modernc.org/sqlite/lib"
 
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -54,11 +54,11 @@ func (i *importer) copyAll(m tsMeta) error {
 		}
 	}
 	if len(m.paths) > 0 {
-		if err := i.tx.SetJSON(staterow.RestoredPaths, m.paths); err != nil {
+		if err := i.tx.SetJSON(state.RestoredPaths, m.paths); err != nil {
 			return err
 		}
 	}
-	return i.tx.SetJSON(staterow.JobRequest+"backup", "an import")
+	return i.tx.SetJSON(state.JobRequest+"backup", "an import")
 }
 
 // copyTable copies the rows of a table. It reports a constraint violation in the new store

@@ -1,4 +1,4 @@
-package staterow
+package state
 
 import (
 	"encoding/json"

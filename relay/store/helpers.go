@@ -1,24 +1,20 @@
-// Package storeio has the small reads and writes of a store that the relay and the admin
-// service share: transactions that return a value, and rows that hold JSON.
-package storeio
+package store
 
 import (
 	"context"
 	"encoding/json"
 	"errors"
 	"time"
-
-	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 // View runs fn in a read transaction and returns its result, or the zero value on error.
-func View[T any](ctx context.Context, s store.Store, fn func(store.Reader) (T, error)) (T, error) {
+func View[T any](ctx context.Context, s Store, fn func(Reader) (T, error)) (T, error) {
 	return run(ctx, s.View, fn)
 }
 
 // Update runs fn in a write transaction. It returns fn's result only if the transaction
 // committed, and the zero value otherwise. fn may run more than once.
-func Update[T any](ctx context.Context, s store.Store, fn func(store.Tx) (T, error)) (T, error) {
+func Update[T any](ctx context.Context, s Store, fn func(Tx) (T, error)) (T, error) {
 	return run(ctx, s.Update, fn)
 }
 
@@ -35,16 +31,16 @@ func run[X, T any](ctx context.Context, transact func(context.Context, func(X) e
 
 // Record runs a transaction that records something that has already happened. It
 // therefore continues for a while after ctx ends.
-func Record(ctx context.Context, st store.Store, fn func(store.Tx) error) error {
+func Record(ctx context.Context, st Store, fn func(Tx) error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 	defer cancel()
 	return st.Update(ctx, fn)
 }
 
 // State returns a state value, or nil if there is none.
-func State(r store.Reader, name string) ([]byte, error) {
+func State(r Reader, name string) ([]byte, error) {
 	value, err := r.State(name)
-	if errors.Is(err, store.ErrNotFound) {
+	if errors.Is(err, ErrNotFound) {
 		return nil, nil
 	}
 	return value, err
@@ -52,7 +48,7 @@ func State(r store.Reader, name string) ([]byte, error) {
 
 // StateJSON decodes a state value. It returns the zero T if the value is missing or
 // malformed, so use it only for data that is safe to lose.
-func StateJSON[T any](r store.Reader, name string) (value T, err error) {
+func StateJSON[T any](r Reader, name string) (value T, err error) {
 	b, err := State(r, name)
 	if err != nil || json.Unmarshal(b, &value) != nil {
 		return *new(T), err
@@ -61,7 +57,7 @@ func StateJSON[T any](r store.Reader, name string) (value T, err error) {
 }
 
 // SetStateJSON stores value as JSON.
-func SetStateJSON(tx store.Tx, name string, value any) error {
+func SetStateJSON(tx Tx, name string, value any) error {
 	b, err := json.Marshal(value)
 	if err != nil {
 		return err
@@ -70,7 +66,7 @@ func SetStateJSON(tx store.Tx, name string, value any) error {
 }
 
 // AppendLog adds entry to the relay log as JSON.
-func AppendLog(tx store.Tx, at time.Time, op string, entry any) error {
+func AppendLog(tx Tx, at time.Time, op string, entry any) error {
 	b, err := json.Marshal(entry)
 	if err != nil {
 		return err
@@ -85,9 +81,9 @@ func Time(t time.Time) time.Time { return t.UTC().Truncate(time.Millisecond) }
 const PruneBatch = 100
 
 // EntryJSON is like [StateJSON] for an entry of a shared store, whether or not it has expired.
-func EntryJSON[T any](r store.Reader, kind, key string) (value T, err error) {
+func EntryJSON[T any](r Reader, kind, key string) (value T, err error) {
 	e, err := r.Entry(kind, key)
-	if errors.Is(err, store.ErrNotFound) {
+	if errors.Is(err, ErrNotFound) {
 		return value, nil
 	}
 	if err != nil || json.Unmarshal(e.Value, &value) != nil {
@@ -98,7 +94,7 @@ func EntryJSON[T any](r store.Reader, kind, key string) (value T, err error) {
 
 // PutEntry stores value as JSON in a shared store, and removes some expired entries of
 // its kind.
-func PutEntry(tx store.Tx, kind, key string, value any, life time.Duration) error {
+func PutEntry(tx Tx, kind, key string, value any, life time.Duration) error {
 	b, err := json.Marshal(value)
 	if err != nil {
 		return err
@@ -110,5 +106,5 @@ func PutEntry(tx store.Tx, kind, key string, value any, life time.Duration) erro
 	if _, err := tx.PruneEntries(kind, now, PruneBatch); err != nil {
 		return err
 	}
-	return tx.PutEntry(store.Entry{Kind: kind, Key: key, Value: b, Expires: now.Add(life)})
+	return tx.PutEntry(Entry{Kind: kind, Key: key, Value: b, Expires: now.Add(life)})
 }

@@ -1,4 +1,4 @@
-package revrecord
+package revocation
 
 import (
 	"context"
@@ -6,17 +6,19 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Merge merges records, oldest first, into an open store, as revocation.Merge describes.
-func Merge(ctx context.Context, tx *tables.Tx, records []Record, at time.Time) (lacked int, warnings []string, err error) {
+// Merge merges records, oldest first, into an open store as a restore would. It returns how many
+// of their entries the store lacked, and changes nothing if none.
+func Merge(ctx context.Context, tx store.Tx, records []Record, at time.Time) (lacked int, warnings []string, err error) {
 	if err := ValidateAll(records); err != nil {
 		return 0, nil, err
 	}
 	warn := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }
-	m, err := NewMerger(Options{Tx: tx, At: at, Records: records, Warn: warn})
+	m, err := NewMerger(Options{Tx: tables.TxOf(tx), At: at, Records: records, Warn: warn})
 	if err != nil {
 		return 0, nil, err
 	}

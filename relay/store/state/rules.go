@@ -1,4 +1,4 @@
-package staterow
+package state
 
 import (
 	"fmt"
@@ -43,7 +43,7 @@ type MalformedRule int
 
 // Values of Kind.Malformed.
 const (
-	AsMissing MalformedRule = iota // as if there were no row; see storeio.StateJSON
+	AsMissing MalformedRule = iota // as if there were no row; see store.StateJSON
 	AsSet                          // the row still has its effect
 	Fails                          // the operation that reads it returns an error
 	Strict                         // as the most restrictive value, even if it is null or an empty object

@@ -1,4 +1,4 @@
-package staterow
+package state
 
 // PolicyKind says what happens to the policies of one kind. To remove a policy is to store it without
 // a value, so that no merge brings it back. Only pruning deletes the row.

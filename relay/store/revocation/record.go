@@ -1,9 +1,4 @@
-// Package revrecord reads, validates, compares and merges revocation records, on the tables of
-// either backend. Package relay/store/revocation exports it to code outside the store.
-//
-// [Merge] merges records into an open store. The restore of a file runs the steps of a
-// [Merger] between its own, so both apply the same rules.
-package revrecord
+package revocation
 
 import (
 	"time"

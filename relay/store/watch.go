@@ -1,10 +1,6 @@
-package storeio
+package store
 
-import (
-	"time"
-
-	"github.com/agentmbx/agentmbx/relay/store"
-)
+import "time"
 
 // Watch lets a polling loop skip its reads while the store is idle. The zero Watch is due, so
 // reset it after a failure, or while work is pending.
@@ -15,7 +11,7 @@ type Watch struct {
 
 // Due reports whether the caller must read now: the store may have changed or has a problem,
 // or the last read was a minute ago.
-func (w *Watch) Due(st store.Store, now time.Time) bool {
+func (w *Watch) Due(st Store, now time.Time) bool {
 	changes, known := CountChanges(st)
 	if !known {
 		return true
@@ -29,6 +25,6 @@ func (w *Watch) Due(st store.Store, now time.Time) bool {
 
 // CountChanges returns st.Changes. known is false if the caller must assume a change, because the
 // store is not shared or has a problem.
-func CountChanges(st store.Store) (changes uint64, known bool) {
+func CountChanges(st Store) (changes uint64, known bool) {
 	return st.Changes(), st.IsShared() && st.Problem() == nil
 }

@@ -1,4 +1,4 @@
-package revrecord
+package revocation
 
 import (
 	"cmp"

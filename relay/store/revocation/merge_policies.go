@@ -1,13 +1,13 @@
-package revrecord
+package revocation
 
 import (
 	"encoding/json"
 	"slices"
 
 	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -85,18 +85,18 @@ func (m *Merger) revokeUnconfirmedTokens() error {
 	return nil
 }
 
-// indexSignIns writes the staterow.SignInHosts rows. It leaves those of other cloud keys, because the
+// indexSignIns writes the state.SignInHosts rows. It leaves those of other cloud keys, because the
 // relay confirms each entry with its host's policy.
 func (m *Merger) indexSignIns() error {
 	hosts := map[string][]wire.PublicKey{}
-	if err := m.Tx.Policies(staterow.PolicySignIns, "", func(p store.Policy) bool {
-		var list []staterow.SignIn
+	if err := m.Tx.Policies(state.PolicySignIns, "", func(p store.Policy) bool {
+		var list []state.SignIn
 		key, err := wire.ParsePublicKey(p.Subject)
 		if err != nil || json.Unmarshal(p.Value, &list) != nil {
 			m.Warn("the sign-ins of %q are malformed", p.Subject)
 			return true
 		}
-		for _, term := range staterow.SignInTerms(list) {
+		for _, term := range state.SignInTerms(list) {
 			hosts[term] = append(hosts[term], key)
 		}
 		return true
@@ -109,7 +109,7 @@ func (m *Merger) indexSignIns() error {
 			return err
 		}
 		if err := m.Tx.Conn.Send("INSERT INTO state (name, value) VALUES (?, ?) ON CONFLICT (name) DO UPDATE SET value = excluded.value",
-			staterow.SignInHosts+term, string(value)); err != nil {
+			state.SignInHosts+term, string(value)); err != nil {
 			return err
 		}
 	}

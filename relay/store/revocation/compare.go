@@ -1,13 +1,13 @@
-package revrecord
+package revocation
 
 import (
 	"maps"
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -76,7 +76,7 @@ func (rec Record) policiesByName() map[policyName]Policy {
 func (rec Record) countMissingPolicies(old Record, at time.Time) (n int) {
 	have := rec.policiesByName()
 	for _, p := range old.withoutDepartures(old.departedBefore(rec.departureCutoff().Add(time.Millisecond))) {
-		pruned := staterow.PolicyKindOf(p.Kind).Prune == staterow.ByAge && at.Sub(p.ChangedAt) > store.WithheldFor
+		pruned := state.PolicyKindOf(p.Kind).Prune == state.ByAge && at.Sub(p.ChangedAt) > store.WithheldFor
 		if h := have[policyName{p.Kind, p.Subject}]; !pruned && h.Value != p.Value && p.ChangedAt.After(h.ChangedAt) {
 			n++
 		}

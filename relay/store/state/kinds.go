@@ -1,10 +1,9 @@
 // Package staterow declares every kind of row in a store's state table. Each kind has a constant,
 // whose comment describes its JSON value, and a line in [Kinds], which says what happens to it.
 // [PolicyKinds] does the same for the policies table.
-// Package store exports the names that the other trees use.
 //
 // Names and values are stored formats, which older releases must still read.
-package staterow
+package state
 
 // Kinds lists every kind of row. Restores and redacted backups take their rules from it.
 var Kinds = []Kind{

@@ -1,4 +1,4 @@
-package staterow
+package state
 
 // SignIn is a credential with which a host has enrolled.
 type SignIn struct {

@@ -1,9 +1,10 @@
-package revrecord
+package revocation
 
 import (
 	"slices"
 	"strings"
 
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -52,8 +53,10 @@ func Read(r tables.Reader) (Record, error) {
 // subjectsPerQuery is fixed, so that a connection prepares one statement for each table.
 const subjectsPerQuery = 50
 
-// ReadChanges reads a part of the record, as revocation.ReadChanges describes.
-func ReadChanges(r tables.Reader, subjects []string, afterDenial int64) (Record, error) {
+// ReadChanges returns a part of a store's record: the entries about the subjects, which are host
+// keys or subjects of policies, and the denials whose ID exceeds afterDenial. Its cost does not
+// depend on the size of the record.
+func ReadChanges(r store.Reader, subjects []string, afterDenial int64) (Record, error) {
 	var texts, keys []any
 	for _, subject := range subjects {
 		texts = append(texts, subject)
@@ -61,19 +64,20 @@ func ReadChanges(r tables.Reader, subjects []string, afterDenial int64) (Record,
 			keys = append(keys, key)
 		}
 	}
-	return readTables(r, func(t recordTable) error {
+	reader := tables.ReaderOf(r)
+	return readTables(reader, func(t recordTable) error {
 		values := keys
 		switch t.subject {
 		case "":
-			return t.read(r.Conn, "")
+			return t.read(reader.Conn, "")
 		case "id":
-			return t.read(r.Conn, " AND id > ?", afterDenial)
+			return t.read(reader.Conn, " AND id > ?", afterDenial)
 		case "subject":
 			values = texts
 		}
 		for some := range slices.Chunk(values, subjectsPerQuery) {
 			padded := slices.Concat(some, slices.Repeat(some[:1], subjectsPerQuery-len(some)))
-			if err := t.read(r.Conn, " AND "+t.subject+" IN (?"+strings.Repeat(", ?", subjectsPerQuery-1)+")", padded...); err != nil {
+			if err := t.read(reader.Conn, " AND "+t.subject+" IN (?"+strings.Repeat(", ?", subjectsPerQuery-1)+")", padded...); err != nil {
 				return err
 			}
 		}

@@ -1,13 +1,13 @@
-package revrecord
+package revocation
 
 import (
 	"fmt"
 	"testing"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -51,7 +51,7 @@ func TestPrunedDeparturesAreNotLacked(t *testing.T) {
 	testkit.Equal(t, "lacked after a rollback", rolledBack.Lacks(all, time.Time{}), 2)
 
 	key, longAgo := wire.PublicKey{1}, time.Unix(1, 0)
-	for _, kind := range []string{store.PolicyLeft, store.PolicyForgotten, staterow.PolicySignIns} {
+	for _, kind := range []string{store.PolicyLeft, store.PolicyForgotten, state.PolicySignIns} {
 		all.Policies = append(all.Policies, Policy{kind, key.String(), `{"routine":true}`, longAgo})
 	}
 	all.Denials = []Denial{{ID: 1, HostFP: key.Fingerprint(), Until: longAgo}}

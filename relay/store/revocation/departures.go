@@ -1,4 +1,4 @@
-package revrecord
+package revocation
 
 import (
 	"encoding/json"
@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/staterow"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -71,6 +71,6 @@ func (rec Record) departedBefore(before time.Time) map[string]bool {
 // withoutDepartures returns the policies without those that pruning these keys deletes.
 func (rec Record) withoutDepartures(keys map[string]bool) []Policy {
 	return slices.DeleteFunc(slices.Clone(rec.Policies), func(p Policy) bool {
-		return keys[p.Subject] && staterow.PolicyKindOf(p.Kind).Prune == staterow.WithDeparture
+		return keys[p.Subject] && state.PolicyKindOf(p.Kind).Prune == state.WithDeparture
 	})
 }

@@ -1,4 +1,4 @@
-package staterow
+package state
 
 // PolicyKinds lists every kind of policy. Forgetting, pruning and purging take their rules from it,
 // and "make lint" compares the last two columns with the code.
