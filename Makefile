@@ -8,7 +8,7 @@ STATICCHECK = "$(CURDIR)/bin/staticcheck"
 PROMTOOL   ?= promtool
 TEST       = GO=$(GO) .ci/test
 TOOL_TEST  = GO=$(GO) $(GO) -C .ci/testrun run . test -count=1
-CI_MODULES = $(sort $(dir $(wildcard .ci/*/*.go))) relay/bench/nats
+CI_MODULES = $(sort $(dir $(wildcard .ci/*/*.go))) cmd/agentmbx/bench/nats
 
 # KINDS selects tests by what they declare, as in KINDS='crash && !slow'. See docs/develop/testing.md.
 KINDS           ?=
@@ -125,7 +125,7 @@ test-build:
 
 race-build:
 	$(RACE_ENV) $(GO) list -trimpath $(RACE_FLAGS) -export -deps -test -f '' \
-		$$($(GO) -C .ci/testrun run . list 'race$(if $(KINDS), && ($(KINDS)))' | awk '!/^\.ci|^relay\/bench\/nats/ {print "./" $$1}' | uniq) >/dev/null
+		$$($(GO) -C .ci/testrun run . list 'race$(if $(KINDS), && ($(KINDS)))' | awk '!/^\.ci|^cmd\/agentmbx\/bench\/nats/ {print "./" $$1}' | uniq) >/dev/null
 
 fuzz: ## fuzz every Fuzz function for FUZZTIME each (default 5s; FUZZ_PACKAGES=./relay/wire picks some)
 	@GO=$(GO) FUZZTIME=$(FUZZTIME) .ci/fuzz $(FUZZ_PACKAGES)
@@ -152,7 +152,7 @@ docs: docs-tui ## regenerate the references and the README's picture
 	rm -f docs/reference/cli/*.md
 	$(GO) run ./cmd/agentmbx generate cli docs/reference/cli
 	$(GO) run ./cmd/agentmbx generate settings docs/reference/settings.md
-	$(GO) test -run TestRunbookIsFresh ./admin/internal/health -update
+	$(GO) test -run TestRunbookIsFresh ./admin/health -update
 
 docs-tui: ## regenerate docs/reference/tui.md and the README's picture
 	$(GO) test -run TestDocsAreFresh ./tui -update

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
 )
 
 // bucketWait is how long AwaitBucket waits. It exceeds the longest pause between two attempts to upload.

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/admin/api"
-	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func TestRoutineChangesDoNotHideAThiefsRareOne(t *testing.T) {
@@ -55,9 +55,9 @@ func TestRemoteTokensAlertOnceAnHour(t *testing.T) {
 	messages := make(chan string, 10)
 	hook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, req *http.Request) { messages <- string(testkit.Must(io.ReadAll(req.Body))) }))
 	defer hook.Close()
-	settings := testkit.Must(delivery.ParseSettings(fmt.Appendf(nil, `{"channels":{"ops":{"type":"webhook","url":%q}}}`, hook.URL), delivery.ChannelOptions{}))
+	settings := testkit.Must(alert.ParseSettings(fmt.Appendf(nil, `{"channels":{"ops":{"type":"webhook","url":%q}}}`, hook.URL), alert.ChannelOptions{}))
 	r := newRig(t, withoutSchedules, func(o *admin.Options) {
-		o.Courier = delivery.New(delivery.Options{Store: o.Store.(store.Store), Settings: settings, Now: o.Now})
+		o.Courier = alert.New(alert.Options{Store: o.Store.(store.Store), Settings: settings, Now: o.Now})
 	})
 	laptop := testkit.Must(r.CreateToken(t.Context(), admin.CreateTokenAction{Action: byAnn, Name: "laptop"}))
 	remote := testkit.Must(api.Remote(serveTCP(t, r.Local, r.Relay.VerifyAdminToken), laptop.Token, nil))

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin/internal/health"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/backoff"
-	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
+	"github.com/agentmbx/agentmbx/relay/util/fault"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 

@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -35,9 +35,9 @@ func BenchmarkPushBesideDeadChannels(b *testing.B) {
 	b.Cleanup(dead.Close)
 	b.Cleanup(func() { close(hanging) })
 	hook := fmt.Sprintf(`{"type":"webhook","url":%q}`, dead.URL)
-	alerts, err := delivery.ParseSettings([]byte(fmt.Sprintf(`{"channels":{"a":%s,"b":%s,"c":%s}}`, hook, hook, hook)), delivery.ChannelOptions{Timeout: time.Hour})
+	alerts, err := alert.ParseSettings([]byte(fmt.Sprintf(`{"channels":{"a":%s,"b":%s,"c":%s}}`, hook, hook, hook)), alert.ChannelOptions{Timeout: time.Hour})
 	testkit.NoError(b, err)
-	relays := [2]*pushBench{newPushBench(b, alerts), newPushBench(b, delivery.Settings{})}
+	relays := [2]*pushBench{newPushBench(b, alerts), newPushBench(b, alert.Settings{})}
 	for range alerts.Channels {
 		<-reached
 	}
@@ -61,7 +61,7 @@ type pushBench struct {
 	to   *wiretest.Host
 }
 
-func newPushBench(b *testing.B, alerts delivery.Settings) *pushBench {
+func newPushBench(b *testing.B, alerts alert.Settings) *pushBench {
 	b.Helper()
 	key := admintest.NewKey()
 	st := admintest.OpenSQLite(b, sqlite.Options{Key: key.Public()})
@@ -72,7 +72,7 @@ func newPushBench(b *testing.B, alerts delivery.Settings) *pushBench {
 			withAlertObserver(o)
 			o.Limits.PushesPerMinute = 1e9
 		},
-		Admin: []func(*admin.Options){func(o *admin.Options) { o.Courier = delivery.New(delivery.Options{Store: st, Settings: alerts}) }},
+		Admin: []func(*admin.Options){func(o *admin.Options) { o.Courier = alert.New(alert.Options{Store: st, Settings: alerts}) }},
 	})
 	for n := range pushers {
 		p.from = append(p.from, wiretest.NewHost(fmt.Sprint("from-", n)))

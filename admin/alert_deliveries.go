@@ -7,14 +7,14 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin/internal/health"
+	"github.com/agentmbx/agentmbx/admin/alert"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Dispatcher sends alerts; see package relay/delivery. It must be safe for
+// Dispatcher sends alerts; see package admin/alert. It must be safe for
 // concurrent use.
 type Dispatcher interface {
 	// Due reports whether Pass has work at the given time.
@@ -22,9 +22,9 @@ type Dispatcher interface {
 	// Pass creates alert deliveries and sends those that are due. It returns within minutes,
 	// leaving the rest for the next call. A failed delivery is not an error.
 	Pass(ctx context.Context) (detail string, err error)
-	// AddTest queues a test message. It returns delivery.ErrNoChannel for an unknown channel.
+	// AddTest queues a test message. It returns alert.ErrNoChannel for an unknown channel.
 	AddTest(tx store.Tx, channel, actor string) (store.Delivery, error)
-	// Knows returns delivery.ErrNoChannel if the channel is not configured.
+	// Knows returns alert.ErrNoChannel if the channel is not configured.
 	Knows(channel string) error
 }
 
@@ -42,7 +42,7 @@ type directDispatcher interface {
 	Notify(ctx context.Context, channel string, a store.Alert) (arrived bool)
 }
 
-var _ directDispatcher = (*delivery.Dispatcher)(nil)
+var _ directDispatcher = (*alert.Dispatcher)(nil)
 
 // Delivery tracks the sending of one alert, or a group of similar alerts, to one
 // channel.
@@ -185,12 +185,12 @@ func (l *Local) ResolveDelivery(ctx context.Context, a DeliveryAction) (r Delive
 		if err != nil {
 			return nil, err
 		}
-		if a.As == string(delivery.AsResend) && l.o.Courier != nil { // without a dispatcher, the channels are unknown until the next start
+		if a.As == string(alert.AsResend) && l.o.Courier != nil { // without a dispatcher, the channels are unknown until the next start
 			if err := l.o.Courier.Knows(was.Channel); err != nil {
 				return nil, fmt.Errorf("resend %s: %w", was.ID, err)
 			}
 		}
-		d, err = delivery.Resolve(tx, a.ID, delivery.Verdict(a.As), now)
+		d, err = alert.Resolve(tx, a.ID, alert.Verdict(a.As), now)
 		return deliveryLogEntry{h, d.ID, d.Channel, d.Kind, a.As, was.State}, err
 	})
 	if err != nil {

@@ -12,14 +12,14 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 // channel is a stub alert channel that cannot send.
-type channel struct{ delivery.Channel }
+type channel struct{ alert.Channel }
 
 func (channel) Name() string { return "ops" }
 func (channel) To() string   { return "somebody" }
@@ -27,7 +27,7 @@ func (channel) Mark() string { return "" }
 
 // withDispatcher gives the admin service a dispatcher with one channel.
 func withDispatcher(o *admin.Options) {
-	o.Courier = delivery.New(delivery.Options{Settings: delivery.Settings{Channels: []delivery.Channel{channel{}}}, Now: o.Now})
+	o.Courier = alert.New(alert.Options{Settings: alert.Settings{Channels: []alert.Channel{channel{}}}, Now: o.Now})
 }
 
 func (r *rig) resolve(id, as string, dry bool) (admin.DeliveryResult, error) {
@@ -167,7 +167,7 @@ func TestChannelTestIsQueued(t *testing.T) {
 	for _, dry := range []bool{true, false} {
 		a.DryRun = dry
 		got, err := r.TestChannel(t.Context(), a)
-		if err != nil || got.Delivery.State != store.DeliveryPending || got.Delivery.Kind != delivery.KindTest {
+		if err != nil || got.Delivery.State != store.DeliveryPending || got.Delivery.Kind != alert.KindTest {
 			t.Fatalf("got %+v, %v; want a test that is to be sent", got, err)
 		}
 		if _, err := r.Delivery(t.Context(), got.Delivery.ID); (err == nil) == dry {
@@ -198,7 +198,7 @@ func TestManualRotationPreventsDuplicateAlerts(t *testing.T) {
 		if _, err := r.Relay.RotateEpoch(t.Context(), actor, "a copied volume"); err != nil {
 			t.Fatal(err)
 		}
-		c := delivery.New(delivery.Options{Store: r.Store, Settings: delivery.Settings{Channels: []delivery.Channel{channel{}}}, Now: r.Now})
+		c := alert.New(alert.Options{Store: r.Store, Settings: alert.Settings{Channels: []alert.Channel{channel{}}}, Now: r.Now})
 		if _, err := c.Pass(t.Context()); err != nil {
 			t.Fatal(err)
 		}

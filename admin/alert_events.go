@@ -6,11 +6,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/delivery"
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/state"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -35,7 +35,7 @@ func (AlertObserver) Observe(tx store.Tx, e relay.Effect) error {
 	switch e.Kind {
 	case relay.EpochRotated:
 		if e.Actor != relay.ActorStart { // a start cannot distinguish a copied store from a long downtime
-			if err := delivery.MarkStoreReplaced(tx, e.At); err != nil {
+			if err := alert.MarkStoreReplaced(tx, e.At); err != nil {
 				return err
 			}
 		}

@@ -11,23 +11,23 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // idleDispatcher is a dispatcher that never has work.
-type idleDispatcher struct{ *delivery.Dispatcher }
+type idleDispatcher struct{ *alert.Dispatcher }
 
 func (idleDispatcher) Due(store.Reader, time.Time) (bool, error) { return false, nil }
 func (idleDispatcher) Pass(context.Context) (string, error)      { return "", nil }
 
 func withIdleDispatcher(o *admin.Options) {
-	o.Courier = idleDispatcher{delivery.New(delivery.Options{})}
+	o.Courier = idleDispatcher{alert.New(alert.Options{})}
 }
 
 // monitorFor checks the relay's health, advances the clock by d, and checks it again.
@@ -58,7 +58,7 @@ func (r *rig) wantAlerts(t *testing.T, what string, want ...string) {
 		for _, a := range list {
 			ids = append(ids, a.ID)
 			got = append(got, strings.TrimSuffix(a.Kind+" "+a.Subject, " ")+": "+a.Text)
-			if a.At.IsZero() || strings.ContainsAny(a.Text, "\n") || strings.Contains(a.Text, r.Dir) || !slices.ContainsFunc(delivery.Kinds, func(k delivery.Kind) bool { return k.Name == a.Kind }) {
+			if a.At.IsZero() || strings.ContainsAny(a.Text, "\n") || strings.Contains(a.Text, r.Dir) || !slices.ContainsFunc(alert.Kinds, func(k alert.Kind) bool { return k.Name == a.Kind }) {
 				t.Errorf("%s: got %+v; want a known kind, a time, and one line without a path", what, a)
 			}
 		}
@@ -472,11 +472,11 @@ func TestAlertOfACrash(t *testing.T) {
 // A new process does not know that a channel fails, and must not conclude that it works.
 func TestFailingChannelOutlastsARestart(t *testing.T) {
 	t.Parallel()
-	settings, err := delivery.ParseSettings(fmt.Appendf(nil, `{"channels":{"ops":{"type":"webhook","url":"http://%s/"}}}`, testkit.RefusingAddr(t)), delivery.ChannelOptions{})
+	settings, err := alert.ParseSettings(fmt.Appendf(nil, `{"channels":{"ops":{"type":"webhook","url":"http://%s/"}}}`, testkit.RefusingAddr(t)), alert.ChannelOptions{})
 	testkit.NoError(t, err)
 	var o admin.Options
 	withDispatcher := func(x *admin.Options) {
-		x.Courier = delivery.New(delivery.Options{Store: x.Store.(store.Store), Settings: settings, Now: x.Now})
+		x.Courier = alert.New(alert.Options{Store: x.Store.(store.Store), Settings: settings, Now: x.Now})
 		o = *x
 	}
 	r := newRig(t, withoutSchedules, withDispatcher)

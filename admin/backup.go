@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // BackupArgs are the arguments of [JobBackup] and [JobBackupFile]. File is an absolute

@@ -13,8 +13,8 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay/safefile/sharetest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/safefile/sharetest"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // Not parallel: it counts goroutines.

@@ -42,6 +42,6 @@
 // # Alerts
 //
 // An alert is a row written in the transaction that caused it. This package writes
-// alerts, and package relay/delivery routes and sends them. An ongoing problem alerts
+// alerts, and package admin/alert routes and sends them. An ongoing problem alerts
 // when it starts, then once a day.
 package admin

@@ -5,11 +5,11 @@ import (
 	"io/fs"
 	"slices"
 
+	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/admin/internal/errkind"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -49,9 +49,9 @@ var errorKinds = []struct {
 	code string
 	errs []error // the first is the kind's sentinel error
 }{
-	{"BAD_REQUEST", []error{ErrBadRequest, relay.ErrBadAction, backup.ErrEncrypted, delivery.ErrVerdict}},
-	{"REFUSED", []error{ErrRefused, store.ErrRunning, relay.ErrDetached, backup.ErrExists, backup.ErrRefused, delivery.ErrSending, delivery.ErrResolved}},
-	{"NOT_FOUND", []error{ErrNotFound, jobs.ErrNoJob, jobs.ErrNoRun, fs.ErrNotExist, delivery.ErrNoChannel}},
+	{"BAD_REQUEST", []error{ErrBadRequest, relay.ErrBadAction, backup.ErrEncrypted, alert.ErrVerdict}},
+	{"REFUSED", []error{ErrRefused, store.ErrRunning, relay.ErrDetached, backup.ErrExists, backup.ErrRefused, alert.ErrSending, alert.ErrResolved}},
+	{"NOT_FOUND", []error{ErrNotFound, jobs.ErrNoJob, jobs.ErrNoRun, fs.ErrNotExist, alert.ErrNoChannel}},
 	{"UNHEALTHY", []error{ErrUnhealthy, backup.ErrBad}},
 	{"UNAVAILABLE", []error{store.ErrUnavailable}},
 }

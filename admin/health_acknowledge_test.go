@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/admin/internal/health"
-	"github.com/agentmbx/agentmbx/relay/fault"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/fault"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func (r *rig) acknowledgeCondition(id string, dryRun bool) error {

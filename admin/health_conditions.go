@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin/internal/health"
+	"github.com/agentmbx/agentmbx/admin/health"
 )
 
 // Values of Condition.Severity. A relay with only notices is healthy.

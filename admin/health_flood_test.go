@@ -7,7 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // newFloodedRig returns a rig in which "flooder" has filled its share of the queue of "inbox", which is 10 items.

@@ -10,9 +10,9 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/fault"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func asStaging(o *admin.Options) { o.ReadOnlyBucket = "s3://production/relay" }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/agentmbx/agentmbx/admin/internal/health"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/admin/internal/publicurl"
 	"github.com/agentmbx/agentmbx/relay/store"
 )

@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/agentmbx/agentmbx/admin/internal/health"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // tokenWarning is how long before and after its expiry a token has a notice.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin/internal/health"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 

@@ -8,12 +8,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin/internal/health"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/admin/internal/leader"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // Issuer fetches keys and deny lists from the accounts issuer of a hosted relay.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/client"
 )
 
 // MoveAction announces URL, or withdraws the announcement if Withdraw is set.
@@ -30,7 +30,7 @@ func (l *Local) SetMove(ctx context.Context, a MoveAction) (MoveResult, error) {
 	if err := a.validate(!a.Withdraw); err != nil {
 		return MoveResult{}, err
 	}
-	url, err := relayclient.ParseURL(a.URL)
+	url, err := client.ParseURL(a.URL)
 	switch {
 	case a.Withdraw:
 		url = ""

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin/internal/health"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/admin/health"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // reportingReplicas are replicas that compare their reports and publish what they find.

@@ -11,8 +11,8 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // UploadAction describes a backup on the caller's machine.

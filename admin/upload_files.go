@@ -18,8 +18,8 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay/fault"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/util/fault"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 const (
@@ -116,7 +116,7 @@ func (s *uploadSet) begin(a UploadAction, removed func()) (_ Upload, isNew bool,
 func (s *uploadSet) create(a UploadAction) (_ *uploadedFile, err error) {
 	u := &uploadedFile{Upload: Upload{ID: uuid.NewString()}, action: a, sum: sha256.New()}
 	// It is named like a drill's, so the start after a crash removes it.
-	if u.dir, err = owner.MkdirTemp(s.folder.StoreDir, backup.DrillPrefix(s.folder.Key)+"upload-"); err != nil {
+	if u.dir, err = safefile.MkdirTemp(s.folder.StoreDir, backup.DrillPrefix(s.folder.Key)+"upload-"); err != nil {
 		return nil, err
 	}
 	if err := u.createFiles(); err != nil {
@@ -137,7 +137,7 @@ func (s *uploadSet) create(a UploadAction) (_ *uploadedFile, err error) {
 func (u *uploadedFile) createFiles() (err error) {
 	const flags = os.O_WRONLY | os.O_CREATE | os.O_EXCL
 	if u.action.Manifest != nil {
-		manifest, err := owner.OpenFile(u.path()+".json", flags, 0o600)
+		manifest, err := safefile.OpenOwned(u.path()+".json", flags, 0o600)
 		if err != nil {
 			return err
 		}
@@ -146,7 +146,7 @@ func (u *uploadedFile) createFiles() (err error) {
 			return err
 		}
 	}
-	u.out, err = owner.OpenFile(u.path(), flags, 0o600)
+	u.out, err = safefile.OpenOwned(u.path(), flags, 0o600)
 	return err
 }
 

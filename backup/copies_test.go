@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // writeCopy saves a copy that was taken the given number of days after its store was created.

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // Create takes a backup of src, verifies it and returns its manifest. If file is empty,

@@ -13,7 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // sharingRelay is one of several relays with one backup folder, whose clocks all show day0.

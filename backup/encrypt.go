@@ -11,8 +11,7 @@ import (
 	"filippo.io/age"
 	"golang.org/x/sys/unix"
 
-	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -34,7 +33,7 @@ func encryptFile(ctx context.Context, path, plain, sum string, to []age.Recipien
 	if path == plain {
 		flags = os.O_RDWR | unix.O_NOFOLLOW
 	}
-	f, err := owner.OpenFile(path, flags, 0o600)
+	f, err := safefile.OpenOwned(path, flags, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +137,7 @@ func decryptToTemp(ctx context.Context, path, dir, prefix string, ids []age.Iden
 	if free, disk, err := safefile.Space(dir); err == nil && free < st.Size()+reservedSpace(disk)/2 {
 		return nil, noSpaceError(dir, st.Size()+reservedSpace(disk)/2, free, "to decrypt the backup")
 	}
-	f, err := owner.CreateTemp(dir, prefix+"*.partial") // mode 0600
+	f, err := safefile.CreateTemp(dir, prefix+"*.partial") // mode 0600
 	if err != nil {
 		return nil, fmt.Errorf("decrypt: %w", err)
 	}

@@ -14,8 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // openRegular opens a regular file for reading. It does not follow a symbolic link or block
@@ -50,7 +49,7 @@ func readSmall(path string, limit int64) ([]byte, error) {
 
 // writeNew creates, writes and syncs a small file, which must not exist.
 func writeNew(path string, b []byte) error {
-	f, err := owner.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL|unix.O_NOFOLLOW, 0o600)
+	f, err := safefile.OpenOwned(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL|unix.O_NOFOLLOW, 0o600)
 	if err != nil {
 		return err
 	}

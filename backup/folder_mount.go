@@ -10,8 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // An unmounted disk leaves a missing or empty folder, just like one that was never
@@ -112,7 +111,7 @@ func (f *Folder) saveKnownFolders(known map[string]string) error {
 	if err != nil {
 		return err
 	}
-	tmp, err := owner.CreateTemp(f.StoreDir, knownFoldersFile+".*"+f.partialSuffix())
+	tmp, err := safefile.CreateTemp(f.StoreDir, knownFoldersFile+".*"+f.partialSuffix())
 	if err != nil {
 		return err
 	}

@@ -12,8 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // Probe returns the error that a backup would meet in the folder, lack of space aside.
@@ -61,7 +60,7 @@ func (f *Folder) probeFile(dir string) (fs.FileInfo, error) {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	file, err := owner.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	file, err := safefile.OpenOwned(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -81,11 +80,11 @@ func (f *Folder) probeFile(dir string) (fs.FileInfo, error) {
 // ownsFile reports whether this process could have made the file at path. A share may
 // give every new file a fixed owner.
 func (f *Folder) ownsFile(path string, st fs.FileInfo) bool {
-	if owner.Ours(path, st) {
+	if safefile.IsOurs(path, st) {
 		return true
 	}
 	made, _ := f.probeFile(filepath.Dir(path))
-	return made != nil && owner.Same(made, st)
+	return made != nil && safefile.SameOwner(made, st)
 }
 
 // prepareDir creates the backup folder if necessary. It refuses a folder that has been
@@ -106,7 +105,7 @@ func (f *Folder) checkDir(repair bool) error {
 		if !repair {
 			return nil
 		}
-		if err := owner.MkdirAll(f.Dir, 0o700); err != nil {
+		if err := safefile.MkdirAll(f.Dir, 0o700); err != nil {
 			return fmt.Errorf("create the backup folder: %w", err)
 		}
 		st, err = os.Lstat(f.Dir)
@@ -125,7 +124,7 @@ func (f *Folder) checkDir(repair bool) error {
 	}
 	if exclusive, err := f.hasOnlyRelayFiles(); err != nil {
 		return err
-	} else if exclusive && owner.Ours(f.Dir, st) && (!repair || os.Chmod(f.Dir, 0o700) == nil) {
+	} else if exclusive && safefile.IsOurs(f.Dir, st) && (!repair || os.Chmod(f.Dir, 0o700) == nil) {
 		return nil
 	}
 	if st.Mode().Perm()&0o022 == 0 || safefile.FSGroup(st) {

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // A Reclaimer finds the disk space for one restore, one drill or one backup after a restore. It

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // keepRollbacks is the number of replaced stores that a restore keeps, unless more are protected.

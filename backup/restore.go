@@ -13,11 +13,10 @@ import (
 	"filippo.io/age"
 	"github.com/google/uuid"
 
-	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -175,7 +174,7 @@ func newRestoreJob(o RestoreOptions, checked *checkResults, dryRun bool) (*resto
 	if err := job.checkSource(); err != nil {
 		return nil, err
 	}
-	return job, owner.Mkdir(job.workDir, 0o700)
+	return job, safefile.Mkdir(job.workDir, 0o700)
 }
 
 func (job *restoreJob) sweepEarlier() error {

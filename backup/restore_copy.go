@@ -10,8 +10,8 @@ import (
 	"os"
 	"sync"
 
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // workingCopy is the state of the copy of the backup that becomes the new store.
@@ -96,7 +96,7 @@ func checksumFile(ctx context.Context, path string) (uint32, error) {
 // createCopy creates the file that becomes the new store, and has fill write its content.
 func (job *restoreJob) createCopy(fill func(io.Writer) error) error {
 	return job.runStep("copy", func() error {
-		out, err := owner.OpenFile(job.newPath, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+		out, err := safefile.OpenOwned(job.newPath, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 		if err != nil {
 			return err
 		}

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -94,7 +94,7 @@ func (job *restoreJob) handleCurrentError(ctx context.Context, err error, path s
 	var at *fs.PathError
 	ownerHint := ""
 	if errors.Is(err, fs.ErrPermission) && errors.As(err, &at) {
-		ownerHint = owner.Describe(at.Path)
+		ownerHint = safefile.DescribeOwner(at.Path)
 	}
 	switch {
 	case err == nil:
@@ -266,7 +266,7 @@ func (job *restoreJob) copyFile(ctx context.Context, from, to string) (_ *digest
 		return nil, err
 	}
 	defer in.Close()
-	out, err := owner.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	out, err := safefile.OpenOwned(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, err
 	}

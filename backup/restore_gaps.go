@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // The bucket has neither enrolments nor log entries. If the store is lost, a restore can

@@ -9,9 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // CheckInterruptedRestore returns [sqlite.ErrInterrupted] if storeDir has an interrupted restore and no
@@ -122,7 +121,7 @@ func finishRestore(work, storeDir string) error {
 		return err
 	}
 	if len(entries) > 0 {
-		if err := owner.Mkdir(to, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		if err := safefile.Mkdir(to, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
 		}
 		if err := safefile.Sync(storeDir); err != nil { // the folder must be durable before files move into it

@@ -10,7 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // storeWithLargeMail creates a store in dir, and returns a backup that lacks a revocation and ten items of 1 MiB.

@@ -11,10 +11,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/agentmbx/agentmbx/relay/lazyregexp"
-	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // rollbackTimeLayout formats the time in the name of a replaced store.
@@ -86,7 +85,7 @@ func (job *restoreJob) saveRollback(ctx context.Context) error {
 		return nil
 	}
 	dir := filepath.Join(job.workDir, rollbackFolder)
-	if err := owner.Mkdir(dir, 0o700); err != nil {
+	if err := safefile.Mkdir(dir, 0o700); err != nil {
 		return err
 	}
 	path := filepath.Join(dir, filepath.Base(job.receipt.Rollback))
@@ -169,7 +168,7 @@ func (job *restoreJob) moveSidecars() error {
 	dir, name := filepath.Join(job.workDir, rollbackFolder), filepath.Base(job.receipt.Rollback)
 	if job.keepsCheckpointedCopy() {
 		dir, name = filepath.Join(job.workDir, asideFolder), sqlite.FileName
-		if err := owner.Mkdir(dir, 0o700); err != nil {
+		if err := safefile.Mkdir(dir, 0o700); err != nil {
 			return err
 		}
 		_ = job.link(job.dbPath, filepath.Join(dir, name)) // lets oldStoreInPlace recognise the store, if links are supported

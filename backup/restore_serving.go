@@ -8,10 +8,9 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // This file has the steps that differ with RestoreOptions.Serving.
@@ -75,7 +74,7 @@ func (job *restoreJob) reclaimWorkDir() error {
 		if err := job.sweepEarlier(); err != nil {
 			return err
 		}
-		if err := owner.Mkdir(job.workDir, 0o700); err != nil {
+		if err := safefile.Mkdir(job.workDir, 0o700); err != nil {
 			return err
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // besideStore opens the store in dir, and returns the options of a preview beside it.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // hourOf returns a time on a day of March 2026.

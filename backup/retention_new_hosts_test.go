@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func TestBackupForNewHostsIsTheFirstToMakeSpace(t *testing.T) {

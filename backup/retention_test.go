@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func TestGeneratedRetention(t *testing.T) {

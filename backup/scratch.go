@@ -8,9 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // CopyForDrill makes a temporary, unencrypted copy of the store for a drill that has no backup
@@ -27,7 +26,7 @@ func (f *Folder) CopyForDrill(ctx context.Context, src Source, progress func(sta
 	if need := size + DrillSpace(size, disk); err == nil && free < need {
 		return "", nil, fmt.Errorf("%w; free up space there, or set MBX_BACKUP_AGE_IDENTITY_FILE to drill a backup instead", noSpaceError(scratch, need, free, "to drill a fresh copy"))
 	}
-	dir, err := owner.MkdirTemp(scratch, DrillPrefix(f.Key))
+	dir, err := safefile.MkdirTemp(scratch, DrillPrefix(f.Key))
 	if err != nil {
 		return "", nil, fmt.Errorf("copy the store for the drill: %w", err)
 	}

@@ -13,8 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // A manifest says that a backup was good when it was taken. A later failure is recorded
@@ -71,7 +70,7 @@ func (f *Folder) originalPath(path string) string {
 	if err != nil {
 		return path
 	}
-	linked := owner.Links(st) > 1
+	linked := safefile.Links(st) > 1
 	if !linked && unix.Access(filepath.Dir(path), unix.W_OK) == nil {
 		return path // this also avoids touching a backup folder that hangs
 	}
@@ -112,7 +111,7 @@ func (f *Folder) RecordFailure(path string, failure Failure) error {
 	}
 	for _, name := range f.failureFiles(path) {
 		var file *os.File
-		if file, err = owner.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0o600); err == nil {
+		if file, err = safefile.OpenOwned(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0o600); err == nil {
 			_, _ = file.Write(append(b, '\n')) // on a full disk the empty file is the record
 			_ = errors.Join(file.Sync(), file.Close())
 			return safefile.Sync(filepath.Dir(name))

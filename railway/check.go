@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // Level is the severity of a finding.

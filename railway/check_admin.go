@@ -4,7 +4,7 @@ import (
 	"net"
 	"strconv"
 
-	"github.com/agentmbx/agentmbx/relay/loopback"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 )
 
 // checkAdminDomain reports how the admin API can be reached. It cannot see the service's domains.
@@ -23,9 +23,9 @@ func (c *checker) checkAdminDomain() {
 		c.ok(name, "no port: use railway ssh")
 	case isFixed && port == strconv.Itoa(c.Settings.Port):
 		c.fail(name, "port "+port+" is the mail port, which the mail domain and the health check use", "choose another port in MBX_ADMIN_LISTEN, and make it the admin domain's target port")
-	case loopback.Is(host) && behindProxy:
+	case netutil.IsLoopback(host) && behindProxy:
 		c.warn(name, "it listens on "+listen+" only, so Railway's proxy cannot reach it", turnOn+"; for an SSH tunnel, unset MBX_ADMIN_TRUST_PROXY")
-	case loopback.Is(host):
+	case netutil.IsLoopback(host):
 		c.ok(name, "on "+listen+" only, for an SSH tunnel")
 	case c.Settings.AdminTLS && behindProxy:
 		c.warn(name, "it serves TLS, but a Railway domain forwards plain HTTP", "unset MBX_ADMIN_TLS_CERT and MBX_ADMIN_TLS_KEY")

@@ -3,7 +3,7 @@ package railway
 import (
 	"fmt"
 
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // The checks in this file replace those of the volume for a relay on PostgreSQL.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 func (c *checker) checkVolume() {

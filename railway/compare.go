@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/client"
+	"github.com/agentmbx/agentmbx/relay/util/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -40,18 +40,18 @@ var ErrSnapshot = errors.New("not a snapshot written by agentmbx railway snapsho
 
 // CheckURL returns an error if url is not a valid relay URL. The error does not quote it.
 func CheckURL(url string) error {
-	_, err := relayclient.ParseURL(url)
+	_, err := client.ParseURL(url)
 	return err
 }
 
 // TakeSnapshot returns a snapshot of the relay at url. It limits the response's size and does
 // not follow redirects.
 func TakeSnapshot(ctx context.Context, url string, now time.Time) (Snapshot, error) {
-	base, err := relayclient.ParseURL(url)
+	base, err := client.ParseURL(url)
 	if err != nil {
 		return Snapshot{}, err
 	}
-	c, err := relayclient.New(base, relayclient.Options{Timeout: requestTimeout})
+	c, err := client.New(base, client.Options{Timeout: requestTimeout})
 	if err != nil {
 		return Snapshot{}, err
 	}

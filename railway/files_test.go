@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/railway"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func TestLookAtFiles(t *testing.T) {

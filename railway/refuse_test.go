@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/railway"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // volumeOf returns a platform whose volume is a new folder.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/railway"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // tomlKeys maps the keys that Railway documents to their tables.

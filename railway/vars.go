@@ -3,7 +3,7 @@ package railway
 import (
 	"strings"
 
-	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/util/input"
 )
 
 // Var is a service variable to set on Railway.

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // LogOps lists exactly the kinds of entry that the source names. The test relies on a

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/server/relaytest"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // page describes a page: "1:id 2:id last 2 more true head 3".

@@ -8,9 +8,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/input"
-	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/util/input"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -49,7 +48,7 @@ func LoadKey(dir, secret string, storeExists bool) (key wire.PrivateKey, source 
 		}
 		return key, path, nil
 	case !errors.Is(err, fs.ErrNotExist):
-		return key, "", owner.Explain(err)
+		return key, "", safefile.ExplainOwner(err)
 	case storeExists:
 		return key, "", fmt.Errorf("%w: put relay.key back into %s or set MBX_RELAY_KEY", ErrKeyLost, dir)
 	}
@@ -95,10 +94,10 @@ func readSmallFile(path string, makePrivate bool) ([]byte, error) {
 // writeKey writes a key file atomically and durably, because a store is bound to the key next.
 func writeKey(path string, key wire.PrivateKey) error {
 	dir := filepath.Dir(path)
-	if err := owner.MkdirAll(dir, 0o700); err != nil {
+	if err := safefile.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	f, err := owner.CreateTemp(dir, KeyFile+".*.partial") // mode 0600
+	f, err := safefile.CreateTemp(dir, KeyFile+".*.partial") // mode 0600
 	if err != nil {
 		return err
 	}

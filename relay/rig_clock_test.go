@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // onClockedStores runs a test on SQLite, where a and b are one relay, and on two replicas. One

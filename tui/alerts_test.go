@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/relay/delivery"
+	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 )
 
@@ -122,11 +122,11 @@ func TestJourneyUnconfirmedAlert(t *testing.T) {
 		}
 	}))
 	t.Cleanup(hook.Close)
-	var dispatcher *delivery.Dispatcher
+	var dispatcher *alert.Dispatcher
 	r := newRealRelay(t, func(o *admin.Options) {
-		set, err := delivery.ParseSettings(fmt.Appendf(nil, `{"channels":{"ops":{"type":"webhook","url":%q}}}`, hook.URL), delivery.ChannelOptions{})
+		set, err := alert.ParseSettings(fmt.Appendf(nil, `{"channels":{"ops":{"type":"webhook","url":%q}}}`, hook.URL), alert.ChannelOptions{})
 		testkit.NoError(t, err)
-		dispatcher = delivery.New(delivery.Options{Store: o.Store.(store.Store), Settings: set, Now: o.Now})
+		dispatcher = alert.New(alert.Options{Store: o.Store.(store.Store), Settings: set, Now: o.Now})
 		o.Courier = dispatcher
 	})
 	pass := func() {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/charmbracelet/bubbles/key"
 
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )

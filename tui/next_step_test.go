@@ -11,10 +11,10 @@ import (
 	"filippo.io/age"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // declaration is a condition's row in the runbook, which is generated from a package that the TUI cannot import.
@@ -90,11 +90,11 @@ func TestEveryConditionHasATargetOrANextStep(t *testing.T) {
 
 func TestEveryAlertAboutAnEventHasATarget(t *testing.T) {
 	t.Parallel()
-	r, hasNoEvent := newRealRelay(t), map[string]bool{delivery.KindTest: true, delivery.KindResolved: true}
+	r, hasNoEvent := newRealRelay(t), map[string]bool{alert.KindTest: true, alert.KindResolved: true}
 	for _, d := range readDeclarations(t) {
 		hasNoEvent[d.alertKind] = true
 	}
-	for _, kind := range delivery.Kinds {
+	for _, kind := range alert.Kinds {
 		if hasNoEvent[kind.Name] {
 			continue
 		}

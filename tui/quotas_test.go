@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func TestQuotasScreen(t *testing.T) {

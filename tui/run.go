@@ -15,7 +15,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 	"github.com/charmbracelet/x/term"
 
-	"github.com/agentmbx/agentmbx/relay/fault"
+	"github.com/agentmbx/agentmbx/relay/util/fault"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 	_ "github.com/agentmbx/agentmbx/tui/noquery"
 )

@@ -16,14 +16,14 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/delivery"
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
@@ -122,12 +122,12 @@ func newShowcaseRelay(t *testing.T, change func(*admin.Options)) *realRelay {
 
 // newShowcaseWith returns newShowcase's relay after a further change.
 func newShowcaseWith(t *testing.T, change func(*realRelay)) showcase {
-	var dispatcher *delivery.Dispatcher
+	var dispatcher *alert.Dispatcher
 	hook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) }))
 	t.Cleanup(hook.Close)
 	r := newShowcaseRelay(t, func(o *admin.Options) {
-		channels := testkit.Must(delivery.ParseSettings(fmt.Appendf(nil, `{"channels":{"ops":{"type":"webhook","url":%q}}}`, hook.URL), delivery.ChannelOptions{}))
-		dispatcher = delivery.New(delivery.Options{Store: o.Store.(store.Store), Settings: channels, Now: o.Now})
+		channels := testkit.Must(alert.ParseSettings(fmt.Appendf(nil, `{"channels":{"ops":{"type":"webhook","url":%q}}}`, hook.URL), alert.ChannelOptions{}))
+		dispatcher = alert.New(alert.Options{Store: o.Store.(store.Store), Settings: channels, Now: o.Now})
 		o.Courier = dispatcher
 	})
 	r.addShowcaseHosts()

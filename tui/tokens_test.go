@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func TestTokensAreCreatedAndRevoked(t *testing.T) {

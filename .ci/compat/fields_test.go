@@ -67,7 +67,7 @@ func jsonObjects(p *packages.Package) map[ast.Expr]set {
 
 // The private structs of these packages are test support or protocol parsers, which may
 // be rewritten freely. TestResponses and TestInterop check the protocol.
-var parsersAndTools = regexp.MustCompile(`/(wire|server|relayclient|lan|load|bench|\w+test)$`)
+var parsersAndTools = regexp.MustCompile(`/(wire|server|relayclient|client|lan|load|bench|\w+test)$`)
 
 // namedObjects returns the JSON fields of a build's exported types, by package and name.
 func namedObjects(t *testing.T, b build) map[string]set {

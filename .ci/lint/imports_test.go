@@ -14,7 +14,7 @@ const module = "github.com/agentmbx/agentmbx/"
 
 // forbiddenImports states the rules of docs/develop/architecture.md. They apply outside tests.
 // Each field lists packages; "/..." includes those below.
-var forbiddenImports = []struct{ from, to, except, rule string }{
+var forbiddenImports = []struct{ from, to, rule string }{
 	{from: "relay/...", to: "backup/... admin/... tui/... railway/... cmd/...", rule: "imports point from cmd towards relay"},
 	{from: "backup/...", to: "admin/... tui/... railway/... cmd/...", rule: "imports point from cmd towards relay"},
 	{from: "admin/...", to: "tui/... railway/... cmd/...", rule: "imports point from cmd towards relay"},
@@ -27,13 +27,17 @@ var forbiddenImports = []struct{ from, to, except, rule string }{
 		from: "relay/store/...", to: "relay relay/server/... relay/authority/...",
 		rule: "a store knows nothing of the relay that uses it",
 	},
+	{
+		from: "relay/util/...", to: "relay relay/store/... relay/host/... relay/client relay/server/... relay/authority/... relay/evidence/... relay/internal/...",
+		rule: "a utility knows nothing of relays and hosts",
+	},
 	{from: "relay/wire", to: "relay relay/store/... relay/host/...", rule: "hosts and relays both build on the wire format"},
 	{
-		from: "relay/host/...", to: "relay relay/server/... relay/authority/... relay/store/...", except: "relay/store/owner",
+		from: "relay/host/... relay/client", to: "relay relay/server/... relay/authority/... relay/store/...",
 		rule: "a host knows a relay only through HTTP",
 	},
 	{
-		from: "relay relay/server/... relay/authority/... relay/store/...", to: "relay/host/...",
+		from: "relay relay/server/... relay/authority/... relay/store/...", to: "relay/host/... relay/client",
 		rule: "a relay knows a host only through HTTP",
 	},
 	{
@@ -81,7 +85,7 @@ func TestImportsPointOneWay(t *testing.T) {
 			}
 			checked++
 			for _, pkg := range imports(t, f) {
-				if matches(edge.to, pkg) && !matches(edge.except, pkg) {
+				if matches(edge.to, pkg) {
 					t.Errorf("%s imports %s, but %s", f.name, pkg, edge.rule)
 				}
 			}
@@ -95,7 +99,7 @@ func TestImportsPointOneWay(t *testing.T) {
 func TestProgramImportsNoTestSupport(t *testing.T) {
 	t.Parallel()
 	for _, f := range readAll(t, isProgram) {
-		if matches("relay/bench/...", path.Dir(f.name)) {
+		if matches("cmd/agentmbx/bench/...", path.Dir(f.name)) {
 			continue
 		}
 		for _, pkg := range imports(t, f) {
@@ -137,9 +141,9 @@ var directTransports = []string{
 }
 
 // Any other HTTP transport must obey the proxy variables.
-func TestTransportsUseOutbound(t *testing.T) {
+func TestTransportsUseTheProxy(t *testing.T) {
 	t.Parallel()
-	transport := regexp.MustCompile(`(outbound\.Transport\()?&http\.Transport\{`)
+	transport := regexp.MustCompile(`(netutil\.Transport\()?&http\.Transport\{`)
 	isDirect := func(match []string) bool { return match[1] == "" }
 	var got []string
 	for _, f := range readAll(t, isProgram) {
@@ -149,6 +153,6 @@ func TestTransportsUseOutbound(t *testing.T) {
 	}
 	slices.Sort(got)
 	if !slices.Equal(got, directTransports) {
-		t.Errorf("transports without outbound.Transport: got %q; want %q", got, directTransports)
+		t.Errorf("transports without netutil.Transport: got %q; want %q", got, directTransports)
 	}
 }

@@ -111,7 +111,10 @@ func TestSettingsPageHasEveryVariable(t *testing.T) {
 	t.Parallel()
 	page := read(t, "docs/reference/settings.md").text
 	literal := regexp.MustCompile(`"(MBX_[A-Z0-9_]*[A-Z0-9])"`)
-	for _, f := range readAll(t, func(name string) bool { return isProgram(name) && strings.HasPrefix(name, "cmd/") }) {
+	isCommand := func(name string) bool {
+		return isProgram(name) && matches("cmd/agentmbx cmd/agentmbx/internal/... relay/host/worker relay/host/mcp", path.Dir(name))
+	}
+	for _, f := range readAll(t, isCommand) {
 		for _, m := range literal.FindAllStringSubmatch(f.text, -1) {
 			if !strings.Contains(page, "`"+m[1]+"`") {
 				t.Errorf("%s reads %s, which is not in docs/reference/settings.md: add it to otherVariables and run make docs", f.name, m[1])

@@ -23,7 +23,7 @@ var (
 func TestCountsUsePlural(t *testing.T) {
 	t.Parallel()
 	for _, f := range readAll(t, isProgram) {
-		if strings.HasPrefix(f.name, "relay/bench/") {
+		if strings.HasPrefix(f.name, "cmd/agentmbx/bench/") {
 			continue
 		}
 		for line := range strings.Lines(f.text) {

@@ -27,27 +27,27 @@ bench-release:
 
 # bench-build builds the programs that bench-relay and bench-turn run.
 bench-build: build bench-release
-	$(GO) -C relay/bench/nats build -trimpath -o "$(CURDIR)/bin/bench" .
+	$(GO) -C cmd/agentmbx/bench/nats build -trimpath -o "$(CURDIR)/bin/bench" .
 
 bench-relay: bench-build ## compare the relay with the release, NATS JetStream and a bare log (BENCH_FLAGS='-only one,batch')
 	bin/bench -bin bin/agentmbx $(RELEASE_BINARY:%=-other %) $(BENCH_FLAGS)
 
 bench-replicas: build ## compare replicas on PostgreSQL with SQLite (BENCH_FLAGS='-only one,wake'; needs PostgreSQL installed)
-	$(GO) run -trimpath ./relay/bench -replicas -bin bin/agentmbx $(BENCH_FLAGS)
+	$(GO) run -trimpath ./cmd/agentmbx/bench -replicas -bin bin/agentmbx $(BENCH_FLAGS)
 
 bench-cluster: ## measure the database traffic of idle replicas, and the time of a failover (needs PostgreSQL installed)
 	MBX_TEST_POSTGRES=required $(TEST) -tags integration -run '^$$' -bench ClusterIdle -benchtime 1x ./cmd/agentmbx/internal/e2e
 	MBX_TEST_POSTGRES=required $(TEST) -tags integration -run '^$$' -bench ClusterFailover -benchtime 5x ./cmd/agentmbx/internal/e2e
 
 bench-fleet: build ## run 10,000 hosts on an aged store through a backup, a restart, a restore and an overload (BENCH_FLAGS='-fleet-hosts 1000 -replicas')
-	$(GO) run -trimpath ./relay/bench -fleet -idle 60s -bin bin/agentmbx $(BENCH_FLAGS)
+	$(GO) run -trimpath ./cmd/agentmbx/bench -fleet -idle 60s -bin bin/agentmbx $(BENCH_FLAGS)
 
 bin/release-%:
 	source=$$(mktemp -d) && trap 'rm -rf "$$source"' EXIT && git archive $* | tar -xf - -C "$$source" && \
 		$(GO) -C "$$source" build -trimpath -buildvcs=false -o "$(CURDIR)/$@" ./cmd/agentmbx
 
 bench-check: ## test the benchmark's NATS module
-	$(TOOL_TEST) -C relay/bench/nats .
+	$(TOOL_TEST) -C cmd/agentmbx/bench/nats .
 
 NATS_CLI = bin/natscli-v0.5.0/nats
 
@@ -62,7 +62,7 @@ bench-host: bench-turn ## make bench-turn; measure a host's sealing, pushing, pu
 	$(GO) test -run '^$$' -bench 'Host(Push|Drain|Memory)' -benchtime 3x -timeout 30m ./relay/host
 
 bench-restore: build bench-release ## compare backup, verify, drill and restore with the release and sqlite3, at 1,000 hosts (BENCH_FLAGS='-rounds 3')
-	$(GO) run -trimpath ./relay/bench -backups -fleet-hosts 1000 -rounds 1 -bin bin/agentmbx $(RELEASE_BINARY:%=-other %) $(BENCH_FLAGS)
+	$(GO) run -trimpath ./cmd/agentmbx/bench -backups -fleet-hosts 1000 -rounds 1 -bin bin/agentmbx $(RELEASE_BINARY:%=-other %) $(BENCH_FLAGS)
 
 bench-backup: export MBX_BENCH_MIB ?= 1024
 bench-backup: bench-restore ## make bench-restore; measure backup, verify, drill, restore and a bucket round trip of a store of MBX_BENCH_MIB (default 1024)
@@ -70,7 +70,7 @@ bench-backup: bench-restore ## make bench-restore; measure backup, verify, drill
 	$(GO) test -run '^$$' -bench Offsite -benchtime 1x -timeout 30m ./cmd/agentmbx/internal/e2e
 
 bench-bucket: build bench-release ## compare pushes and 1,000 hosts with the release when both have a bucket, and recover 100,000 waiting items (BENCH_FLAGS='-only recovery')
-	$(GO) run -trimpath ./relay/bench -bucket -window 15s -fleet-hosts 1000 -fleet-settle 5s -fleet-load 25s -bin bin/agentmbx $(RELEASE_BINARY:%=-other %) $(BENCH_FLAGS)
+	$(GO) run -trimpath ./cmd/agentmbx/bench -bucket -window 15s -fleet-hosts 1000 -fleet-settle 5s -fleet-load 25s -bin bin/agentmbx $(RELEASE_BINARY:%=-other %) $(BENCH_FLAGS)
 
 bench-admin: ## measure admin lists with a million items, holding a message to many hosts, the TUI's response to a key, and its idle traffic
 	$(GO) test -run '^$$' -bench HoldBroadcast -benchtime 1x ./relay

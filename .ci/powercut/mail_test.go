@@ -15,7 +15,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -28,8 +28,8 @@ const serve = "relay serve --bind 127.0.0.1 --port 0"
 // A relay is a running relay and a client of it.
 type relay struct {
 	*process
-	*relayclient.Client
-	info relayclient.Info
+	*client.Client
+	info client.Info
 }
 
 // startRelay starts the relay, which must come up without manual repair.
@@ -40,7 +40,7 @@ func (m *machine) startRelay() *relay {
 	if address == "" {
 		m.Fatalf("the relay does not start: %s", p)
 	}
-	client, err := relayclient.New("http://"+address, relayclient.Options{Timeout: waitLimit})
+	client, err := client.New("http://"+address, client.Options{Timeout: waitLimit})
 	m.check(err)
 	m.Cleanup(client.Close)
 	info, err := client.Info(context.Background(), nil)
@@ -50,8 +50,8 @@ func (m *machine) startRelay() *relay {
 	return &relay{p, client, info}
 }
 
-func callerOf(h *wiretest.Host) relayclient.Caller {
-	return relayclient.Caller{Host: h.Name, Key: h.Key}
+func callerOf(h *wiretest.Host) client.Caller {
+	return client.Caller{Host: h.Name, Key: h.Key}
 }
 
 func (r *relay) enrol() *wiretest.Host {
@@ -63,8 +63,8 @@ func (r *relay) enrol() *wiretest.Host {
 }
 
 // queue returns every item that waits for a host.
-func (r *relay) queue(host relayclient.Caller) (items []relayclient.PulledItem, err error) {
-	for page := (relayclient.Page{More: true}); page.More; {
+func (r *relay) queue(host client.Caller) (items []client.PulledItem, err error) {
+	for page := (client.Page{More: true}); page.More; {
 		if page, err = r.Pull(context.Background(), host, page.LastSeq, 500, "", 0); err != nil {
 			return items, err
 		}
@@ -74,7 +74,7 @@ func (r *relay) queue(host relayclient.Caller) (items []relayclient.PulledItem, 
 }
 
 func unauthorised(err error) bool {
-	status, ok := errors.AsType[*relayclient.StatusError](err)
+	status, ok := errors.AsType[*client.StatusError](err)
 	return ok && status.Status == http.StatusUnauthorized
 }
 
@@ -97,12 +97,12 @@ type ledger struct {
 
 	mu         sync.Mutex
 	items      map[string]record
-	unanswered []relayclient.Item
+	unanswered []client.Item
 	acked      int64 // the reader's last confirmed ack
 }
 
 type record struct {
-	relayclient.Item
+	client.Item
 	accepted bool
 	pulledAt int64 // the sequence number at which the reader received it
 }
@@ -121,15 +121,15 @@ var (
 
 // push sends new mail and reports whether the relay accepted all of it.
 func (l *ledger) push(r *relay, to *wiretest.Host, b batch) bool {
-	items := make([]relayclient.Item, b.count)
+	items := make([]client.Item, b.count)
 	for i := range items {
 		id, sealed := l.sender.Envelope(to, "test", strings.Repeat("x", b.size))
-		items[i] = relayclient.Item{Kind: wire.KindEnvelope, ID: id, Target: to.Pub(), Wire: sealed}
+		items[i] = client.Item{Kind: wire.KindEnvelope, ID: id, Target: to.Pub(), Wire: sealed}
 	}
 	return l.pushItems(r, items)
 }
 
-func (l *ledger) pushItems(r *relay, items []relayclient.Item) bool {
+func (l *ledger) pushItems(r *relay, items []client.Item) bool {
 	results, err := r.Push(context.Background(), callerOf(l.sender), items)
 	l.mu.Lock()
 	defer l.mu.Unlock()

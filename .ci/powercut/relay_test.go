@@ -18,7 +18,7 @@ import (
 
 	_ "modernc.org/sqlite"
 
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -280,7 +280,7 @@ func TestMigration(t *testing.T) {
 			for _, name := range slices.Sorted(maps.Keys(want.Pulls)) {
 				key, err := wire.ParsePrivateKey(hosts[name].Seed)
 				m.check(err)
-				items, err := r.queue(relayclient.Caller{Host: hosts[name].Name, Key: key})
+				items, err := r.queue(client.Caller{Host: hosts[name].Name, Key: key})
 				var hashes []string
 				for _, item := range items {
 					hashes = append(hashes, fmt.Sprintf("%x", sha256.Sum256(item.Wire)))

@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/backoff"
-	"github.com/agentmbx/agentmbx/relay/ratelimit"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
+	"github.com/agentmbx/agentmbx/relay/util/ratelimit"
 )
 
 // retryListener retries Accept when the process runs out of file descriptors or memory, so

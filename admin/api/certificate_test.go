@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/agentmbx/agentmbx/relay/certfile/certtest"
+	"github.com/agentmbx/agentmbx/relay/util/netutil/certtest"
 )
 
 // trust makes the client trust the certificates in pool.

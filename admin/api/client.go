@@ -18,9 +18,9 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/relay/input"
-	"github.com/agentmbx/agentmbx/relay/outbound"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/input"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 )
 
 // ErrNotRunning means that no relay could be reached. The Client remains usable, so the
@@ -49,7 +49,7 @@ var _ admin.API = (*Client)(nil)
 func At(dir string) *Client {
 	return &Client{base: "http://relay", location: dir, http: http.Client{
 		Transport: &http.Transport{
-			MaxResponseHeaderBytes: outbound.MaxHeaderBytes,
+			MaxResponseHeaderBytes: netutil.MaxHeaderBytes,
 			// Dial for every call, because a restarted relay may use a different socket.
 			DisableKeepAlives: true,
 			DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return dialSocket(ctx, dir) },
@@ -111,7 +111,7 @@ func (c *Client) fetchJSON(ctx, caller context.Context, method, path string, bod
 	})
 	resp, err := c.sendRequest(ctx, method, path, body)
 	if err != nil {
-		return !connected.Load() || outbound.IsCloudflare(err), c.transportError(caller, err)
+		return !connected.Load() || netutil.IsCloudflare(err), c.transportError(caller, err)
 	}
 	defer resp.Body.Close()
 	b, err := readResponse(resp)
@@ -168,7 +168,7 @@ func (c *Client) sendStream(ctx context.Context, method, path string, body io.Re
 	if err != nil {
 		return nil, err
 	}
-	if err := outbound.CheckCloudflare(resp); err != nil {
+	if err := netutil.CheckCloudflare(resp); err != nil {
 		resp.Body.Close()
 		return nil, err
 	}
@@ -232,7 +232,7 @@ func (c *Client) transportError(caller context.Context, err error) error {
 	if wrapped, ok := errors.AsType[*url.Error](err); ok {
 		err = wrapped.Err // the caller already knows the method and URL
 	}
-	proxyErr := outbound.Failure(err)
+	proxyErr := netutil.ProxyFailure(err)
 	switch {
 	case caller.Err() != nil:
 		return caller.Err()

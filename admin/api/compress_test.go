@@ -16,7 +16,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // exchange sends one request with the given Accept-Encoding lines, and does not decompress the response.

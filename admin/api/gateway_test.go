@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // Every kind of call describes a gateway's response, without its links and without an error kind.

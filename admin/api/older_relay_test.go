@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 const decoderRefusal = "bad request: the words of a decoder"

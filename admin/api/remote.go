@@ -13,8 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/loopback"
-	"github.com/agentmbx/agentmbx/relay/outbound"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 )
 
 // CheckURL returns the error of [Remote] for a URL, or nil.
@@ -30,7 +29,7 @@ func CheckURL(rawURL string) error {
 	if !isHTTP || u.Hostname() == "" || u.Opaque != "" {
 		return errors.New("invalid admin API URL: use https://HOST:PORT")
 	}
-	if u.Scheme == "http" && !loopback.Is(u.Hostname()) {
+	if u.Scheme == "http" && !netutil.IsLoopback(u.Hostname()) {
 		return errors.New("http:// would send the token unencrypted: use https://, or a tunnel to a local port")
 	}
 	return nil
@@ -61,7 +60,7 @@ func Remote(rawURL, token string, roots *x509.CertPool) (*Client, error) {
 	return &Client{base: base, token: token, location: base, http: http.Client{
 		// Do not follow redirects, which would send the token to their target.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		Transport: outbound.Transport(&http.Transport{
+		Transport: netutil.Transport(&http.Transport{
 			TLSClientConfig:     &tls.Config{RootCAs: roots},
 			TLSHandshakeTimeout: 10 * time.Second,
 			IdleConnTimeout:     30 * time.Second, // shorter than a proxy's, which could close a connection under a new request

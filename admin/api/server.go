@@ -17,10 +17,10 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/fault"
-	"github.com/agentmbx/agentmbx/relay/httpserve"
-	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/fault"
+	"github.com/agentmbx/agentmbx/relay/util/input"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -60,7 +60,7 @@ func serve(ctx context.Context, l net.Listener, h http.Handler, log *slog.Logger
 
 		DisableGeneralOptionsHandler: true, // treat OPTIONS * as an unknown route
 	}
-	return httpserve.Run(ctx, srv, newRetryListener(l, ctx.Done(), log), t.stop, log)
+	return netutil.Serve(ctx, srv, newRetryListener(l, ctx.Done(), log), t.stop, log)
 }
 
 // handler serves a Service.

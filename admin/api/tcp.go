@@ -16,9 +16,9 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/certfile"
-	"github.com/agentmbx/agentmbx/relay/ratelimit"
 	"github.com/agentmbx/agentmbx/relay/server"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
+	"github.com/agentmbx/agentmbx/relay/util/ratelimit"
 )
 
 // TCPServer serves the admin API over TCP. Every request requires a token.
@@ -99,7 +99,7 @@ func (srv *TCPServer) Check() error {
 
 // loadConfig validates the configuration, resolves the address and loads the certificate.
 // The certificate is nil for plain HTTP.
-func (srv *TCPServer) loadConfig() (addr *net.TCPAddr, c *certfile.Pair, err error) {
+func (srv *TCPServer) loadConfig() (addr *net.TCPAddr, c *netutil.CertPair, err error) {
 	switch {
 	case srv.Token == TokenHash{} && srv.ReadOnlyToken == TokenHash{} && srv.NamedTokens == nil:
 		err = errors.New("the admin API requires a token: create one with agentmbx relay admin token FILE, and set MBX_ADMIN_TOKEN_SHA256 or MBX_ADMIN_READONLY_TOKEN_SHA256 to its hash")
@@ -117,7 +117,7 @@ func (srv *TCPServer) loadConfig() (addr *net.TCPAddr, c *certfile.Pair, err err
 		return nil, nil, err
 	}
 	if srv.CertFile != "" {
-		c, err = certfile.Load(srv.CertFile, srv.KeyFile, srv.Log, srv.now)
+		c, err = netutil.LoadCertPair(srv.CertFile, srv.KeyFile, srv.Log, srv.now)
 	} else if !addr.IP.IsLoopback() && srv.TrustProxy == server.TrustNone {
 		err = errors.New("a non-loopback address requires TLS to protect the token: set MBX_ADMIN_TLS_CERT and MBX_ADMIN_TLS_KEY, or listen on 127.0.0.1; behind a proxy that provides TLS, set MBX_ADMIN_TRUST_PROXY")
 	}

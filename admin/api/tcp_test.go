@@ -18,9 +18,9 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
-	"github.com/agentmbx/agentmbx/relay/certfile/certtest"
-	"github.com/agentmbx/agentmbx/relay/ratelimit"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/netutil/certtest"
+	"github.com/agentmbx/agentmbx/relay/util/ratelimit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 const (

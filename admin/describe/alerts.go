@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // Alert describes an alert delivery. Each line of its text is a fact.

@@ -13,8 +13,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/agentmbx/agentmbx/admin/internal/liveness"
-	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/fault"
 )
 
 const (

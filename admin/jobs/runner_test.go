@@ -17,7 +17,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 var ctx = context.Background()

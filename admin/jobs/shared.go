@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/liveness"
-	"github.com/agentmbx/agentmbx/relay/backoff"
-	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
+	"github.com/agentmbx/agentmbx/relay/util/fault"
 )
 
 // This file schedules jobs on a shared store, where only the leader starts them and

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // Wait waits for a run of this process to end, calling each, if not nil, whenever the run

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // comparedParts lists the parts of a store that a restore must leave unchanged, in the

@@ -22,10 +22,9 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -94,7 +93,7 @@ type drill struct {
 	lock      *sqlite.Lock // nil once the open store owns it
 	st        *sqlite.Store
 	relay     *relay.Relay
-	client    *relayclient.Client
+	client    *client.Client
 	stopRelay func() error // stops the server and waits for it
 
 	hosts []*testHost
@@ -222,7 +221,7 @@ func (d *drill) createScratch() error {
 	if err != nil {
 		return err
 	}
-	if err := owner.MkdirAll(d.Scratch, 0o700); err != nil {
+	if err := safefile.MkdirAll(d.Scratch, 0o700); err != nil {
 		return err
 	}
 	_, disk, _ := safefile.Space(d.Scratch) // 0 if unknown; Free reports the error
@@ -233,7 +232,7 @@ func (d *drill) createScratch() error {
 		return fmt.Errorf("%w: %s has %d MiB free, a drill of this backup needs %d MiB",
 			backup.ErrNoSpace, d.Scratch, left>>20, (need+1<<20-1)>>20)
 	}
-	d.scratchDir, err = owner.MkdirTemp(d.Scratch, backup.DrillPrefix(d.Key.Public())) // mode 0700
+	d.scratchDir, err = safefile.MkdirTemp(d.Scratch, backup.DrillPrefix(d.Key.Public())) // mode 0700
 	return err
 }
 

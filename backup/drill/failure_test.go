@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // No error at any step marks an intact backup, and a system error is not a failed drill.

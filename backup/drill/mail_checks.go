@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -18,7 +18,7 @@ func (d *drill) checkPush(ctx context.Context) error {
 		return err
 	}
 	last := map[*testHost]int64{}
-	if err := d.sendMessages(ctx, d.mail, func(m *testMessage, res relayclient.PushResult) (err error) {
+	if err := d.sendMessages(ctx, d.mail, func(m *testMessage, res client.PushResult) (err error) {
 		if res.Status != "accepted" {
 			return fmt.Errorf("push of %s from %s to %s returned %q", m.item.Kind, m.from.caller.Host, m.to.caller.Host, res.Status)
 		}
@@ -36,7 +36,7 @@ func (d *drill) checkPush(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := d.sendMessages(ctx, []*testMessage{unlisted}, func(_ *testMessage, res relayclient.PushResult) error {
+	if err := d.sendMessages(ctx, []*testMessage{unlisted}, func(_ *testMessage, res client.PushResult) error {
 		if res.Status != "rejected:sender not accepted by target" {
 			return fmt.Errorf("a push from outside the sender list returned %q, expected a rejection", res.Status)
 		}
@@ -50,7 +50,7 @@ func (d *drill) checkPush(ctx context.Context) error {
 
 // checkDuplicates resends the test mail and expects only duplicates.
 func (d *drill) checkDuplicates(ctx context.Context, check string) error {
-	if err := d.sendMessages(ctx, d.mail, func(m *testMessage, res relayclient.PushResult) error {
+	if err := d.sendMessages(ctx, d.mail, func(m *testMessage, res client.PushResult) error {
 		if res.Status != "duplicate" {
 			return fmt.Errorf("second push of %s returned %q, expected a duplicate", m.item.ID, res.Status)
 		}
@@ -118,7 +118,7 @@ func (d *drill) pullAll(ctx context.Context) error {
 }
 
 // checkPulled compares a pulled item with the message that was sent.
-func (m *testMessage) checkPulled(it relayclient.PulledItem) error {
+func (m *testMessage) checkPulled(it client.PulledItem) error {
 	switch {
 	case it.Seq != m.seq || it.Kind != m.item.Kind || it.Sender != m.from.publicKey().String():
 		return fmt.Errorf("%s arrived as %s %d from %s, expected %s %d from %s", it.ID, it.Kind, it.Seq, it.Sender, m.item.Kind, m.seq, m.from.publicKey())
@@ -210,7 +210,7 @@ func (d *drill) checkSequence(ctx context.Context) error {
 			before = max(before, sent.seq)
 		}
 	}
-	if err := d.sendMessages(ctx, []*testMessage{m}, func(m *testMessage, res relayclient.PushResult) (err error) {
+	if err := d.sendMessages(ctx, []*testMessage{m}, func(m *testMessage, res client.PushResult) (err error) {
 		m.seq, err = d.verifyAccept(m, res)
 		if err == nil && m.seq <= before {
 			err = fmt.Errorf("a new item has seq %d, expected more than %d", m.seq, before)

@@ -7,15 +7,15 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/client"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // testHost is a temporary host. Its keys exist only during the drill, so no real mail can
 // be addressed to it or come from it.
 type testHost struct {
-	caller relayclient.Caller
+	caller client.Caller
 	encKey wire.EncPrivateKey
 }
 
@@ -23,7 +23,7 @@ func (h *testHost) publicKey() wire.PublicKey { return h.caller.Key.Public() }
 
 // testMessage is an item that a test host sends.
 type testMessage struct {
-	item     relayclient.Item
+	item     client.Item
 	from, to *testHost
 	text     string // the body before sealing; "" for a receipt
 	seq      int64  // set once the relay has accepted it
@@ -98,7 +98,7 @@ func (d *drill) composeMail() error {
 	}
 	for _, m := range d.mail[:receiptCount] {
 		r := wire.Receipt{Msg: m.item.ID, Recipient: "drill@" + b.caller.Host, State: "delivered", At: d.Now(), Seq: 1}
-		d.mail = append(d.mail, &testMessage{from: b, to: a, item: relayclient.Item{
+		d.mail = append(d.mail, &testMessage{from: b, to: a, item: client.Item{
 			Kind: wire.KindReceipt, ID: r.ID(), Target: a.publicKey(), Wire: wire.MakeReceipt(b.caller.Key, r),
 		}})
 	}
@@ -113,18 +113,18 @@ func (d *drill) newMessage(from, to *testHost, text string) (*testMessage, error
 		V: 3, ID: id, TS: wire.FormatTime(now), From: "drill@" + from.caller.Host, To: []string{"drill@" + to.caller.Host},
 		Thread: id, Kind: "message", Subject: "restore drill", Body: text,
 	}, to.encKey.Public(), from.caller.Key, from.caller.Host)
-	return &testMessage{from: from, to: to, text: text, item: relayclient.Item{
+	return &testMessage{from: from, to: to, text: text, item: client.Item{
 		Kind: wire.KindEnvelope, ID: id, Target: to.publicKey(), Wire: w,
 	}}, err
 }
 
 // sendMessages pushes messages in batches within the relay's limit, and calls each with
 // every result.
-func (d *drill) sendMessages(ctx context.Context, messages []*testMessage, each func(*testMessage, relayclient.PushResult) error) error {
+func (d *drill) sendMessages(ctx context.Context, messages []*testMessage, each func(*testMessage, client.PushResult) error) error {
 	limit := int(drillLimits(d.Limits).MaxBatch)
 	for len(messages) > 0 {
 		n := 0
-		var items []relayclient.Item
+		var items []client.Item
 		for n < len(messages) && n < limit && messages[n].from == messages[0].from {
 			items = append(items, messages[n].item)
 			n++
@@ -144,7 +144,7 @@ func (d *drill) sendMessages(ctx context.Context, messages []*testMessage, each 
 }
 
 // verifyAccept checks the relay's signed accept statement for m and returns its sequence number.
-func (d *drill) verifyAccept(m *testMessage, res relayclient.PushResult) (seq int64, err error) {
+func (d *drill) verifyAccept(m *testMessage, res client.PushResult) (seq int64, err error) {
 	acc, err := wire.VerifyAccept(res.Accept, res.Sig, d.Key.Public())
 	if err != nil {
 		return 0, fmt.Errorf("push of %s returned %q with an invalid accept statement: %w", m.item.ID, res.Status, err)
@@ -158,7 +158,7 @@ func (d *drill) verifyAccept(m *testMessage, res relayclient.PushResult) (seq in
 
 // pullQueue pulls all of a host's items after the given sequence number, and checks that
 // their numbers increase.
-func (d *drill) pullQueue(ctx context.Context, h *testHost, after int64) (items []relayclient.PulledItem, err error) {
+func (d *drill) pullQueue(ctx context.Context, h *testHost, after int64) (items []client.PulledItem, err error) {
 	for {
 		p, err := d.client.Pull(ctx, h.caller, after, pageSize, d.restored.To, 0)
 		if err != nil {
@@ -185,7 +185,7 @@ func (d *drill) pullQueue(ctx context.Context, h *testHost, after int64) (items 
 
 // requireEpochConflict returns an error unless err is a 409 response that names the new epoch.
 func (d *drill) requireEpochConflict(call string, err error) error {
-	e, isStatus := errors.AsType[*relayclient.StatusError](err)
+	e, isStatus := errors.AsType[*client.StatusError](err)
 	switch {
 	case !isStatus && err != nil:
 		return err

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // Receipt is the result of a drill. It is stored in the relay log under "drill".

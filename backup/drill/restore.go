@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // verifyBackup verifies the backup in place, against this relay's key.
@@ -42,7 +42,7 @@ func (d *drill) verifyBackup(ctx context.Context) error {
 // restoreBackup restores the verified backup into an empty folder, as on a new machine.
 func (d *drill) restoreBackup(ctx context.Context) (err error) {
 	dir := d.storeDir()
-	if err := owner.Mkdir(dir, 0o700); err != nil {
+	if err := safefile.Mkdir(dir, 0o700); err != nil {
 		return err
 	}
 	if d.lock, err = sqlite.AcquireLock(ctx, dir, 0, nil); err != nil {

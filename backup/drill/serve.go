@@ -7,7 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/server"
 )
 
@@ -35,7 +35,7 @@ func (d *drill) startRelay(ctx context.Context) (err error) {
 		ended <- server.New(server.Options{Relay: d.relay, Now: d.Now, Times: patient}).Serve(serving, l)
 	}()
 	d.stopRelay = func() error { stop(); return <-ended }
-	if d.client, err = relayclient.New("http://"+l.Addr().String(), relayclient.Options{Now: d.Now, Timeout: time.Minute}); err != nil {
+	if d.client, err = client.New("http://"+l.Addr().String(), client.Options{Now: d.Now, Timeout: time.Minute}); err != nil {
 		return err
 	}
 	in, err := d.client.Info(ctx, nil)

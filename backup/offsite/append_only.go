@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/lazyregexp"
+	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func (r *rig) appendingAs(m *memoryMember) *rig {

@@ -15,7 +15,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"golang.org/x/sync/semaphore"
 
-	"github.com/agentmbx/agentmbx/relay/outbound"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 )
 
 const (
@@ -71,7 +71,7 @@ func newClient(c Config) (*Client, error) {
 	}
 	client := &Client{stall: stallTimeout, largeReads: semaphore.NewWeighted(1), appendOnly: c.AppendOnly}
 	client.readTimeout = func(Location) time.Duration { return readTimeout }
-	client.transport = outbound.Transport(&http.Transport{
+	client.transport = netutil.Transport(&http.Transport{
 		DialContext: client.dial, TLSClientConfig: tlsConfig, TLSHandshakeTimeout: 10 * time.Second,
 		IdleConnTimeout: 20 * time.Second, MaxIdleConnsPerHost: maxSegmentReads, DisableCompression: true,
 	})

@@ -14,7 +14,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"github.com/agentmbx/agentmbx/relay/outbound"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 )
 
 var (
@@ -76,7 +76,7 @@ func translateError(ctx context.Context, op string, at Location, err error) erro
 	var certificate *tls.CertificateVerificationError
 	var dns *net.DNSError
 	kind, cause := ErrUnavailable, err.Error()
-	proxyErr := outbound.Failure(err)
+	proxyErr := netutil.ProxyFailure(err)
 	switch {
 	case errors.Is(err, ErrReadOnly):
 		return fmt.Errorf("%s %s: %w", op, at, ErrReadOnly)

@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 

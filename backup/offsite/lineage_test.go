@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 

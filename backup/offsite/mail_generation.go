@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/lazyregexp"
+	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 )
 
 const mailSuffix = "-mail"

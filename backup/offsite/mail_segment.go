@@ -14,8 +14,8 @@ import (
 	"filippo.io/age"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/agentmbx/agentmbx/relay/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
+	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 )
 
 const (

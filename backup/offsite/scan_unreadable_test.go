@@ -16,7 +16,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // readFailure responds to a download of the object data.

@@ -6,7 +6,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // The test is serial, so that with MinIO the second round gets the server of the first.

@@ -15,9 +15,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -177,7 +176,7 @@ func (f *Folder) Fetch(ctx context.Context, b Backup, dir string, progress Progr
 			backup.ErrNoSpace, filepath.Dir(dir), b.Path, (b.Receipt.Bytes+store.LeastFree(size))>>20+1, free>>20)
 	}
 	path := filepath.Join(dir, b.Name)
-	file, err := owner.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	file, err := safefile.OpenOwned(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return "", err
 	}

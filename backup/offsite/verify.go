@@ -10,9 +10,8 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
-	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -20,10 +19,10 @@ import (
 // crash, backup.Folder.SweepPartials does.
 func (f *Folder) withCopy(ctx context.Context, b Backup, scratch string, progress Progress, use func(path string) error) error {
 	key, _ := wire.ParsePublicKey(b.Receipt.RelayKey) // Fetch refuses an invalid manifest
-	if err := owner.MkdirAll(scratch, 0o700); err != nil {
+	if err := safefile.MkdirAll(scratch, 0o700); err != nil {
 		return err
 	}
-	dir, err := owner.MkdirTemp(scratch, backup.DrillPrefix(key))
+	dir, err := safefile.MkdirTemp(scratch, backup.DrillPrefix(key))
 	if err != nil {
 		return err
 	}

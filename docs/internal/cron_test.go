@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/admin/jobs"
-	"github.com/agentmbx/agentmbx/relay/input"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/input"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // cronHelpers defines cron, which runs a command as cron does and prints what it would mail.

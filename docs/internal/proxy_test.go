@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/client"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -172,14 +172,14 @@ func (r proxyRig) pairHosts(relayURL string) {
 func (r proxyRig) checkKeepAlives(relayURL string) {
 	ctx, cancel := context.WithTimeout(r.Context(), time.Minute)
 	defer cancel()
-	client := testkit.Must(relayclient.New(relayURL, relayclient.Options{}))
-	defer client.Close()
-	caller := relayclient.Caller{Host: "streamer", Key: testkit.Must(wire.GenerateKey())}
-	testkit.NoError(r, client.Enrol(ctx, caller, "", testkit.Must(client.Challenge(ctx, caller)), nil))
-	info := testkit.Must(client.Info(ctx, &caller))
-	q := relayclient.PageQuery{Wait: 5 * time.Second, Stream: info.MaxStream, WatchInfo: true, InfoTag: info.Tag}
+	relayClient := testkit.Must(client.New(relayURL, client.Options{}))
+	defer relayClient.Close()
+	caller := client.Caller{Host: "streamer", Key: testkit.Must(wire.GenerateKey())}
+	testkit.NoError(r, relayClient.Enrol(ctx, caller, "", testkit.Must(relayClient.Challenge(ctx, caller)), nil))
+	info := testkit.Must(relayClient.Info(ctx, &caller))
+	q := client.PageQuery{Wait: 5 * time.Second, Stream: info.MaxStream, WatchInfo: true, InfoTag: info.Tag}
 	keepAlives := 0
-	page, err := client.PollPage(ctx, caller, q, func(keepAlive bool) error {
+	page, err := relayClient.PollPage(ctx, caller, q, func(keepAlive bool) error {
 		if !keepAlive {
 			return nil
 		}

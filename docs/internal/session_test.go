@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // requireProgram skips the test if one of programs is missing, or fails it if

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // The README runs from top to bottom without a scene, and leaves nothing behind that would stop

@@ -4,7 +4,7 @@ import (
 	"encoding/json/v2"
 	"errors"
 
-	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/util/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 

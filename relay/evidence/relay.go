@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/internal/claim"
 	"github.com/agentmbx/agentmbx/relay/internal/walvfs"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
 )
 
 // Bound holds a setting's default, minimum and maximum.

@@ -149,3 +149,6 @@ func (a Agent) Reply(ctx context.Context, id string, d Draft, ack bool) (Sent, e
 	}
 	return a.host.reply(ctx, a.Mailbox(), id, state, d)
 }
+
+// EnvAgent is the variable that names the default mailbox of the mail commands.
+const EnvAgent = "MBX_AGENT"

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/host/internal/wake"
+	"github.com/agentmbx/agentmbx/relay/internal/timeouts"
 )
 
 // requestTick asks this Host's daemon to check for work. It does not block.

@@ -6,11 +6,11 @@ import (
 	"errors"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/pace"
 	"github.com/agentmbx/agentmbx/relay/host/internal/wake"
-	"github.com/agentmbx/agentmbx/relay/internal/retry"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
 )
 
 // tickInterval is how often a daemon that is not idle checks for work without being woken. That
@@ -91,7 +91,7 @@ func (d *dispatcher) run(ctx context.Context) error {
 		case <-d.tickRequests:
 			d.woken, d.idleUntil = true, time.Time{}
 		case <-wakeUps:
-			d.relay.backoff.each((*retry.Backoff).Hurry)
+			d.relay.backoff.each((*client.Backoff).Hurry)
 			d.woken, d.idleUntil = true, time.Time{}
 		}
 		for len(d.finished) > 0 {

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
 )
 
 // The pause between a stand-in's rounds grows, because each makes several requests to the relay.

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // Level is the severity of a check.
@@ -50,7 +50,7 @@ func Doctor(ctx context.Context, o Options) Diagnosis { return diagnose(ctx, o.d
 // on the relay after a few seconds.
 func DoctorOnline(ctx context.Context, o Options) Diagnosis {
 	opts := o.doctorOptions()
-	opts.Client = &relayclient.Options{Now: o.Now, Transport: o.Transport}
+	opts.Client = &client.Options{Now: o.Now, Transport: o.Transport}
 	return diagnose(ctx, opts)
 }
 

@@ -9,21 +9,21 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // adOf builds an honest relay's response to a request for an encryption key.
-func adOf(key wire.PrivateKey, host string, enc wire.EncPublicKey, iat time.Time, life time.Duration) relayclient.EncKey {
+func adOf(key wire.PrivateKey, host string, enc wire.EncPublicKey, iat time.Time, life time.Duration) client.EncKey {
 	ad, sig := wire.MakeEncAd(key, host, enc, iat, iat.Add(life))
-	return relayclient.EncKey{Host: host, HostKey: key.Public().String(), EncPub: enc.String(), Ad: ad, AdSig: sig}
+	return client.EncKey{Host: host, HostKey: key.Public().String(), EncPub: enc.String(), Ad: ad, AdSig: sig}
 }
 
 // replaced returns k with part of its advertisement changed after signing.
-func replaced(k relayclient.EncKey, old, new string) relayclient.EncKey {
+func replaced(k client.EncKey, old, new string) client.EncKey {
 	changed := bytes.Replace(k.Ad, []byte(old), []byte(new), 1)
 	if bytes.Equal(changed, k.Ad) {
 		panic("nothing to replace")
@@ -46,7 +46,7 @@ func TestEncKeyAdvertisementVerification(t *testing.T) {
 
 	for _, tc := range []struct {
 		name, refused string
-		k             relayclient.EncKey
+		k             client.EncKey
 	}{
 		{"good", "", good},
 		{"good to the last moment", "", adOf(key, "beta", enc, t0.Add(-wire.EncAdLifetime+time.Millisecond), wire.EncAdLifetime)},
@@ -62,7 +62,7 @@ func TestEncKeyAdvertisementVerification(t *testing.T) {
 		{"of another name", "wrong peer", adOf(key, "gamma", enc, t0, wire.EncAdLifetime)},
 		{"no signature", "unsigned", unsigned},
 		{"no record", "unsigned", noRecord},
-		{"a short key", "malformed", relayclient.EncKey{Ad: short, AdSig: key.Sign(short)}},
+		{"a short key", "malformed", client.EncKey{Ad: short, AdSig: key.Sign(short)}},
 		{"v1 only", "unsigned: a v1 key only", v1Only},
 	} {
 		ad, refused := checkAd(tc.k, &hostdb.Peer{Name: "beta", Key: key.Public()}, t0)
@@ -77,7 +77,7 @@ func TestEncKeyAdvertisementVerification(t *testing.T) {
 }
 
 // serveAd makes the relay return k for every encryption key request.
-func (r *testRelay) serveAd(k relayclient.EncKey) {
+func (r *testRelay) serveAd(k client.EncKey) {
 	r.on(http.MethodGet, "/v2/relay/enc-key", func(out http.ResponseWriter, _ *http.Request, _ http.Handler) {
 		m := map[string]any{"host": k.Host, "host_pubkey": k.HostKey, "enc_pub": k.EncPub}
 		if k.Sig != "" {
@@ -109,7 +109,7 @@ func TestARelayThatLiesAboutAKey(t *testing.T) {
 	refused := 0
 	for _, lie := range []struct {
 		name, reason string
-		k            relayclient.EncKey
+		k            client.EncKey
 	}{
 		{"tampered", "bad signature", replaced(honest, beta.encPub(), hers.String())},
 		{"expired", "expired", adOf(key, "beta", beta.self.Keyring().Enc.Public(), now.Add(-31*day), wire.EncAdLifetime)},
@@ -156,7 +156,7 @@ func TestAnOldAdIsNoReplacement(t *testing.T) {
 	at := w.clock.Now().Add(-time.Hour)
 	for _, tc := range []struct {
 		name    string
-		k       relayclient.EncKey
+		k       client.EncKey
 		refused string
 	}{
 		{"the first", adOf(key, "beta", second, at, wire.EncAdLifetime), ""},

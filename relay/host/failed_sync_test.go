@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func TestDaemonEndsAfterAFailedSync(t *testing.T) {

@@ -10,11 +10,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -216,9 +216,9 @@ func FuzzCheckPage(f *testing.F) {
 		if json.Unmarshal(list, &seqs) != nil {
 			return
 		}
-		p := relayclient.Page{Epoch: "e", HeadSeq: head, LastSeq: last, More: more}
+		p := client.Page{Epoch: "e", HeadSeq: head, LastSeq: last, More: more}
 		for _, n := range seqs {
-			p.Items = append(p.Items, relayclient.PulledItem{Seq: n})
+			p.Items = append(p.Items, client.PulledItem{Seq: n})
 		}
 		err := checkPage(p, after)
 		at, rising := after, true

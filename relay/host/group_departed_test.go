@@ -6,7 +6,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/group"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // forgetSerials gives the records of former peers the form that 0.9.0 stored.

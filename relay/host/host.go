@@ -19,8 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/host/internal/sandbox"
 	"github.com/agentmbx/agentmbx/relay/internal/claim"
-	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -151,7 +150,7 @@ func Init(ctx context.Context, o Options, name string) error {
 	if err != nil {
 		return err
 	}
-	if err := owner.MkdirAll(o.Home, 0o700); err != nil {
+	if err := safefile.MkdirAll(o.Home, 0o700); err != nil {
 		return sandbox.Explain(err)
 	}
 	if err := hostdir.Check(o.Home); err != nil {

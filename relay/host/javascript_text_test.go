@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/client"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -46,23 +46,23 @@ func pushAmongMalformed(t *testing.T, from, to *testHost, kind, id string, doc [
 		[]byte(strings.Repeat("[", 20_000) + strings.Repeat("]", 20_000)),
 	}
 	batch := append(malformed, doc)
-	client := testkit.Must(relayclient.New(from.w.relay.url, relayclient.Options{Now: from.now}))
+	relayClient := testkit.Must(client.New(from.w.relay.url, client.Options{Now: from.now}))
 	var results []string
 	switch path.Base(t.Name()) {
 	case "v1": // a v1 push stops at the first envelope that is rejected
 		for _, bad := range malformed {
-			stored, reason, err := client.V1Push(t.Context(), from.relayCaller(), [][]byte{doc, bad})
+			stored, reason, err := relayClient.V1Push(t.Context(), from.relayCaller(), [][]byte{doc, bad})
 			if err != nil || stored != 1 || reason == "" {
 				t.Errorf("%.20q: got %d stored, %q, %v; want 1 and a reason", bad, stored, reason, err)
 			}
 		}
 		return
 	case "v2":
-		var items []relayclient.Item
+		var items []client.Item
 		for _, d := range batch {
-			items = append(items, relayclient.Item{Kind: kind, ID: id, Target: to.Key(), Wire: d})
+			items = append(items, client.Item{Kind: kind, ID: id, Target: to.Key(), Wire: d})
 		}
-		for _, r := range testkit.Must(client.Push(t.Context(), from.relayCaller(), items)) {
+		for _, r := range testkit.Must(relayClient.Push(t.Context(), from.relayCaller(), items)) {
 			results = append(results, r.Status)
 		}
 	case "lan":
@@ -127,7 +127,7 @@ func TestLoneSurrogatesSurviveQuarantine(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	id, doc := cutEnvelope(alpha, beta)
-	item := relayclient.PulledItem{Seq: 1, Kind: wire.KindEnvelope, ID: id, Sender: alpha.Key().String(), Wire: doc, WireOK: true}
+	item := client.PulledItem{Seq: 1, Kind: wire.KindEnvelope, ID: id, Sender: alpha.Key().String(), Wire: doc, WireOK: true}
 	testkit.NoError(t, beta.db.Write(t.Context(), func(t *tx) error {
 		return beta.receiveItem(t, &session{url: w.relay.url}, item, &RelayReport{})
 	}))
@@ -139,6 +139,6 @@ func TestLoneSurrogatesSurviveQuarantine(t *testing.T) {
 	testkit.Equal(t, "body after release", beta.body(id), "text")
 }
 
-func (h *testHost) relayCaller() relayclient.Caller {
-	return relayclient.Caller{Host: h.Name(), Key: h.self.Keyring().Key}
+func (h *testHost) relayCaller() client.Caller {
+	return client.Caller{Host: h.Name(), Key: h.self.Keyring().Key}
 }

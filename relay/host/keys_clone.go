@@ -4,14 +4,14 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 )
 
 // detectClone passes the relay's record of this host to checkAck. you is nil if the host had
 // to enrol first, in which case detectClone fetches the record.
-func (s *session) detectClone(ctx context.Context, you *relayclient.You) error {
+func (s *session) detectClone(ctx context.Context, you *client.You) error {
 	if you == nil {
 		info, err := s.client.Info(ctx, new(s.relayCaller()))
 		if err != nil {

@@ -6,9 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/internal/retry"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -38,7 +37,7 @@ func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 		if err != nil {
 			return err
 		}
-		keys, former = hostdb.PageOf(keys, page, relayclient.MaxRotationKeys), hostdb.PageOf(former, page, relayclient.MaxFormerKeys)
+		keys, former = hostdb.PageOf(keys, page, client.MaxRotationKeys), hostdb.PageOf(former, page, client.MaxFormerKeys)
 		if len(keys)+len(former) == 0 {
 			if tags = slices.Compact(tags); len(tags) == 1 {
 				watched.tag = tags[0]
@@ -49,7 +48,7 @@ func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 		got, err := lookUp(ctx, s.relayCaller(), keys, former)
 		if err != nil { // not fatal, because mail for other peers can still be sent
 			s.log.Warn("cannot look up key rotations: mail with a peer that changed its key may be delayed", "relay", s.url, "err", err)
-			if cause := retry.CauseOf(err); cause.AsksForPause() {
+			if cause := client.CauseOf(err); cause.AsksForPause() {
 				schedule.postpone(s.now(), cause.After)
 			} else {
 				s.transport.sessions.doubtInfo()

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // Mail goes to the relay once the peer's address is known to be unreachable. With the LAN

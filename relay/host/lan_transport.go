@@ -8,11 +8,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/pace"
-	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
+	"github.com/agentmbx/agentmbx/relay/internal/timeouts"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
 )
 
 // lanTransport sends mail, receipts and rotations to peers over the LAN. Safe for

@@ -3,7 +3,7 @@ package host
 import (
 	"testing"
 
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // answer has h reply to a task from another host, which fetches the reply and sends nothing.

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -101,17 +101,17 @@ func (x *relayExit) endEnrolment(ctx context.Context) (outcome string, err error
 	if x.openErr != nil && !errors.Is(x.openErr, ErrNotEnrolled) {
 		return EnrolmentFailed, x.openErr
 	}
-	client, err := x.relay.clientFor(x.url)
+	relayClient, err := x.relay.clientFor(x.url)
 	if err != nil {
 		return EnrolmentFailed, err
 	}
 	lost := false
 	for range maxLeaveRequests {
-		caller := relayclient.Caller{Host: x.Name(), Key: x.self.Keyring().Key}
-		if err = client.Leave(ctx, caller); err == nil {
+		caller := client.Caller{Host: x.Name(), Key: x.self.Keyring().Key}
+		if err = relayClient.Leave(ctx, caller); err == nil {
 			return EnrolmentEnded, nil
 		}
-		status, responded := errors.AsType[*relayclient.StatusError](err)
+		status, responded := errors.AsType[*client.StatusError](err)
 		switch {
 		case !responded || status.Status >= http.StatusInternalServerError:
 			if lost {
@@ -142,7 +142,7 @@ func (x *relayExit) endEnrolment(ctx context.Context) (outcome string, err error
 
 // confirmNotEnrolled returns an error if a refusal may have another cause: a wrong clock, or an
 // enrolment under another of this host's keys.
-func (x *relayExit) confirmNotEnrolled(ctx context.Context, caller relayclient.Caller, refusal *relayclient.StatusError) error {
+func (x *relayExit) confirmNotEnrolled(ctx context.Context, caller client.Caller, refusal *client.StatusError) error {
 	if x.self.HasReplaced(caller.Key.Public()) {
 		return errKeyRotated
 	}

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // A 0.5.x host delivers only addresses that have its name exactly.
@@ -61,8 +61,8 @@ func TestChangeOfCaseReachesTheRelay(t *testing.T) {
 	testkit.NoError(t, hostdir.WriteConfig(h.opts.Home, hostdir.Config{V: 1, Host: "studio"}))
 	h.reopen()
 	runRounds(h)
-	client := testkit.Must(relayclient.New(w.relay.url, relayclient.Options{Now: w.clock.Now}))
-	info := testkit.Must(client.Info(t.Context(), &relayclient.Caller{Host: h.Name(), Key: h.self.Keyring().Key}))
+	relayClient := testkit.Must(client.New(w.relay.url, client.Options{Now: w.clock.Now}))
+	info := testkit.Must(relayClient.Info(t.Context(), &client.Caller{Host: h.Name(), Key: h.self.Keyring().Key}))
 	testkit.Equal(t, "name at the relay", info.You.Host, "studio")
 	testkit.Equal(t, "enrolments", h.auditCount("relay.enrolled"), 2)
 }

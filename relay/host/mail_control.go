@@ -6,10 +6,10 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/group"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -104,7 +104,7 @@ func (ps *pusher) sealControl(ctx context.Context, m *controlMail) (it outgoingI
 		m.setRelayError(hostdb.FaultTarget, reasonPaused)
 		return it, nil
 	}
-	it.item = relayclient.Item{Kind: wire.KindEnvelope, ID: m.envelope.ID, Target: it.peer.Key}
+	it.item = client.Item{Kind: wire.KindEnvelope, ID: m.envelope.ID, Target: it.peer.Key}
 	if kind == controlProbe { // it has no content, so an expired key will do
 		it.item.Redeliver, it.peer.EncKey = true, cmp.Or(it.peer.EncKey, it.peer.AdKey)
 	}

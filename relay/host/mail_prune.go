@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // PruneOptions selects the mail for [Prune].

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // smallHome is a home on a small volume. Like the commands, it opens the host for each call.

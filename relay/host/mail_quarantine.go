@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -41,7 +41,7 @@ type Quarantined struct {
 
 // quarantineItem stores a rejected item, unless the same item from the same sender is
 // already in quarantine.
-func (h *Host) quarantineItem(t *tx, s *session, it relayclient.PulledItem, reason string) error {
+func (h *Host) quarantineItem(t *tx, s *session, it client.PulledItem, reason string) error {
 	raw := it.Wire
 	if !it.WireOK {
 		raw = it.Raw
@@ -131,7 +131,7 @@ func (h *Host) retryItem(t *tx, id int64) (result string, err error) {
 	if err != nil {
 		return "", err
 	}
-	it := relayclient.PulledItem{Seq: q.Seq, Kind: q.Kind, ID: q.ItemID, Sender: q.Sender, Wire: q.Wire, WireOK: true}
+	it := client.PulledItem{Seq: q.Seq, Kind: q.Kind, ID: q.ItemID, Sender: q.Sender, Wire: q.Wire, WireOK: true}
 	result, err = h.applyItem(t, r.Key, it)
 	if err != nil {
 		return "", err

@@ -3,8 +3,8 @@ package host
 import (
 	"slices"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -13,7 +13,7 @@ import (
 // signed it and this host has already processed it. An ID alone proves nothing, because anyone can reuse it.
 
 // hasReturned reports whether an item that was rejected with the given result has been processed before.
-func hasReturned(t *tx, it relayclient.PulledItem, result string) (bool, error) {
+func hasReturned(t *tx, it client.PulledItem, result string) (bool, error) {
 	switch {
 	case result != resultNotPaired && result != resultBadSignature:
 		return false, nil

@@ -12,9 +12,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/backoff"
-	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/server/relaytest"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // meteredLink passes the daemons' requests to the relay, and counts them.

@@ -8,10 +8,10 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/group"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -240,7 +240,7 @@ func (h *Host) saveJoin(t *tx, p *hostdb.Pairings, join hostdb.PairJoin) error {
 
 // slotRefusal returns the code with which the relay refused a request for a slot, or "".
 func slotRefusal(err error) string {
-	if status, ok := errors.AsType[*relayclient.StatusError](err); ok && refusalTexts[status.Code] != "" {
+	if status, ok := errors.AsType[*client.StatusError](err); ok && refusalTexts[status.Code] != "" {
 		return status.Code
 	}
 	return ""
@@ -275,7 +275,7 @@ func (s *session) requestUse(ctx context.Context, key wire.LinkKey) (result stri
 	for retry := range 1 + maxNameRetries {
 		reply, err := s.sendRequest(ctx, key)
 		if retry > 0 && slotRefusal(err) == wire.CodeLinkUnknown { // a host before 0.9.0 offers no retry
-			return "", &relayclient.StatusError{Status: http.StatusConflict, Code: wire.CodeLinkUsed}
+			return "", &client.StatusError{Status: http.StatusConflict, Code: wire.CodeLinkUsed}
 		}
 		if err != nil || reply.IsZero() {
 			return "", err

@@ -7,11 +7,11 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
-	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/internal/timeouts"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -72,7 +72,7 @@ func (h *Host) checkCurrentURL(ctx context.Context, current *hostdb.Relay) error
 		return err
 	}
 	err = s.checkSigned(ctx) // a session can open without any POST
-	status, responded := errors.AsType[*relayclient.StatusError](err)
+	status, responded := errors.AsType[*client.StatusError](err)
 	relayIsBusy := responded && status.Status == http.StatusServiceUnavailable && status.Code != ""
 	if err == nil || relayIsBusy {
 		return nil
@@ -82,7 +82,7 @@ func (h *Host) checkCurrentURL(ctx context.Context, current *hostdb.Relay) error
 
 // proveLinkURL fetches the relay's statement of its URL, and refuses one that is out of date. A
 // link has no date, so only a new announcement brings a host back to a URL that it has left.
-func (s *session) proveLinkURL(ctx context.Context, c *relayclient.Client) (wire.Move, error) {
+func (s *session) proveLinkURL(ctx context.Context, c *client.Client) (wire.Move, error) {
 	proof, err := c.ProveURL(ctx, s.relayKey)
 	if err != nil {
 		return proof, err

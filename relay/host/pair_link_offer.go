@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/group"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -42,7 +42,7 @@ func (s *session) syncPairings(ctx context.Context) error {
 	failure := s.syncOffers(ctx)
 	for _, join := range p.Joins {
 		s.pairing = s.pairing || now-join.Saved < eagerPairing.Milliseconds()
-		if !errors.Is(failure, relayclient.ErrUnreachable) {
+		if !errors.Is(failure, client.ErrUnreachable) {
 			failure = cmp.Or(s.syncJoin(ctx, join), failure)
 		}
 	}

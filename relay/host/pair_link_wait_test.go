@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // newPendingJob returns a host that has used a link to home's group, and has no reply yet.

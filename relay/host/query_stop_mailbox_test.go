@@ -3,7 +3,7 @@ package host
 import (
 	"testing"
 
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // wantNewMailbox checks that to treats its mailbox reviewer as a name that a sender may have mistyped.

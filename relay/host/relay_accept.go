@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -51,8 +51,8 @@ func (ps *pusher) pushBatch(ctx context.Context, batch []outgoingItem) (cause, e
 }
 
 // sendItems makes one push request.
-func (ps *pusher) sendItems(ctx context.Context, batch []outgoingItem) (results []relayclient.PushResult, err error) {
-	items := make([]relayclient.Item, len(batch))
+func (ps *pusher) sendItems(ctx context.Context, batch []outgoingItem) (results []client.PushResult, err error) {
+	items := make([]client.Item, len(batch))
 	for i := range batch {
 		items[i] = batch[i].item
 	}
@@ -68,7 +68,7 @@ func (ps *pusher) sendItems(ctx context.Context, batch []outgoingItem) (results 
 
 // applyResult handles the relay's result for one item. The item counts as accepted only if
 // the relay signed a statement for exactly these bytes, this target and this sender.
-func (ps *pusher) applyResult(t *tx, it outgoingItem, r relayclient.PushResult, own wire.PublicKey, report *RelayReport) (epoch string, err error) {
+func (ps *pusher) applyResult(t *tx, it outgoingItem, r client.PushResult, own wire.PublicKey, report *RelayReport) (epoch string, err error) {
 	if refusal, rejected := strings.CutPrefix(r.Status, "rejected:"); rejected {
 		if it.mail != nil {
 			report.Rejected++
@@ -92,7 +92,7 @@ func (ps *pusher) applyResult(t *tx, it outgoingItem, r relayclient.PushResult, 
 	return a.Epoch, ps.recordAccept(t, it, a, target, r)
 }
 
-func checkAccept(r relayclient.PushResult, relay, own wire.PublicKey, it outgoingItem) (wire.Accept, wire.AcceptTarget, error) {
+func checkAccept(r client.PushResult, relay, own wire.PublicKey, it outgoingItem) (wire.Accept, wire.AcceptTarget, error) {
 	a, err := wire.VerifyAccept(r.Accept, r.Sig, relay)
 	if err != nil {
 		return a, wire.AcceptTarget{}, err
@@ -197,7 +197,7 @@ const notConfirmed = "it left the relay without being confirmed, and was sent ag
 
 // recordAccept moves a message from the outbox to relay_sent. Its sealed bytes are kept
 // until the recipient confirms it.
-func (ps *pusher) recordAccept(t *tx, it outgoingItem, a wire.Accept, target wire.AcceptTarget, r relayclient.PushResult) error {
+func (ps *pusher) recordAccept(t *tx, it outgoingItem, a wire.Accept, target wire.AcceptTarget, r client.PushResult) error {
 	msg, hostID := it.mail.msg, it.mail.hostID
 	waiting, err := hostdb.InOutbox(t, msg, hostID)
 	if err != nil {

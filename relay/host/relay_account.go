@@ -10,11 +10,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/internal/retry"
-	"github.com/agentmbx/agentmbx/relay/outbound"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -63,8 +62,8 @@ func newSessionRow(cred *credential, now time.Time) (r hostdb.Session) {
 var outageCodes = []string{"STORE_UNAVAILABLE", "UNKNOWN_OUTCOME", "BUSY", "STARTING", "STOPPING"}
 
 // isOutage reports whether the response to an enrolment is no decision about this host.
-func isOutage(status *relayclient.StatusError) bool {
-	return slices.Contains(outageCodes, status.Code) || retry.CauseOf(status).NoRelay
+func isOutage(status *client.StatusError) bool {
+	return slices.Contains(outageCodes, status.Code) || client.CauseOf(status).NoRelay
 }
 
 // answerChallenge enrols by signing the relay's challenge. It presents the token in cred
@@ -74,7 +73,7 @@ func (s *session) answerChallenge(ctx context.Context, cred *credential) error {
 	for races := 0; races < maxRaces && isChallengeLost(err); races++ {
 		err = s.sendEnrolment(ctx, cred)
 	}
-	if status, ok := errors.AsType[*relayclient.StatusError](err); ok && !isOutage(status) {
+	if status, ok := errors.AsType[*client.StatusError](err); ok && !isOutage(status) {
 		if err := s.checkKey(); err != nil {
 			return err
 		}
@@ -94,7 +93,7 @@ func (s *session) answerChallenge(ctx context.Context, cred *credential) error {
 // isChallengeLost reports whether the relay no longer had a challenge. It keeps one for each key,
 // which another process can replace, and forgets it in a restart.
 func isChallengeLost(err error) bool {
-	status, ok := errors.AsType[*relayclient.StatusError](err)
+	status, ok := errors.AsType[*client.StatusError](err)
 	return ok && status.Code == "BAD_CHALLENGE"
 }
 
@@ -132,14 +131,14 @@ func (s *session) sendEnrolment(ctx context.Context, cred *credential) (err erro
 type enrolChallenge struct{ url, enrolment, text string }
 
 // withoutAdvice returns a refusal's text without the next step that a relay appends for older hosts.
-func withoutAdvice(status relayclient.StatusError) string {
+func withoutAdvice(status client.StatusError) string {
 	if i := strings.LastIndex(status.Reason, ": "); i > len(status.ReasonCode) {
 		status.Reason = status.Reason[:i]
 	}
 	return status.Error()
 }
 
-func (s *session) enrolmentError(status *relayclient.StatusError, cred *credential) *relayError {
+func (s *session) enrolmentError(status *client.StatusError, cred *credential) *relayError {
 	failure := &relayError{state: hostdb.RelayEnrolFailed, hold: true, detail: status.Error(), cause: causeOf(status), reason: status.ReasonCode}
 	if failure.cause == hostdb.CauseNoSignIn || failure.cause.IsConflict() { // explainFailure gives a more exact step
 		failure.detail = withoutAdvice(*status)
@@ -159,7 +158,7 @@ func (s *session) enrolmentError(status *relayclient.StatusError, cred *credenti
 	case status.Status == http.StatusForbidden && status.Code == codeDenied && status.ReasonCode == "" && cred != nil:
 		failure.state = hostdb.RelayDenied
 	}
-	failure.retry = retry.CauseOf(status)
+	failure.retry = client.CauseOf(status)
 	if d := s.now().Sub(status.Date); timeReasons[status.ReasonCode] && !status.Date.IsZero() && d.Abs() > time.Minute {
 		failure.detail += fmt.Sprintf("; the relay's clock differs from this host's by %s", d.Abs().Round(time.Second))
 	}
@@ -232,7 +231,7 @@ func (s *session) presentNewToken(ctx context.Context, stored hostdb.Session, no
 // noTokenError is the failure of an enrolment that has no usable token.
 func noTokenError(cause error) error {
 	failure := &relayError{state: hostdb.RelayNoToken, detail: cause.Error()}
-	if outbound.IsCloudflare(cause) {
+	if netutil.IsCloudflare(cause) {
 		failure.cause = hostdb.CauseCloudflare
 	}
 	// An issuer also returns invalid_client for an assertion from a wrong clock.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/account"
-	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
+	"github.com/agentmbx/agentmbx/relay/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -24,7 +24,7 @@ type postponedAcks struct {
 
 // postpone reports whether the ack of a long poll's page can wait for the next ack, or else
 // for ackReceipts. It can if the page has only receipts, and no more than limit would wait.
-func (a *postponedAcks) postpone(page relayclient.Page, limit int64) bool {
+func (a *postponedAcks) postpone(page client.Page, limit int64) bool {
 	for _, it := range page.Items {
 		if it.Kind != wire.KindReceipt {
 			return false
@@ -94,7 +94,7 @@ func (rt *relayTransport) ackBeforeStop(ctx context.Context) {
 func (s *session) ackThrough(ctx context.Context, lastSeq int64) (restored bool, err error) {
 	s.transport.unacked.clear()
 	ack, err := s.client.Ack(ctx, s.relayCaller(), s.epoch, lastSeq)
-	var status *relayclient.StatusError
+	var status *client.StatusError
 	switch epoch := s.changedEpoch(err); {
 	case epoch != "":
 		return true, s.recoverFromRestore(ctx, epoch, "")

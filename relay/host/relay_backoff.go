@@ -6,17 +6,17 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/internal/retry"
 )
 
 // relayBackoff holds a daemon's delays after failures at the relay. Each kind of request has its own,
 // so that a refused push does not delay pulls and acks. They are not stored, so a command tries at once.
 // The dispatcher, its jobs and the long poll use it. Each delay has its own lock.
 type relayBackoff struct {
-	open retry.Backoff // of opening a session
-	pull retry.Backoff // of pulls and acks
-	push retry.Backoff
+	open client.Backoff // of opening a session
+	pull client.Backoff // of pulls and acks
+	push client.Backoff
 
 	openFailure atomic.Pointer[relayError] // the cause of the delay in open
 }
@@ -83,7 +83,7 @@ func (b *relayBackoff) untilReconnect() time.Duration {
 	return max(b.open.Remaining(), b.pull.Remaining())
 }
 
-func (b *relayBackoff) each(do func(*retry.Backoff)) {
+func (b *relayBackoff) each(do func(*client.Backoff)) {
 	do(&b.open)
 	do(&b.pull)
 	do(&b.push)

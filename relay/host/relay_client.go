@@ -3,25 +3,25 @@ package host
 import (
 	"sync"
 
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/client"
 )
 
 // clientCache keeps the client of the relay that was used last, so that sessions share its
 // connections. Passes and commands use it, and mu guards its fields.
 type clientCache struct {
 	mu     sync.Mutex
-	client *relayclient.Client
+	client *client.Client
 	url    string
 }
 
 // get returns the client for url. It closes any client for another URL.
-func (cc *clientCache) get(url string, opts relayclient.Options) (*relayclient.Client, error) {
+func (cc *clientCache) get(url string, opts client.Options) (*client.Client, error) {
 	cc.mu.Lock()
 	defer cc.mu.Unlock()
 	if cc.client != nil && cc.url == url {
 		return cc.client, nil
 	}
-	c, err := relayclient.New(url, opts)
+	c, err := client.New(url, opts)
 	if err != nil {
 		return nil, err
 	}

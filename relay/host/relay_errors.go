@@ -9,10 +9,9 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/internal/retry"
-	"github.com/agentmbx/agentmbx/relay/outbound"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -27,7 +26,7 @@ type relayError struct {
 	pushOnly      bool          // the relay responds, and only pushes fail
 	rateLimited   bool          // a request got 429
 	status        int           // of the response, if the state is hostdb.RelayUnavailable for that alone
-	retry         retry.Cause
+	retry         client.Cause
 }
 
 func (e *relayError) Error() string { return e.state + ": " + e.detail }
@@ -60,7 +59,7 @@ func (s *session) markOutage(err error) error {
 // this host, the host enrols again in the next pass. If the relay rejects it right after an
 // enrolment, the host backs off.
 func (s *session) translateError(err error) error {
-	var status *relayclient.StatusError
+	var status *client.StatusError
 	switch {
 	case errors.Is(err, context.Canceled):
 		return err
@@ -96,12 +95,12 @@ func (s *session) translateError(err error) error {
 		return &relayError{state: hostdb.RelayRefused, hold: true, detail: "a signed request was rejected right after enrolment: " + status.Error(), cause: causeOf(err)}
 	case errors.As(err, &status):
 		return &relayError{state: hostdb.RelayUnavailable, detail: status.Error(), cause: causeOf(err),
-			rateLimited: status.Status == http.StatusTooManyRequests, status: status.Status, retry: retry.CauseOf(err)}
-	case outbound.IsCloudflare(err): // a rule may match only some requests, so others are still tried
+			rateLimited: status.Status == http.StatusTooManyRequests, status: status.Status, retry: client.CauseOf(err)}
+	case netutil.IsCloudflare(err): // a rule may match only some requests, so others are still tried
 		return &relayError{state: hostdb.RelayUnavailable, detail: err.Error(), cause: causeOf(err), status: statusOf(err)}
-	case errors.Is(err, relayclient.ErrUnreachable):
-		return &relayError{state: hostdb.RelayDown, detail: err.Error(), cause: causeOf(err), retry: retry.CauseOf(err)}
-	case errors.Is(err, relayclient.ErrBadResponse):
+	case errors.Is(err, client.ErrUnreachable):
+		return &relayError{state: hostdb.RelayDown, detail: err.Error(), cause: causeOf(err), retry: client.CauseOf(err)}
+	case errors.Is(err, client.ErrBadResponse):
 		return &relayError{state: hostdb.RelayBadResponse, detail: err.Error()}
 	}
 	return err
@@ -110,10 +109,10 @@ func (s *session) translateError(err error) error {
 // statusOf returns the HTTP status of a relay's error response, or 0. A refusal by Cloudflare
 // counts as 403, so that a rule that matches one item does not hold up the others.
 func statusOf(err error) int {
-	if outbound.IsCloudflare(err) {
+	if netutil.IsCloudflare(err) {
 		return http.StatusForbidden
 	}
-	if status, ok := errors.AsType[*relayclient.StatusError](err); ok {
+	if status, ok := errors.AsType[*client.StatusError](err); ok {
 		return status.Status
 	}
 	return 0
@@ -121,7 +120,7 @@ func statusOf(err error) int {
 
 // causeOf classifies the error of a request to the relay. It returns "" for most errors.
 func causeOf(err error) hostdb.Cause {
-	status, responded := errors.AsType[*relayclient.StatusError](err)
+	status, responded := errors.AsType[*client.StatusError](err)
 	_, notTLS := errors.AsType[tls.RecordHeaderError](err)
 	_, untrusted := errors.AsType[x509.UnknownAuthorityError](err)
 	_, invalid := errors.AsType[*tls.CertificateVerificationError](err)
@@ -134,9 +133,9 @@ func causeOf(err error) hostdb.Cause {
 		return hostdb.CauseIssuerDenied
 	case responded && hostdb.CauseOfReason[status.ReasonCode] != "":
 		return hostdb.CauseOfReason[status.ReasonCode]
-	case outbound.Failure(err) != nil, responded && status.MaybeProxy:
+	case netutil.ProxyFailure(err) != nil, responded && status.MaybeProxy:
 		return hostdb.CauseProxy
-	case outbound.IsCloudflare(err):
+	case netutil.IsCloudflare(err):
 		return hostdb.CauseCloudflare
 	case responded && status.NeedsHTTPS:
 		return hostdb.CauseNeedsHTTPS

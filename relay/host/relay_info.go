@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/client"
 )
 
 // publishedInfo is a relay's version, features and limits at the start of a session. It is zero for a
@@ -14,16 +14,16 @@ import (
 type publishedInfo struct {
 	version    string
 	olderRelay bool   // its info has no tag, so it cannot report changes in a poll
-	issuer     string // see relayclient.Info
-	features   relayclient.Features
-	limits     relayclient.Limits
+	issuer     string // see client.Info
+	features   client.Features
+	limits     client.Limits
 	quotaBytes int64         // the most that may wait for one peer
 	shareItems int64         // max_sender_items, or 0
 	maxUnacked int64         // how many receipts may wait for a later ack
-	maxStream  time.Duration // see relayclient.Info
+	maxStream  time.Duration // see client.Info
 }
 
-func newPublishedInfo(info relayclient.Info) publishedInfo {
+func newPublishedInfo(info client.Info) publishedInfo {
 	shareItems := info.Served["max_sender_items"]
 	return publishedInfo{
 		version:    info.Version,

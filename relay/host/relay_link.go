@@ -6,10 +6,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/internal/timeouts"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // Request sizes. A full push fits nginx's default body limit, and a full push or
@@ -36,7 +36,7 @@ func currentSize(l hostdb.SizeLimit, now time.Time, limit int64) int64 {
 	return min(max(l.Bytes, smallRequest)<<min(steps, 10), limit)
 }
 
-func setLimits(l *hostdb.Link, info relayclient.Info) {
+func setLimits(l *hostdb.Link, info client.Info) {
 	l.MaxItemBytes, l.RotationsPerDay = info.Limits.MaxItemBytes, info.Served["rotations_per_day"]
 }
 

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -42,7 +42,7 @@ func (s *session) followMove(ctx context.Context, signed []byte, admitted bool) 
 		return nil
 	}
 	newest, err := hostdb.Load(ctx, s.db, hostdb.Fact, s.newestMoveFact())
-	switch url, _ := relayclient.ParseURL(m.To); {
+	switch url, _ := client.ParseURL(m.To); {
 	case err != nil:
 		return err
 	case invalid != nil || url == "" || url != m.To:
@@ -71,7 +71,7 @@ func (s *session) followMove(ctx context.Context, signed []byte, admitted bool) 
 	return nil
 }
 
-func (s *session) proveAnnouncement(ctx context.Context, c *relayclient.Client) (wire.Move, error) {
+func (s *session) proveAnnouncement(ctx context.Context, c *client.Client) (wire.Move, error) {
 	return c.ProveMove(ctx, s.relayKey)
 }
 

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -25,7 +25,7 @@ const (
 type newURL struct {
 	url string
 	// prove fetches the relay's signed statement of its URL.
-	prove func(context.Context, *relayclient.Client) (wire.Move, error)
+	prove func(context.Context, *client.Client) (wire.Move, error)
 	// mayEnrol allows rotations and an enrolment through url, because the current URL has failed.
 	mayEnrol bool
 }
@@ -40,7 +40,7 @@ func (s *session) checkNewURL(ctx context.Context, to newURL) (proof wire.Move, 
 		return proof, err
 	}
 	trial := *s // its state stays under the current URL
-	trial.client, err = relayclient.New(to.url, relayclient.Options{Now: s.now, Transport: s.opts.Transport, Timeout: timeouts.Of(proofTimeout)})
+	trial.client, err = client.New(to.url, client.Options{Now: s.now, Transport: s.opts.Transport, Timeout: timeouts.Of(proofTimeout)})
 	if err != nil {
 		return proof, err
 	}
@@ -90,7 +90,7 @@ func (s *session) checkRequests(ctx context.Context, mayEnrol bool) error {
 		return err
 	}
 	_, err = s.client.Challenge(ctx, s.relayCaller())
-	if status, ok := errors.AsType[*relayclient.StatusError](err); ok && status.Code == "RATE" {
+	if status, ok := errors.AsType[*client.StatusError](err); ok && status.Code == "RATE" {
 		return nil // it reached the relay; many hosts may be moving from one address
 	}
 	return err
@@ -102,7 +102,7 @@ func (s *session) checkSigned(ctx context.Context) error {
 
 // enrolAndCheck makes this host's key known to the relay and repeats checkSigned, because a
 // relay refuses an unknown key just as it refuses a damaged request.
-func (s *session) enrolAndCheck(ctx context.Context, unsigned relayclient.Info) error {
+func (s *session) enrolAndCheck(ctx context.Context, unsigned client.Info) error {
 	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
 	if err != nil {
 		return err

@@ -6,9 +6,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/backoff"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/internal/retry"
+	"github.com/agentmbx/agentmbx/relay/client"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -29,7 +28,7 @@ const (
 
 // pollLoop long-polls the relay, so that mail is received as soon as it is queued.
 func (rt *relayTransport) pollLoop(ctx context.Context) error {
-	var pacer retry.PollPacer
+	var pacer client.PollPacer
 	for ctx.Err() == nil {
 		s := rt.sessions.current()
 		if !s.usesLongPoll() {
@@ -83,7 +82,7 @@ type infoStamp struct {
 
 // stampInfo returns the stamp of an info. Polls cannot confirm one that leaves the host
 // something to do: to enrol, or to follow a move.
-func (s *session) stampInfo(info relayclient.Info, doubts uint64) infoStamp {
+func (s *session) stampInfo(info client.Info, doubts uint64) infoStamp {
 	if info.You == nil {
 		return infoStamp{}
 	}
@@ -103,7 +102,7 @@ func (rt *relayTransport) hasCurrentInfo(s *session) bool {
 
 // requestPage makes one pull. Unless a long poll confirms the session's info, the daemon asks
 // for the info again as soon as the session is older than hostdb.SessionCheckInterval.
-func (s *session) requestPage(ctx context.Context, q relayclient.PageQuery) (relayclient.Page, error) {
+func (s *session) requestPage(ctx context.Context, q client.PageQuery) (client.Page, error) {
 	if q.Wait == 0 {
 		return s.client.PullPage(ctx, s.relayCaller(), q)
 	}
@@ -123,7 +122,7 @@ func (s *session) requestPage(ctx context.Context, q relayclient.PageQuery) (rel
 }
 
 // isConfirmedBy reports whether the page that ended a long poll agrees with the info.
-func (in infoStamp) isConfirmedBy(page relayclient.Page, poll pollRecord) bool {
+func (in infoStamp) isConfirmedBy(page client.Page, poll pollRecord) bool {
 	q := poll.query
 	peersChanged := q.PeersTag != "" && page.PeersTag != "" && page.PeersTag != q.PeersTag
 	switch {

@@ -5,15 +5,15 @@ import (
 	"sync"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/internal/timeouts"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
 )
 
 // awaitPage makes one long poll, and records its course in the transport's streamState. At each keep-alive
 // it does what the end of a plain poll would. It returns errRestarted if that shows the poll to be outdated.
-func (s *session) awaitPage(ctx context.Context, q relayclient.PageQuery) (relayclient.Page, error) {
+func (s *session) awaitPage(ctx context.Context, q client.PageQuery) (client.Page, error) {
 	record := s.transport.streams.startPoll(q)
 	started, startedOnHost := time.Now(), s.now()
 	silence := q.Wait
@@ -49,7 +49,7 @@ func (s *session) awaitPage(ctx context.Context, q relayclient.PageQuery) (relay
 }
 
 // checkPollCurrent returns errRestarted if a new poll would differ from q, or would begin with an ack.
-func (s *session) checkPollCurrent(ctx context.Context, q relayclient.PageQuery) error {
+func (s *session) checkPollCurrent(ctx context.Context, q client.PageQuery) error {
 	rt := s.transport
 	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
 	if err != nil {

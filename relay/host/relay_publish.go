@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -25,7 +25,7 @@ const (
 // publishEncKey publishes this host's encryption key advertisement if the relay lacks it,
 // if it expires soon, and otherwise once a day. The rotation chain and the sender list are
 // republished with it, unless the relay has shown that it has them.
-func (s *session) publishEncKey(ctx context.Context, you *relayclient.You) error {
+func (s *session) publishEncKey(ctx context.Context, you *client.You) error {
 	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
 	if err != nil {
 		return err
@@ -168,7 +168,7 @@ func (s *session) describeSenderList(digest string, iat int64) string {
 
 // confirmSenderList saves publishing the sender list again if the relay's has the time of the one that
 // this host published last, and the peers are still the same.
-func (s *session) confirmSenderList(ctx context.Context, you *relayclient.You) error {
+func (s *session) confirmSenderList(ctx context.Context, you *client.You) error {
 	if s.enrolled || you == nil || you.SendersIAT.IsZero() {
 		return nil
 	}

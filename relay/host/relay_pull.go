@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -75,7 +75,7 @@ func (s *session) receiveMail(ctx context.Context, wait time.Duration, report *R
 func (s *session) readQueue(ctx context.Context, wait time.Duration, report *RelayReport) (more bool, err error) {
 	started := s.now()
 	rewound, polling := false, wait > 0
-	var page relayclient.Page
+	var page client.Page
 	for range maxPages {
 		if s.now().Sub(started) > wait+maxPassDuration {
 			return true, nil
@@ -156,12 +156,12 @@ func (s *session) readQueue(ctx context.Context, wait time.Duration, report *Rel
 // pullPage requests one page. If that fails while the relay still responds, it retries
 // without the long poll, which some proxies cut off, and then with smaller and smaller
 // pages, down to one item.
-func (s *session) pullPage(ctx context.Context, after int64, wait time.Duration, previous []relayclient.PulledItem) (relayclient.Page, error) {
+func (s *session) pullPage(ctx context.Context, after int64, wait time.Duration, previous []client.PulledItem) (client.Page, error) {
 	l, err := hostdb.Load(ctx, s.db, hostdb.LoadLink, s.url)
 	if err != nil {
-		return relayclient.Page{}, err
+		return client.Page{}, err
 	}
-	q := relayclient.PageQuery{After: after, Limit: s.published.limits.MaxPull, MaxBytes: currentSize(l.Pull, s.now(), maxPageBytes), Epoch: s.epoch, Wait: wait}
+	q := client.PageQuery{After: after, Limit: s.published.limits.MaxPull, MaxBytes: currentSize(l.Pull, s.now(), maxPageBytes), Epoch: s.epoch, Wait: wait}
 	if l.IsOlderRelay() { // it ignores MaxBytes, so start small and estimate from the previous page
 		largest := 1
 		for _, it := range previous {
@@ -196,7 +196,7 @@ func (s *session) pullPage(ctx context.Context, after int64, wait time.Duration,
 
 // checkPage returns an error if a page is inconsistent. No item of such a page may be
 // processed, because the cursor could skip an item permanently.
-func checkPage(p relayclient.Page, after int64) error {
+func checkPage(p client.Page, after int64) error {
 	last := after
 	for _, it := range p.Items {
 		if it.Seq <= last {
@@ -224,7 +224,7 @@ func (s *session) handlePullError(ctx context.Context, err error) error {
 
 // changedEpoch returns the relay's new epoch if err reports one, and "" otherwise.
 func (s *session) changedEpoch(err error) string {
-	if status, ok := errors.AsType[*relayclient.StatusError](err); ok && status.Status == http.StatusConflict && status.Epoch != s.epoch {
+	if status, ok := errors.AsType[*client.StatusError](err); ok && status.Status == http.StatusConflict && status.Epoch != s.epoch {
 		return status.Epoch
 	}
 	return ""
@@ -233,7 +233,7 @@ func (s *session) changedEpoch(err error) string {
 // storePage processes a page in one or more transactions, the last of which stores the
 // position. After a crash between them, the items are pulled again and dropped as
 // duplicates.
-func (s *session) storePage(ctx context.Context, page relayclient.Page, after int64, report *RelayReport) error {
+func (s *session) storePage(ctx context.Context, page client.Page, after int64, report *RelayReport) error {
 	left := len(page.Items)
 	for group := range slices.Chunk(page.Items, s.transport.host.itemsPerTx) {
 		left -= len(group)
@@ -277,7 +277,7 @@ func (s *session) storePage(ctx context.Context, page relayclient.Page, after in
 	return nil
 }
 
-func (h *Host) receiveItem(t *tx, s *session, it relayclient.PulledItem, report *RelayReport) error {
+func (h *Host) receiveItem(t *tx, s *session, it client.PulledItem, report *RelayReport) error {
 	result, err := h.applyItem(t, s.relayKey, it)
 	if err != nil {
 		return err
@@ -304,7 +304,7 @@ func (h *Host) receiveItem(t *tx, s *session, it relayclient.PulledItem, report 
 // applyItem verifies and applies an item from the relay with the given key. If the item
 // violates a database constraint, it is rolled back and rejected, because an error would
 // block the queue for ever.
-func (h *Host) applyItem(t *tx, relay wire.PublicKey, it relayclient.PulledItem) (result string, err error) {
+func (h *Host) applyItem(t *tx, relay wire.PublicKey, it client.PulledItem) (result string, err error) {
 	err = t.Savepoint(func() (err error) {
 		switch {
 		case !it.WireOK:

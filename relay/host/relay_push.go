@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -28,7 +28,7 @@ type outgoingItem struct {
 	mail     *outboxRow
 	receipt  *pendingReceipt
 	peer     *hostdb.Peer
-	item     relayclient.Item
+	item     client.Item
 	hash     string
 	sealedAt int64 // when the bytes were sealed, which precedes their first push
 }
@@ -209,7 +209,7 @@ func (rt *relayTransport) selectItems(ctx context.Context, rows []outboxRow, rec
 		if p := peers[r.hostID]; p != nil && !p.Paused {
 			id := fmt.Sprintf("receipt:%s:%s:%d", r.Msg, r.Recipient, r.Seq)
 			items = append(items, outgoingItem{attempt: &r.attempt, receipt: r, peer: p, hash: wire.HashHex(r.wire),
-				item: relayclient.Item{Kind: wire.KindReceipt, ID: id, Target: p.Key, Wire: r.wire}})
+				item: client.Item{Kind: wire.KindReceipt, ID: id, Target: p.Key, Wire: r.wire}})
 		}
 	}
 	return items, nil

@@ -6,8 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/internal/retry"
+	"github.com/agentmbx/agentmbx/relay/client"
 )
 
 const (
@@ -17,15 +16,15 @@ const (
 
 // rateLimitDelay returns how long to wait after a 429. It does not grow with further refusals:
 // hosts that share an address would then leave most of its limit unused.
-func rateLimitDelay(status *relayclient.StatusError) time.Duration {
-	return min(cmp.Or(status.RetryAfter, rateLimitWindow), retry.MaxRetryAfter) + rand.N(rateLimitJitter)
+func rateLimitDelay(status *client.StatusError) time.Duration {
+	return min(cmp.Or(status.RetryAfter, rateLimitWindow), client.MaxRetryAfter) + rand.N(rateLimitJitter)
 }
 
 // translateSetupError is translateError for a request without which no session opens. After a 429,
 // the host waits until the limit allows another.
 func (s *session) translateSetupError(err error) error {
 	translated := s.translateError(err)
-	status, responded := errors.AsType[*relayclient.StatusError](err)
+	status, responded := errors.AsType[*client.StatusError](err)
 	if failure, ok := errors.AsType[*relayError](translated); ok && responded && failure.rateLimited {
 		failure.wait = rateLimitDelay(status)
 	}

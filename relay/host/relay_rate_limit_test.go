@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/internal/retry"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/client"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func TestWaitAfter429(t *testing.T) {
@@ -25,7 +25,7 @@ func TestWaitAfter429(t *testing.T) {
 				wait   time.Duration
 			}{
 				{w.clock.Now().Add(30 * time.Second).UTC().Format(http.TimeFormat), 30 * time.Second},
-				{"7", 7 * time.Second}, {"", time.Minute}, {"-1", time.Minute}, {"120", 2 * time.Minute}, {"86400", retry.MaxRetryAfter},
+				{"7", 7 * time.Second}, {"", time.Minute}, {"-1", time.Minute}, {"120", 2 * time.Minute}, {"86400", client.MaxRetryAfter},
 			} {
 				calls := w.relay.listen(func(out http.ResponseWriter, in *http.Request) bool {
 					if in.URL.Path == path {

@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // handleRelayChange detects that the relay was changed or unset, and requeues the mail that
@@ -40,7 +40,7 @@ func (rt *relayTransport) handleRelayChange(ctx context.Context) error {
 // detectRestore compares a relay's info with this host's stored state, to find out whether
 // either side was restored. before is the stored state from before the info request, which
 // is needed because a long poll may advance the position meanwhile.
-func (s *session) detectRestore(ctx context.Context, before *hostdb.Relay, info relayclient.Info) error {
+func (s *session) detectRestore(ctx context.Context, before *hostdb.Relay, info client.Info) error {
 	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
 	if err != nil {
 		return err

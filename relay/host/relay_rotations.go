@@ -8,9 +8,8 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/internal/retry"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -88,7 +87,7 @@ func (s *session) sendRotation(ctx context.Context, record []byte, sent *sentRot
 	var saveOutcome func(*tx) error
 	oldKeyKnown = true
 	_, err = s.client.Rotate(ctx, record)
-	status, responded := errors.AsType[*relayclient.StatusError](err)
+	status, responded := errors.AsType[*client.StatusError](err)
 	switch {
 	case err == nil:
 		sent.accepted = true
@@ -96,7 +95,7 @@ func (s *session) sendRotation(ctx context.Context, record []byte, sent *sentRot
 	case !responded:
 		return false, s.translateError(err)
 	case status.Code == "ROTATION_LIMIT":
-		return false, &relayError{state: hostdb.RelayRotationLimit, detail: status.Error(), wait: rateLimitDelay(status), retry: retry.CauseOf(status)}
+		return false, &relayError{state: hostdb.RelayRotationLimit, detail: status.Error(), wait: rateLimitDelay(status), retry: client.CauseOf(status)}
 	case s.refusesOldKey(status):
 		lost := hostdb.LostKey{Key: r.OldPub, Next: r.NewPub, Loss: cmp.Or(lossByReason[status.ReasonCode], hostdb.LossUnexplained)}
 		if status.ReasonCode == "" {
@@ -166,7 +165,7 @@ func (s *session) countStoredRotations(ctx context.Context, records [][]byte) (n
 
 // refusesOldKey reports whether status is the relay's own 404. A proxy's would leave the old
 // key live. Only a relay without the rotations feature may omit the code.
-func (s *session) refusesOldKey(status *relayclient.StatusError) bool {
+func (s *session) refusesOldKey(status *client.StatusError) bool {
 	if status.Status != http.StatusNotFound {
 		return false
 	}
@@ -185,7 +184,7 @@ func (s *session) finishRotation(t *tx, r wire.Rotation) error {
 }
 
 // recordRefusedRotation stores why the relay refused r, which is sent again in the next pass.
-func (s *session) recordRefusedRotation(t *tx, r wire.Rotation, status *relayclient.StatusError) error {
+func (s *session) recordRefusedRotation(t *tx, r wire.Rotation, status *client.StatusError) error {
 	n, err := hostdb.MarkRotationRefused(t, r.NewPub, status.Error())
 	if err != nil || n == 0 {
 		return err

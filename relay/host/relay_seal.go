@@ -6,10 +6,9 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/internal/retry"
-	"github.com/agentmbx/agentmbx/relay/outbound"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -34,7 +33,7 @@ func (ps *pusher) sealItem(ctx context.Context, it *outgoingItem) (old []byte, e
 	if err != nil {
 		return nil, err
 	}
-	it.item = relayclient.Item{Kind: wire.KindEnvelope, ID: it.mail.msg, Target: it.peer.Key, Wire: stored.Wire}
+	it.item = client.Item{Kind: wire.KindEnvelope, ID: it.mail.msg, Target: it.peer.Key, Wire: stored.Wire}
 	if sent, err := wire.ParseTime(env.TS); err == nil && it.mail.repush && ps.published.features.Redeliver {
 		it.item.Redeliver = ps.now().Sub(sent) < hostdb.RedeliverFor
 	}
@@ -150,19 +149,19 @@ func (ps *pusher) fetchEncKey(ctx context.Context, p *hostdb.Peer) (encKeyLookup
 func (ps *pusher) isPeerSpecific(ctx context.Context, err error) bool {
 	switch statusOf(err) {
 	case 0:
-		return errors.Is(err, relayclient.ErrBadResponse)
+		return errors.Is(err, client.ErrBadResponse)
 	case http.StatusUnauthorized, http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		return false
 	}
-	if retry.CauseOf(err).NoRelay {
+	if client.CauseOf(err).NoRelay {
 		return ps.relayResponds(ctx)
 	}
-	return !outbound.IsCloudflare(err)
+	return !netutil.IsCloudflare(err)
 }
 
 // checkAd verifies a peer's encryption key advertisement from the relay. refused is the
 // reason for rejecting it, or "" if it is valid.
-func checkAd(got relayclient.EncKey, p *hostdb.Peer, now time.Time) (ad wire.EncAd, refused string) {
+func checkAd(got client.EncKey, p *hostdb.Peer, now time.Time) (ad wire.EncAd, refused string) {
 	ad, err := wire.ParseEncAd(got.Ad, got.AdSig, p.Name, p.Key, now)
 	var bad *wire.AdError
 	switch {

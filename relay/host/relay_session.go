@@ -8,11 +8,10 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/pace"
-	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/internal/retry"
+	"github.com/agentmbx/agentmbx/relay/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -28,7 +27,7 @@ type session struct {
 	transport *relayTransport
 
 	url       string
-	client    *relayclient.Client
+	client    *client.Client
 	relayKey  wire.PublicKey
 	hostKey   wire.PrivateKey // this host's key when the session was opened
 	epoch     string
@@ -49,8 +48,8 @@ type session struct {
 
 // relayCaller returns the signer of the session's requests. Its key stays the same after a
 // rotation, because the session's sequence numbers mean other items in the new key's queue.
-func (s *session) relayCaller() relayclient.Caller {
-	return relayclient.Caller{Host: s.self.Name(), Key: s.hostKey}
+func (s *session) relayCaller() client.Caller {
+	return client.Caller{Host: s.self.Name(), Key: s.hostKey}
 }
 
 // Timeouts for the relay's info request, normally and after the relay was unreachable.
@@ -247,7 +246,7 @@ func (rt *relayTransport) checkRelayKey(ctx context.Context, r *hostdb.Relay, se
 // this host, or nil if it has none. A relay that has forgotten the host has been restored.
 // It must get the rotations that it lacks before the host enrols, or the mail and the name would
 // stay with an old key. before is the stored state from before the request for you.
-func (s *session) ensureRotated(ctx context.Context, before *hostdb.Relay, you *relayclient.You) (*relayclient.You, error) {
+func (s *session) ensureRotated(ctx context.Context, before *hostdb.Relay, you *client.You) (*client.You, error) {
 	sent, err := s.sendRotations(ctx, you != nil)
 	if err != nil {
 		return nil, err
@@ -311,10 +310,10 @@ func (s *session) detectDenial(ctx context.Context) (bool, error) {
 
 // probeAccess returns the relay's refusal of a pull, or nil if it serves this host. The response of a
 // busy or failing relay is an error, because it does not show whether the host has access.
-func (s *session) probeAccess(ctx context.Context) (*relayclient.StatusError, error) {
+func (s *session) probeAccess(ctx context.Context) (*client.StatusError, error) {
 	err := s.client.PullNothing(ctx, s.relayCaller(), s.epoch)
-	status, responded := errors.AsType[*relayclient.StatusError](err)
-	if responded && status.Status < http.StatusInternalServerError && !retry.CauseOf(err).Busy {
+	status, responded := errors.AsType[*client.StatusError](err)
+	if responded && status.Status < http.StatusInternalServerError && !client.CauseOf(err).Busy {
 		return status, nil
 	}
 	return nil, s.translateError(err)
@@ -340,7 +339,7 @@ func (s *session) enrolmentID() string {
 }
 
 // ensureEnrolled enrols this host unless the relay knows it under this name and key.
-func (s *session) ensureEnrolled(ctx context.Context, you *relayclient.You) error {
+func (s *session) ensureEnrolled(ctx context.Context, you *client.You) error {
 	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
 	if err != nil {
 		return err

@@ -11,14 +11,14 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
 	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/host/internal/wake"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/outbound"
+	"github.com/agentmbx/agentmbx/relay/internal/timeouts"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -52,7 +52,7 @@ type RelaySet struct {
 // first session checks it. SetRelay returns ErrBadRelayKey if key is malformed. If the
 // relay presents another key, it changes nothing and returns a *KeyMismatchError.
 func (h *Host) SetRelay(ctx context.Context, url, key string) (RelaySet, error) {
-	url, err := relayclient.ParseURL(url)
+	url, err := client.ParseURL(url)
 	if err != nil {
 		return RelaySet{}, err
 	}
@@ -62,7 +62,7 @@ func (h *Host) SetRelay(ctx context.Context, url, key string) (RelaySet, error) 
 			return RelaySet{}, err
 		}
 	}
-	c, err := relayclient.New(url, relayclient.Options{Now: h.now, Transport: h.opts.Transport, Timeout: timeouts.Of(10 * time.Second)})
+	c, err := client.New(url, client.Options{Now: h.now, Transport: h.opts.Transport, Timeout: timeouts.Of(10 * time.Second)})
 	if err != nil {
 		return RelaySet{}, err
 	}
@@ -73,7 +73,7 @@ func (h *Host) SetRelay(ctx context.Context, url, key string) (RelaySet, error) 
 		return RelaySet{}, ctx.Err()
 	}
 	out.Reachable = err == nil
-	if proxyErr := outbound.Failure(err); proxyErr != nil {
+	if proxyErr := netutil.ProxyFailure(err); proxyErr != nil {
 		out.Fix = proxyErr.Error()
 	} else if err != nil {
 		out.Fix = doctor.ConnectionFixes[causeOf(err)]
@@ -162,7 +162,7 @@ func relayFingerprint(key string) (string, error) {
 func (h *Host) UnsetRelay() error { return h.saveRelayURL("") }
 
 // ParseRelayURL validates a relay's URL and returns it without a trailing slash. Errors do not quote s.
-func ParseRelayURL(s string) (string, error) { return relayclient.ParseURL(s) }
+func ParseRelayURL(s string) (string, error) { return client.ParseURL(s) }
 
 // RelayURL returns the URL of the relay in use, or "" if there is none. Options.RelayURL
 // overrides the configuration.

@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/client"
 )
 
 // A streamed poll lasts minutes, and the relay sends a keep-alive whenever a plain poll would end. A
@@ -46,7 +46,7 @@ type streamState struct {
 
 // pollRecord describes the course of one long poll.
 type pollRecord struct {
-	query       relayclient.PageQuery
+	query       client.PageQuery
 	keepAlives  int
 	firstAfter  time.Duration // when the first keep-alive arrived
 	lastAfter   time.Duration // when the last one did
@@ -55,17 +55,17 @@ type pollRecord struct {
 	interrupted bool      // this host ended it, so its error is not a failure of the relay or a proxy
 }
 
-func isProbe(q relayclient.PageQuery) bool { return q.Wait == probeWait && q.Stream > 0 }
+func isProbe(q client.PageQuery) bool { return q.Wait == probeWait && q.Stream > 0 }
 
 // prepare sets the length of the next poll. A streamed one gets the last page's info tag, or else sessionTag.
-func (st *streamState) prepare(q *relayclient.PageQuery, offered time.Duration, sessionTag string) {
+func (st *streamState) prepare(q *client.PageQuery, offered time.Duration, sessionTag string) {
 	if st.extend(q, offered); q.Stream > 0 {
 		q.InfoTag = cmp.Or(st.infoTag, sessionTag)
 	}
 }
 
 // startPoll returns the record of a new poll, for the caller to fill in.
-func (st *streamState) startPoll(q relayclient.PageQuery) *pollRecord {
+func (st *streamState) startPoll(q client.PageQuery) *pollRecord {
 	st.last = pollRecord{query: q}
 	return &st.last
 }
@@ -73,7 +73,7 @@ func (st *streamState) startPoll(q relayclient.PageQuery) *pollRecord {
 func (st *streamState) lastPoll() pollRecord { return st.last }
 
 // recordResult learns from the page or error that ended the last poll.
-func (st *streamState) recordResult(page relayclient.Page, err error) {
+func (st *streamState) recordResult(page client.Page, err error) {
 	st.infoTag = page.InfoTag
 	if err == nil {
 		st.recordPage(page)
@@ -84,7 +84,7 @@ func (st *streamState) recordResult(page relayclient.Page, err error) {
 
 // extend turns a plain poll into a probe or a streamed poll, if the relay and the proxy allow it. If
 // the proxy does not even allow a plain one, it shortens that.
-func (st *streamState) extend(q *relayclient.PageQuery, offered time.Duration) {
+func (st *streamState) extend(q *client.PageQuery, offered time.Duration) {
 	limit := min(offered, maxStream)
 	if time.Now().Before(st.limitUntil) {
 		limit, q.Wait = min(limit, st.limit), min(q.Wait, st.limit)
@@ -101,7 +101,7 @@ func (st *streamState) extend(q *relayclient.PageQuery, offered time.Duration) {
 }
 
 // recordPage learns from the page that ended the last poll.
-func (st *streamState) recordPage(page relayclient.Page) {
+func (st *streamState) recordPage(page client.Page) {
 	p := st.last
 	st.started = st.started || p.keepAlives > 0
 	st.dropped = st.dropped && p.endedEarly()

@@ -8,13 +8,12 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/agentmbx/agentmbx/relay/backoff"
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/pace"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/internal/retry"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -70,8 +69,8 @@ func (rt *relayTransport) close() {
 	rt.clients.close()
 }
 
-func (rt *relayTransport) clientFor(url string) (*relayclient.Client, error) {
-	return rt.clients.get(url, relayclient.Options{Now: rt.now, Transport: rt.opts.Transport})
+func (rt *relayTransport) clientFor(url string) (*client.Client, error) {
+	return rt.clients.get(url, client.Options{Now: rt.now, Transport: rt.opts.Transport})
 }
 
 // sessionInputs is the local state that openSession acts on. After a change, the open session is stale.
@@ -99,7 +98,7 @@ func (rt *relayTransport) loadInputs(t *tx) (in sessionInputs, err error) {
 
 func (rt *relayTransport) setInputs(in sessionInputs) {
 	if in.url != rt.inputs.url {
-		rt.backoff.each((*retry.Backoff).Reset)
+		rt.backoff.each((*client.Backoff).Reset)
 	}
 	if in.supersedes(rt.inputs) {
 		rt.sessions.markStale()
@@ -246,5 +245,5 @@ func refusalBackoff(times int64) time.Duration {
 
 // longestBackoff returns the most that a host waits after any failure, given its count of refusals.
 func longestBackoff(times int64) time.Duration {
-	return max(refusalBackoff(times), retry.MaxRetryAfter+rateLimitJitter)
+	return max(refusalBackoff(times), client.MaxRetryAfter+rateLimitJitter)
 }

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"net/http"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -177,7 +177,7 @@ func (s *session) pullV1(ctx context.Context, report *RelayReport) error {
 	err = s.db.Write(ctx, func(t *tx) error {
 		for _, it := range items {
 			head, _ := wire.CheckEnvelope(it.Envelope)
-			item := relayclient.PulledItem{Seq: it.Seq, Kind: wire.KindEnvelope, ID: head.ID, Wire: it.Envelope, WireOK: true}
+			item := client.PulledItem{Seq: it.Seq, Kind: wire.KindEnvelope, ID: head.ID, Wire: it.Envelope, WireOK: true}
 			if err := s.transport.host.receiveItem(t, s, item, &done); err != nil {
 				return err
 			}

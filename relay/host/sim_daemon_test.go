@@ -15,7 +15,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
 	"github.com/agentmbx/agentmbx/relay/host/internal/wake"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // TestSimulationOfDaemons is TestSimulation with a daemon on each host that is awake. Only the

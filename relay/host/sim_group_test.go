@@ -9,9 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/internal/retry"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/client"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -105,8 +104,8 @@ func (g *groupSim) addMachine(name string, link wire.Link) *simMachine {
 func (g *groupSim) succeeded(what string, err error) bool {
 	g.logf("  %s: %v", what, err)
 	_, atRelay := errors.AsType[*relayError](err)
-	expected := []error{nil, ErrRelayUnusable, ErrLinkRefused, ErrCannotNotify, relayclient.ErrUnreachable}
-	if !atRelay && !retry.CauseOf(err).Busy && !slices.ContainsFunc(expected, func(e error) bool { return errors.Is(err, e) }) {
+	expected := []error{nil, ErrRelayUnusable, ErrLinkRefused, ErrCannotNotify, client.ErrUnreachable}
+	if !atRelay && !client.CauseOf(err).Busy && !slices.ContainsFunc(expected, func(e error) bool { return errors.Is(err, e) }) {
 		g.t.Errorf("step %d: %s: %v", g.steps, what, err)
 	}
 	return err == nil

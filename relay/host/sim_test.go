@@ -20,8 +20,8 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/server/relaytest"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // TestSimulation runs a real relay and three real hosts through random weeks of

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/internal/retry"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -194,7 +194,7 @@ func (s *sim) setQuota(items, size int64) {
 func (s *sim) checkNoLongPause(h *simHost) {
 	const longest = 40 * time.Second
 	if h.daemon != nil {
-		h.daemon.relay.backoff.each(func(b *retry.Backoff) {
+		h.daemon.relay.backoff.each(func(b *client.Backoff) {
 			if left := b.Remaining(); left > longest {
 				s.t.Errorf("step %d: %s pauses for %s", s.steps, h.Name(), left)
 			}

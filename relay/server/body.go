@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/budget"
+	"github.com/agentmbx/agentmbx/relay/server/internal/budget"
 )
 
 // Size limits for request bodies (protocol.md §4).

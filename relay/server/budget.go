@@ -1,8 +1,8 @@
 package server
 
 import (
-	"github.com/agentmbx/agentmbx/relay/internal/budget"
 	"github.com/agentmbx/agentmbx/relay/internal/progress"
+	"github.com/agentmbx/agentmbx/relay/server/internal/budget"
 )
 
 // uncounted is the size up to which a body or a response needs no claim. It is a part of the

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/internal/budget"
-	"github.com/agentmbx/agentmbx/relay/internal/connlimit"
+	"github.com/agentmbx/agentmbx/relay/server/internal/budget"
+	"github.com/agentmbx/agentmbx/relay/server/internal/connlimit"
 )
 
 // call holds the state of one request.

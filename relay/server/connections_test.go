@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/certfile/certtest"
 	"github.com/agentmbx/agentmbx/relay/server"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/netutil/certtest"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/fault"
 )
 
 // reportOutcome reports a failure of the relay, or a success, for the request's endpoint. A

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/httpserve"
-	"github.com/agentmbx/agentmbx/relay/internal/connlimit"
+	"github.com/agentmbx/agentmbx/relay/server/internal/connlimit"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -151,5 +151,5 @@ func (f *Front) Serve(ctx context.Context, l net.Listener) error {
 			limited.Drain(f.times.Stop)
 		}
 	})()
-	return httpserve.Run(stopped, hs, served, f.times.Stop, f.log)
+	return netutil.Serve(stopped, hs, served, f.times.Stop, f.log)
 }

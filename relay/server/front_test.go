@@ -13,10 +13,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/relaytest"
 	"github.com/agentmbx/agentmbx/relay/internal/slowlink"
 	"github.com/agentmbx/agentmbx/relay/server"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/server/relaytest"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // frontRig runs a Front on its own port, with no server behind it yet.

@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/fault"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/server"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func TestPathPrefix(t *testing.T) {

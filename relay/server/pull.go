@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/internal/connlimit"
+	"github.com/agentmbx/agentmbx/relay/server/internal/connlimit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 

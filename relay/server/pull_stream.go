@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/internal/connlimit"
+	"github.com/agentmbx/agentmbx/relay/server/internal/connlimit"
 )
 
 // A streamed poll is a long poll that sends a keep-alive instead of an empty page, and goes on waiting.

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/internal/slowlink"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // sharedLink is half the rate of a 256 kbit/s link, in bytes per second.
@@ -49,19 +49,19 @@ func TestFullBatchAndPageOverSlowLink(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			r, transport := slowRig(t, sharedLink, buffer)
 			alpha, beta := r.enrol("alpha"), r.enrol("beta")
-			client := testkit.Must(relayclient.New(r.url, relayclient.Options{Now: r.Clock.Now, Transport: transport}))
+			relayClient := testkit.Must(client.New(r.url, client.Options{Now: r.Clock.Now, Transport: transport}))
 			fill(r, alpha, beta, 21)
-			page := testkit.Must(client.PullPage(context.Background(), relayclient.Caller{Host: beta.Name, Key: beta.Key}, relayclient.PageQuery{Limit: 500, MaxBytes: 8 << 20}))
+			page := testkit.Must(relayClient.PullPage(context.Background(), client.Caller{Host: beta.Name, Key: beta.Key}, client.PageQuery{Limit: 500, MaxBytes: 8 << 20}))
 			testkit.Equal(t, "items and more", fmt.Sprint(len(page.Items), page.More), "20 true")
 			testkit.Equal(t, "v1 pull", outcome(transport, r.request(beta, "GET", "/v1/relay/messages?after=0", nil)), "200")
 
-			var batch []relayclient.Item
+			var batch []client.Item
 			for _, it := range page.Items[:15] {
-				batch = append(batch, relayclient.Item{Kind: it.Kind, ID: it.ID, Target: beta.Pub(), Wire: it.Wire})
+				batch = append(batch, client.Item{Kind: it.Kind, ID: it.ID, Target: beta.Pub(), Wire: it.Wire})
 			}
 			// The signed timestamp expires during the upload.
 			time.AfterFunc(time.Minute, func() { r.Clock.Advance(time.Hour) })
-			results := testkit.Must(client.Push(context.Background(), relayclient.Caller{Host: alpha.Name, Key: alpha.Key}, batch))
+			results := testkit.Must(relayClient.Push(context.Background(), client.Caller{Host: alpha.Name, Key: alpha.Key}, batch))
 			testkit.Equal(t, "last result", results[14].Status, "duplicate")
 		})
 	}

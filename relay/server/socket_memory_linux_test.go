@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/certfile/certtest"
 	"github.com/agentmbx/agentmbx/relay/server"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/netutil/certtest"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // socketQueues returns how many bytes the kernel holds for the server's connections, including

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // bucketMember persists this relay's identity as a writer of the bucket in the store.

@@ -12,8 +12,8 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/errkind"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // planTimeout limits a plan, because the backup folder may hang.

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/agentmbx/agentmbx/relay/backoff"
-	"github.com/agentmbx/agentmbx/relay/fault"
-	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
+	"github.com/agentmbx/agentmbx/relay/util/fault"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // runExclusive runs a job that works in the backup folder. Such jobs run one at a time,

@@ -8,8 +8,8 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // drillMail reads the waiting mail in the bucket back, and adds that time to the RTO of r. It sets the RPO by comparing

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
 )
 
 // mailKeeper looks after the generations of waiting mail that the mailUploader is not writing. It removes those

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // editListings passes the XML of each listing of mail through edit.

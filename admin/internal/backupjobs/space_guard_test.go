@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 
 	"github.com/agentmbx/agentmbx/admin/jobs"
-	"github.com/agentmbx/agentmbx/relay/backoff"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func TestGuardReadsAPendingBackupOnceASecond(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // VerifyArgs are the arguments of a verification. Package admin documents them.

@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/outbound"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -53,17 +53,17 @@ func (t Target) fetchEpoch(ctx context.Context) (string, error) {
 		return "", err
 	}
 	request.Header.Set("User-Agent", "agentmbx") // a host's, so that the same firewall rules apply
-	response, err := outbound.Transport(&http.Transport{DisableKeepAlives: true}).RoundTrip(request)
+	response, err := netutil.Transport(&http.Transport{DisableKeepAlives: true}).RoundTrip(request)
 	if err != nil {
-		return "", outbound.Describe(err)
+		return "", netutil.DescribeError(err)
 	}
 	defer response.Body.Close()
-	if err := outbound.CheckCloudflare(response); err != nil {
+	if err := netutil.CheckCloudflare(response); err != nil {
 		return "", err
 	}
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxResponse))
 	if err != nil {
-		return "", outbound.Describe(err)
+		return "", netutil.DescribeError(err)
 	}
 	return t.parseResponse(response.StatusCode, body)
 }

@@ -18,7 +18,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // The owner's railway and ssh are links to the test binary, which passes each call to the platform on this socket.

@@ -9,11 +9,10 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/charmbracelet/x/ansi"
 	_ "modernc.org/sqlite"
 
-	"github.com/charmbracelet/x/ansi"
-
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func (o *owner) createProject() {

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // An owner runs a relay on the platform, from a clone of the repository.

@@ -18,7 +18,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // A platform imitates a Railway project with one service, its volume and a bucket.

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"testing/iotest"
 
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // These are far below Cloudflare's and Railway's limits, so that a small backup meets them.

@@ -15,7 +15,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/agentmbx/agentmbx/relay/outbound"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -229,7 +229,7 @@ func (i *Issuer) pushDenials(ctx context.Context, token string) (added int64, er
 	req.Header.Set("Content-Type", "application/json")
 	c := http.Client{Transport: i.options.Push, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	if c.Transport == nil {
-		c.Transport = outbound.Transport(&http.Transport{DisableKeepAlives: true})
+		c.Transport = netutil.Transport(&http.Transport{DisableKeepAlives: true})
 	}
 	resp, err := c.Do(req)
 	if err != nil {

@@ -19,8 +19,8 @@ import (
 
 	"github.com/gofrs/flock"
 
-	"github.com/agentmbx/agentmbx/relay/loopback"
-	"github.com/agentmbx/agentmbx/relay/ratelimit"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
+	"github.com/agentmbx/agentmbx/relay/util/ratelimit"
 )
 
 // Options configures an Issuer.
@@ -160,5 +160,5 @@ func IsSecureURL(base string) bool {
 	if err != nil {
 		return false
 	}
-	return u.Scheme == "https" || loopback.Is(u.Hostname())
+	return u.Scheme == "https" || netutil.IsLoopback(u.Hostname())
 }

@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/agentmbx/agentmbx/relay/httpserve"
-	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // Timeouts of the HTTP servers.
@@ -60,5 +60,5 @@ func (i *Issuer) runServer(ctx context.Context, l net.Listener, h http.Handler) 
 		DisableGeneralOptionsHandler: true,
 		ErrorLog:                     slog.NewLogLogger(i.options.Log.Handler(), slog.LevelDebug),
 	}
-	return httpserve.Run(ctx, srv, l, shutdownTimeout, i.options.Log)
+	return netutil.Serve(ctx, srv, l, shutdownTimeout, i.options.Log)
 }

@@ -12,8 +12,7 @@ import (
 
 	"github.com/gofrs/flock"
 
-	"github.com/agentmbx/agentmbx/relay/internal/filelock"
-	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -125,7 +124,7 @@ func lockFolder(dir string) (*flock.Flock, error) {
 		return nil, err
 	}
 	l := flock.New(filepath.Join(dir, lockFile), flock.SetPermissions(0o600))
-	ok, err := filelock.TryBriefly(l) // a previous issuer may be exiting
+	ok, err := safefile.TryLockBriefly(l) // a previous issuer may be exiting
 	if err != nil {
 		return nil, fmt.Errorf("lock the issuer's folder: %w", err)
 	}

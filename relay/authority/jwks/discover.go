@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/loopback"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 )
 
 const (
@@ -177,7 +177,7 @@ func allowedKeysURL(address, issuer string) bool {
 
 func onLoopback(address string) bool {
 	u, err := url.Parse(address)
-	return err == nil && loopback.Is(u.Hostname())
+	return err == nil && netutil.IsLoopback(u.Hostname())
 }
 
 // inStep prefixes a fetchError with the step that caused it. Other errors are unchanged.

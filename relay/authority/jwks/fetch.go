@@ -14,8 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/loopback"
-	"github.com/agentmbx/agentmbx/relay/outbound"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 )
 
 const (
@@ -52,7 +51,7 @@ func checkURL(what, address string) error {
 	if u.User != nil || u.Fragment != "" {
 		return fmt.Errorf("the %s URL must not contain credentials or a fragment", what)
 	}
-	isLocalHTTP := u.Scheme == "http" && loopback.Is(u.Hostname())
+	isLocalHTTP := u.Scheme == "http" && netutil.IsLoopback(u.Hostname())
 	if u.Scheme != "https" && !isLocalHTTP {
 		return fmt.Errorf("the %s URL must begin with https:// (http:// only on loopback)", what)
 	}
@@ -65,7 +64,7 @@ type fetcher struct{ client *http.Client }
 
 func newFetcher(transport http.RoundTripper) *fetcher {
 	if transport == nil {
-		transport = outbound.Transport(&http.Transport{
+		transport = netutil.Transport(&http.Transport{
 			DialContext:         (&net.Dialer{Timeout: fetchTimeout}).DialContext,
 			TLSHandshakeTimeout: fetchTimeout,
 			TLSClientConfig:     &tls.Config{MinVersion: tls.VersionTLS12},
@@ -106,7 +105,7 @@ func (f *fetcher) get(ctx context.Context, address, etag string, limit int64) (r
 	if refused, ok := errors.AsType[fetchError](err); ok { // from the redirect policy
 		return response{}, refused
 	}
-	if outbound.IsCloudflare(err) {
+	if netutil.IsCloudflare(err) {
 		return response{}, outageError{challengeError{fetchError(err.Error())}}
 	}
 	if err != nil {
@@ -159,7 +158,7 @@ func (f *fetcher) doRequest(ctx context.Context, address, etag string, limit int
 		return response{}, err
 	}
 	defer res.Body.Close()
-	if err := outbound.CheckCloudflare(res); err != nil {
+	if err := netutil.CheckCloudflare(res); err != nil {
 		return response{}, err
 	}
 	got := response{status: res.StatusCode, etag: res.Header.Get("ETag")}
@@ -172,7 +171,7 @@ func (f *fetcher) doRequest(ctx context.Context, address, etag string, limit int
 // describeNetworkError returns a fixed description of a network error. The error's own text
 // contains the URL and a port that changes with each attempt.
 func describeNetworkError(err error) fetchError {
-	if proxyErr := outbound.Failure(err); proxyErr != nil {
+	if proxyErr := netutil.ProxyFailure(err); proxyErr != nil {
 		return fetchError(proxyErr.Error())
 	}
 	var errno syscall.Errno

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/authority/jwks/jwkstest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func TestRedirects(t *testing.T) {

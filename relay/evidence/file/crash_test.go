@@ -15,7 +15,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 const crashChild = "MBX_CRASH_CHILD" // the path of the outbox

@@ -14,7 +14,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
-	"github.com/agentmbx/agentmbx/relay/lazyregexp"
+	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 )
 
 // ClickHouse is a sink that writes to a ClickHouse server, version 18.16 or newer, over HTTP.

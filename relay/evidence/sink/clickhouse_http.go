@@ -20,14 +20,14 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
-	"github.com/agentmbx/agentmbx/relay/lazyregexp"
-	"github.com/agentmbx/agentmbx/relay/outbound"
+	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 )
 
 // newHTTPClient returns a client that follows no redirects, which would forward the password.
 func newHTTPClient() *http.Client {
 	return &http.Client{
-		Transport: outbound.Transport(&http.Transport{
+		Transport: netutil.Transport(&http.Transport{
 			DialContext:         (&net.Dialer{Timeout: 10 * time.Second}).DialContext,
 			TLSHandshakeTimeout: 10 * time.Second,
 			TLSClientConfig:     &tls.Config{MinVersion: tls.VersionTLS12},
@@ -85,7 +85,7 @@ func (c *ClickHouse) query(ctx context.Context, settings url.Values, statement s
 	if err := responseError(resp, body); err != nil {
 		if code := errorCode(err); code == codeUnknownTable || code == codeUnknownSetting || code == codeSettingConstraint {
 			c.server.Store(nil) // the next call sets the server up again
-		} else if hint := outbound.Hint(resp); code == 0 && hint != "" {
+		} else if hint := netutil.ProxyHint(resp); code == 0 && hint != "" {
 			err = fmt.Errorf("%w; %s", err, hint)
 		}
 		return "", err
@@ -205,8 +205,8 @@ func withoutAddress(err error) error {
 	switch {
 	case errors.Is(err, context.Canceled):
 		return context.Canceled
-	case outbound.Failure(err) != nil:
-		return outbound.Failure(err)
+	case netutil.ProxyFailure(err) != nil:
+		return netutil.ProxyFailure(err)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
 		return context.DeadlineExceeded
 	case errors.As(err, new(*net.DNSError)):

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
-	"github.com/agentmbx/agentmbx/relay/lazyregexp"
+	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 )
 
 // table is a ClickHouse table that the sink writes to.

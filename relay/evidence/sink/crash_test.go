@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/file"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink/clickhousetest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 const crashChild = "MBX_CRASH_CHILD" // folder|sink|step to stop at|number of batches before it

@@ -11,7 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/agentmbx/agentmbx/relay/httpserve"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 )
 
 const (
@@ -96,5 +96,5 @@ func (m *Monitor) Serve(ctx context.Context, l net.Listener) error {
 		Handler: m, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second, WriteTimeout: 30 * time.Second, IdleTimeout: time.Minute,
 		MaxHeaderBytes: 16 << 10, ErrorLog: slog.NewLogLogger(m.log.Handler(), slog.LevelDebug),
 	}
-	return httpserve.Run(ctx, server, l, time.Second, m.log)
+	return netutil.Serve(ctx, server, l, time.Second, m.log)
 }

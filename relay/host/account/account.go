@@ -13,10 +13,10 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -131,7 +131,7 @@ func (r Record) validate(file []byte) error {
 	if r.Resources.Relay == "" {
 		return nil
 	}
-	if url, err := relayclient.ParseURL(r.Resources.Relay); err != nil || url != r.Resources.Relay {
+	if url, err := client.ParseURL(r.Resources.Relay); err != nil || url != r.Resources.Relay {
 		return input.BadField(file, "resources.relay", "is not a relay's URL")
 	}
 	return nil

@@ -16,9 +16,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/outbound"
+	"github.com/agentmbx/agentmbx/relay/client"
+	"github.com/agentmbx/agentmbx/relay/internal/timeouts"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -84,7 +84,7 @@ type issuerClient struct {
 func newIssuerClient(t http.RoundTripper, now func() time.Time) *issuerClient {
 	c := &issuerClient{transport: t, now: now}
 	if c.transport == nil {
-		c.transport = relayclient.NewTransport()
+		c.transport = client.NewTransport()
 	}
 	if c.now == nil {
 		c.now = time.Now
@@ -195,7 +195,7 @@ func (c *issuerClient) sendRequest(parent context.Context, call request) ([]byte
 	var body []byte
 	if err == nil {
 		defer res.Body.Close()
-		if err := outbound.CheckCloudflare(res); err != nil {
+		if err := netutil.CheckCloudflare(res); err != nil {
 			return nil, fmt.Errorf("%s: %w: %w", call.operation, errUnreachable, err)
 		}
 		body, err = io.ReadAll(io.LimitReader(res.Body, maxResponseBytes+1))
@@ -208,8 +208,8 @@ func (c *issuerClient) sendRequest(parent context.Context, call request) ([]byte
 		return nil, fmt.Errorf("%s: %w", call.operation, parent.Err())
 	case ctx.Err() != nil:
 		return nil, fmt.Errorf("%s: %w: no response within %s", call.operation, errUnreachable, requestTimeout)
-	case outbound.Failure(err) != nil:
-		return nil, fmt.Errorf("%s: %w: %w", call.operation, errUnreachable, outbound.Failure(err))
+	case netutil.ProxyFailure(err) != nil:
+		return nil, fmt.Errorf("%s: %w: %w", call.operation, errUnreachable, netutil.ProxyFailure(err))
 	case err != nil:
 		return nil, fmt.Errorf("%s: %w: %s", call.operation, errUnreachable, call.redactSecrets(sanitise(err.Error())))
 	case res.StatusCode/100 != 2:

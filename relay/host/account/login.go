@@ -10,11 +10,11 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
-	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/outbound"
+	"github.com/agentmbx/agentmbx/relay/internal/timeouts"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -225,7 +225,7 @@ func runDeviceFlow(ctx context.Context, c *issuerClient, base string, o LoginOpt
 			"grant_type":  {"urn:ietf:params:oauth:grant-type:device_code"},
 			"device_code": {jsonString(a.Device)}, "client_id": {clientID},
 		})
-		if expired = ErrExpired; outbound.IsCloudflare(err) {
+		if expired = ErrExpired; netutil.IsCloudflare(err) {
 			expired = fmt.Errorf("%w; %w", err, ErrExpired)
 		}
 		if isTemporary(err) {
@@ -313,7 +313,7 @@ func enrolCloudKey(ctx context.Context, c *issuerClient, base, bearer string, cl
 		V: 1, Base: base, HostID: jsonString(a.HostID), ClientID: jsonString(a.ClientID), TokenEndpoint: jsonString(a.Token), JWKSURI: jsonString(a.JWKS),
 		Resources: Resources{API: jsonString(a.Resources.API), Relay: jsonString(a.Resources.Relay)},
 	}
-	if url, err := relayclient.ParseURL(r.Resources.Relay); err == nil {
+	if url, err := client.ParseURL(r.Resources.Relay); err == nil {
 		r.Resources.Relay = url
 	}
 	if err := r.validate(nil); err != nil {

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func TestLogin(t *testing.T) {

@@ -4,8 +4,8 @@ import (
 	"os"
 	"testing"
 
-	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/internal/timeouts"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func TestMain(m *testing.M) {

@@ -11,9 +11,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
-	"github.com/agentmbx/agentmbx/relay/input"
-	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/internal/timeouts"
+	"github.com/agentmbx/agentmbx/relay/util/input"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 

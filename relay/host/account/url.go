@@ -5,7 +5,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/agentmbx/agentmbx/relay/loopback"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 )
 
 var errBase = errors.New("not a valid issuer URL: use https://HOST[/PATH] without a user name, query or fragment; http:// is allowed only on loopback")
@@ -31,7 +31,7 @@ func validEndpoint(s, base string) bool {
 		return true
 	}
 	b, ok := parseURL(base)
-	return ok && loopback.Is(u.Hostname()) && loopback.Is(b.Hostname())
+	return ok && netutil.IsLoopback(u.Hostname()) && netutil.IsLoopback(b.Hostname())
 }
 
 // validPageURL reports whether s is an HTTP or HTTPS URL that is safe to show to the user.
@@ -58,5 +58,5 @@ func IsSecureURL(relay string) bool {
 	if !ok {
 		return false
 	}
-	return u.Scheme == "https" || loopback.Is(u.Hostname())
+	return u.Scheme == "https" || netutil.IsLoopback(u.Hostname())
 }

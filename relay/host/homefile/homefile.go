@@ -12,8 +12,7 @@ import (
 	"syscall"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/sandbox"
-	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // MaxSize is the size limit for Read, in bytes.
@@ -74,7 +73,7 @@ func Write(path string, data []byte) error { return write(path, data, true) }
 func Create(path string, data []byte) error { return write(path, data, false) }
 
 func write(path string, data []byte, replace bool) error {
-	tmp, err := owner.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
+	tmp, err := safefile.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
 	if err != nil {
 		return sandbox.Explain(err)
 	}
@@ -86,9 +85,9 @@ func write(path string, data []byte, replace bool) error {
 
 // Touch creates an empty file, such as a lock file, unless it exists.
 func Touch(path string) error {
-	f, err := owner.OpenFile(path, os.O_RDONLY|os.O_CREATE|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0o600)
+	f, err := safefile.OpenOwned(path, os.O_RDONLY|os.O_CREATE|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0o600)
 	if err != nil {
-		return sandbox.Explain(owner.Explain(err))
+		return sandbox.Explain(safefile.ExplainOwner(err))
 	}
 	return errors.Join(shareWithOwner(f), f.Close())
 }
@@ -107,7 +106,7 @@ func shareWithOwner(f *os.File) error {
 	if err := errors.Join(err, folderErr, fileErr); err != nil || !safefile.FSGroup(folder) {
 		return err
 	}
-	if owner.Same(file, db) || owner.Links(file) != 1 || !owner.Ours(f.Name(), file) {
+	if safefile.SameOwner(file, db) || safefile.Links(file) != 1 || !safefile.IsOurs(f.Name(), file) {
 		return nil
 	}
 	return f.Chmod(0o660)

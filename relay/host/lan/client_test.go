@@ -14,7 +14,7 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/pace"
-	"github.com/agentmbx/agentmbx/relay/httpserve"
 	"github.com/agentmbx/agentmbx/relay/internal/progress"
-	"github.com/agentmbx/agentmbx/relay/ratelimit"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
+	"github.com/agentmbx/agentmbx/relay/util/ratelimit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -97,7 +97,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 		DisableGeneralOptionsHandler: true, // treat OPTIONS * as an unknown path
 		ErrorLog:                     slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
 	}
-	return httpserve.Run(ctx, hs, l, s.shutdownGrace, s.log)
+	return netutil.Serve(ctx, hs, l, s.shutdownGrace, s.log)
 }
 
 // handleStatus serves GET /v1/status.

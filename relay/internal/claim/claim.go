@@ -29,8 +29,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 const (
@@ -248,7 +247,7 @@ func (c *Claim) Undo() error {
 	if isGone(err) || isUnwritable(err) || errors.Is(err, fs.ErrExist) { // not empty
 		return nil
 	}
-	return owner.Explain(err)
+	return safefile.ExplainOwner(err)
 }
 
 func isGone(err error) bool {

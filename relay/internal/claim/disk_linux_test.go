@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/safefile/sharetest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/safefile/sharetest"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func TestFullOrReadOnlyDisk(t *testing.T) {

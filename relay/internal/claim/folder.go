@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // abandonAfter is the age at which this machine removes one of its own claims whose process it
@@ -35,10 +35,10 @@ func (f folder) path() string {
 func (f folder) file(h holder) string { return filepath.Join(f.path(), h.fileName()) }
 
 func (f folder) add(h holder) error {
-	if err := owner.Mkdir(f.path(), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := safefile.Mkdir(f.path(), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	file, err := owner.OpenFile(f.file(h), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	file, err := safefile.OpenOwned(f.file(h), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func (f folder) stamp(h holder) (string, error) {
 	}
 	file, err := os.OpenFile(f.file(h), os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
 	if err != nil {
-		return "", owner.Explain(err)
+		return "", safefile.ExplainOwner(err)
 	}
 	defer file.Close()
 	st, err := file.Stat()
@@ -88,7 +88,7 @@ func (f folder) stamp(h holder) (string, error) {
 func (f folder) list(self holder) (own, others []holder, err error) {
 	entries, err := os.ReadDir(f.path())
 	if err != nil && !isGone(err) {
-		return nil, nil, owner.Explain(err)
+		return nil, nil, safefile.ExplainOwner(err)
 	}
 	for _, e := range entries {
 		switch h, ok := parseHolder(e.Name()); {
@@ -165,7 +165,7 @@ func (f folder) takeOver(self holder, stale map[holder]sighting) error {
 		if err := os.Rename(f.file(h), f.file(marker)); isGone(err) {
 			continue
 		} else if err != nil {
-			return fmt.Errorf("take over %s from %s: %w", f.database, h.host, owner.Explain(err))
+			return fmt.Errorf("take over %s from %s: %w", f.database, h.host, safefile.ExplainOwner(err))
 		}
 		stamp, err := f.stamp(marker)
 		if err != nil {
@@ -198,7 +198,7 @@ func (f folder) removeWALIndex(self holder) error {
 		return nil
 	}
 	if err != nil {
-		return owner.Explain(err)
+		return safefile.ExplainOwner(err)
 	}
 	// An earlier release makes no claim, but it holds a lock. Remote locks have no positive PID.
 	lock := unix.Flock_t{Type: unix.F_WRLCK}
@@ -210,7 +210,7 @@ func (f folder) removeWALIndex(self holder) error {
 		return nil
 	}
 	if err := os.Remove(path); err != nil && !isGone(err) {
-		return owner.Explain(err)
+		return safefile.ExplainOwner(err)
 	}
 	return nil
 }

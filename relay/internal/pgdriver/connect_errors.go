@@ -12,7 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/agentmbx/agentmbx/relay/outbound"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 )
 
 // connectError explains a failed connection. The driver tries each address, and by
@@ -109,8 +109,8 @@ func networkError(err error) error {
 	var errno syscall.Errno
 	what := "the connection was closed or the response was invalid: check the host and port in the database URL, and the server's log"
 	switch {
-	case outbound.Failure(err) != nil:
-		what = outbound.Failure(err).Error()
+	case netutil.ProxyFailure(err) != nil:
+		what = netutil.ProxyFailure(err).Error()
 	case errors.As(err, &authority):
 		what = "the server's certificate is not trusted: set sslrootcert in the database URL to the file of the CA that signed it"
 	case errors.As(err, &name):

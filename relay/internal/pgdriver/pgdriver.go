@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/agentmbx/agentmbx/relay/outbound"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 )
 
 // ErrDSN means that a DSN cannot be parsed.
@@ -33,7 +33,7 @@ func ParseDSN(dsn string) (*pgxpool.Config, error) {
 	}
 	c.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeExec // leaves no prepared statement behind
 	c.ConnConfig.ConnectTimeout = cmp.Or(c.ConnConfig.ConnectTimeout, connectTimeout)
-	c.ConnConfig.DialFunc = outbound.Dial
-	c.ConnConfig.LookupFunc = outbound.LookupHost
+	c.ConnConfig.DialFunc = netutil.Dial
+	c.ConnConfig.LookupFunc = netutil.LookupHost
 	return c, nil
 }

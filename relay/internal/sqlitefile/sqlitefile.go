@@ -20,14 +20,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/internal/claim"
 	"github.com/agentmbx/agentmbx/relay/internal/sqliteos"
 	"github.com/agentmbx/agentmbx/relay/internal/walvfs"
-	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // Create makes an empty private file, or checks that the existing one is private. It
 // does not open an existing file: closing it would drop this process's SQLite locks.
 func Create(path string) (fs.FileInfo, error) {
-	f, err := owner.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := safefile.OpenOwned(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
 		err = f.Close()
 	}

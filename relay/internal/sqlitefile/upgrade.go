@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/agentmbx/agentmbx/relay/internal/migration"
-	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // saveCopy stores a private, verified copy of db beside it, and reports that on standard

@@ -5,7 +5,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 func TestSortFileMovesOnUntilEveryDiskIsFull(t *testing.T) {

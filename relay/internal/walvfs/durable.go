@@ -16,7 +16,7 @@ import (
 	sqlite3 "modernc.org/sqlite/lib"
 
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitec"
-	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // ownSync is the flag for a sync that SQLite did not ask for. On macOS, only this one flushes the drive.

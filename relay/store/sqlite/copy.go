@@ -12,9 +12,9 @@ import (
 	driverpkg "modernc.org/sqlite"
 
 	"github.com/agentmbx/agentmbx/relay/internal/sqliteos"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/pagefile"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // A copy proceeds in steps of copyStepPages pages (2 MiB). After each step it syncs the
@@ -64,7 +64,7 @@ func (s *Store) Copy(ctx context.Context, path string, o CopyOptions) error {
 // writeWithChecksum creates the file at path and has write fill it. It then finishes and syncs
 // the file. After an error it removes the file.
 func writeWithChecksum(ctx context.Context, path string, write func(*os.File) error) (err error) {
-	f, err := owner.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := safefile.OpenOwned(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}

@@ -10,11 +10,10 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // damageMarker is an empty file that records damage across restarts. It is not a row
@@ -40,7 +39,7 @@ func (s *Store) recordDamage(err error) {
 		return
 	}
 	s.log.Error("the database is damaged: run agentmbx relay restore latest --restart --force", "file", s.path, "err", err)
-	f, err := owner.OpenFile(filepath.Join(s.dir, damageMarker), os.O_WRONLY|os.O_CREATE, 0o600)
+	f, err := safefile.OpenOwned(filepath.Join(s.dir, damageMarker), os.O_WRONLY|os.O_CREATE, 0o600)
 	if err == nil {
 		err = errors.Join(f.Close(), safefile.Sync(s.dir))
 	}

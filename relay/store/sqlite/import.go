@@ -9,9 +9,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/tsimport"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -120,11 +119,11 @@ func PreviewImport(ctx context.Context, o ImportOptions) (_ Imported, err error)
 	}
 	scratch, err := os.MkdirTemp("", "agentmbx-import-")
 	if err != nil { // only the store's volume may be writable
-		if owner.Mkdir(o.Dir, 0o700) == nil {
+		if safefile.Mkdir(o.Dir, 0o700) == nil {
 			defer os.Remove(o.Dir) // it stays if another process has used it meanwhile
 		}
 		scratch = filepath.Join(o.Dir, importPreviewName)
-		if e := errors.Join(os.RemoveAll(scratch), owner.Mkdir(scratch, 0o700)); e != nil {
+		if e := errors.Join(os.RemoveAll(scratch), safefile.Mkdir(scratch, 0o700)); e != nil {
 			return Imported{}, errors.Join(err, e)
 		}
 	}

@@ -15,9 +15,9 @@ import (
 	"github.com/gofrs/flock"
 	"golang.org/x/sys/unix"
 
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/internal/claim"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 const (
@@ -184,7 +184,7 @@ func ReadHolder(dir string) (h Holder, held bool, err error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return Holder{}, false, nil
 	case err != nil:
-		return Holder{}, false, fmt.Errorf("check the store's lock: %w", owner.Explain(err))
+		return Holder{}, false, fmt.Errorf("check the store's lock: %w", safefile.ExplainOwner(err))
 	case !ok:
 		return readHolder(path), true, f.Close()
 	}
@@ -209,7 +209,7 @@ func tryLock(path string) (*Lock, error) {
 		flock.SetPermissions(0o600))
 	ok, err := f.TryLock()
 	if err != nil {
-		return nil, fmt.Errorf("lock the store: %w", owner.Explain(err)) // err already names the path
+		return nil, fmt.Errorf("lock the store: %w", safefile.ExplainOwner(err)) // err already names the path
 	}
 	if !ok {
 		return nil, f.Close()
@@ -237,7 +237,7 @@ func checkLockFile(path string) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("check the store's lock: %w", owner.Explain(err))
+		return fmt.Errorf("check the store's lock: %w", safefile.ExplainOwner(err))
 	}
 	if !fi.Mode().IsRegular() {
 		return fmt.Errorf("%s is not a regular file: remove it and try again", path)
@@ -272,7 +272,7 @@ func (l *Lock) writeHolder(h Holder) {
 }
 
 func writeLockFile(path string, content []byte, mode fs.FileMode) error {
-	f, err := owner.OpenFile(path, os.O_WRONLY|os.O_TRUNC|unix.O_NOFOLLOW, 0)
+	f, err := safefile.OpenOwned(path, os.O_WRONLY|os.O_TRUNC|unix.O_NOFOLLOW, 0)
 	if err != nil {
 		return err
 	}

@@ -9,10 +9,9 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/internal/walvfs"
-	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -124,7 +123,7 @@ func readOffline(dir string, fn func(reader) error) (err error) {
 // MakeFolder creates a store's folder and its missing parents, and makes them durable. A
 // store is lost with its folder if a power cut undoes the mkdir.
 func MakeFolder(dir string) error {
-	if err := owner.MkdirAll(dir, 0o700); err != nil {
+	if err := safefile.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	return safefile.SyncParents(dir)

@@ -7,9 +7,9 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -44,7 +44,7 @@ func (s *Store) Signed(ctx context.Context, each func(Signed) error) error {
 // CopyForSalvage copies the pages of a snapshot, damaged or not, to a new file for [OpenSalvage].
 // The caller removes the file, also after an error.
 func (s *Store) CopyForSalvage(ctx context.Context, path string, progress func(done, total int64)) error {
-	f, err := owner.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := safefile.OpenOwned(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}

@@ -9,10 +9,9 @@ import (
 	"path/filepath"
 	"sync/atomic"
 
-	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // diskSpace monitors free disk space. New mail is refused before the disk is full, so that
@@ -143,7 +142,7 @@ func (s *diskSpace) restoreReserve() {
 }
 
 func writeReserve(path string, size int64) error {
-	f, err := owner.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err := safefile.OpenOwned(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}

@@ -13,11 +13,11 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func acking(target string, through int64) func(store.Tx) error {

@@ -13,15 +13,14 @@ import (
 
 	driverpkg "modernc.org/sqlite"
 
-	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/internal/claim"
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/internal/walvfs"
-	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
+	"github.com/agentmbx/agentmbx/relay/util/input"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -275,7 +274,7 @@ func (s *Store) createFile(o Options) error {
 	if o.Key.IsZero() {
 		return noStoreError(s.dir)
 	}
-	f, err := owner.OpenFile(s.path, os.O_RDWR|os.O_CREATE, 0o600)
+	f, err := safefile.OpenOwned(s.path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
 	}

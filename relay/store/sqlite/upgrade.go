@@ -18,12 +18,11 @@ import (
 	"filippo.io/age"
 
 	"github.com/agentmbx/agentmbx/relay/internal/migration"
-	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/pagefile"
 	"github.com/agentmbx/agentmbx/relay/store/state"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // UpgradeCopyPrefix begins the path, within a store's folder, of each copy that [Open]
@@ -140,7 +139,7 @@ func (s *Store) saveCopy(ctx context.Context, base, identityPath string, identit
 	}
 	defer os.Remove(partial)
 	if identity != nil {
-		f, err := owner.OpenFile(partial, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		f, err := safefile.OpenOwned(partial, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 		if err == nil {
 			err = safefile.WriteVia(f, identityPath, []byte(identity.String()+"\n"), true)
 		}
@@ -209,7 +208,7 @@ func copyWithChecksum(ctx context.Context, from, to string, recipients []age.Rec
 		return err
 	}
 	defer in.Close()
-	out, err := owner.OpenFile(to, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	out, err := safefile.OpenOwned(to, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}

@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
+	"github.com/agentmbx/agentmbx/relay/util/fault"
 )
 
 // readerWait is how long a checkpoint makes writes wait for readers to finish.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // A list loads PageSize rows at a time, up to MaxRows.

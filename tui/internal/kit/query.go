@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/util/input"
 )
 
 // Query is a parsed filter. Every list has the same grammar: NAME:VALUE sets a field, and any

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
@@ -188,7 +188,7 @@ var eventTargets = map[string]string{
 // alertNextStep opens what an alert is about.
 func alertNextStep() kit.Action[admin.Delivery] {
 	return kit.Action[admin.Delivery]{Key: keyNextStep,
-		Applies: func(d admin.Delivery) bool { return d.Kind != delivery.KindTest && d.Kind != delivery.KindResolved },
+		Applies: func(d admin.Delivery) bool { return d.Kind != alert.KindTest && d.Kind != alert.KindResolved },
 		Run: func(e kit.Env, d admin.Delivery) kit.Effect {
 			if line, isEvent := eventTargets[d.Kind]; isEvent {
 				return kit.Effect{Jump: line}

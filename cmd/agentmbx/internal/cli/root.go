@@ -19,7 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/supportcmd"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/demo"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // newRoot builds the whole tree of commands.

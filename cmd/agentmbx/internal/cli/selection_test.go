@@ -18,7 +18,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // watchedRelays are relays that refuse every request, and record which of them a command uses.

@@ -12,7 +12,7 @@ import (
 	"github.com/rogpeppe/go-internal/diff"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/suggest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 var update = flag.Bool("update", false, "rewrite "+suggestionsFile)

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // Exit codes shared by all commands. Package errkind describes the kind of error behind each.

@@ -15,8 +15,9 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // Listing holds the paging and format flags of a list.
@@ -101,7 +102,7 @@ func PrintList[T any](e Streams, f *Listing, l List[T]) error {
 			err = cursors.Follow(from, page.Next)
 		}
 		if err != nil {
-			return errkind.FromAdmin(err)
+			return classify.Admin(err)
 		}
 		from = page.Next
 		if err := out.Add(page.Items); err != nil {

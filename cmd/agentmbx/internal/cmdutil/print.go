@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/agentmbx/agentmbx/admin/describe"
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // YesNo formats a boolean for a table.

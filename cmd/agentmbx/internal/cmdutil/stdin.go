@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/fault"
+	"github.com/agentmbx/agentmbx/relay/util/fault"
 )
 
 var errInterrupted = errors.New("interrupted")

@@ -10,7 +10,7 @@ import (
 	"github.com/charmbracelet/x/term"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/suggest"
-	"github.com/agentmbx/agentmbx/relay/lazyregexp"
+	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 )
 
 // IsTerminal reports whether w is a terminal whose lines can be written over.

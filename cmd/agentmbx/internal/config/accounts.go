@@ -11,9 +11,9 @@ import (
 	"unicode"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/loopback"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 )
 
 // AccountSettings decides who may enrol.
@@ -85,7 +85,7 @@ func (s Settings) OpenEnrolmentWarning() string {
 	const risk = "any host that can reach it may enrol: set MBX_RELAY_AUTHORITY=approval to admit only your own"
 	switch {
 	case s.Accounts.Authority != authorityHostKey, s.IsAuthorityMisspelt():
-	case !loopback.Is(s.Bind):
+	case !netutil.IsLoopback(s.Bind):
 		return "the relay listens on " + s.Bind + " and " + risk
 	case s.TrustProxy != "":
 		return "the relay is behind a proxy and " + risk

@@ -11,9 +11,9 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
-	"github.com/agentmbx/agentmbx/relay/input"
-	"github.com/agentmbx/agentmbx/relay/lazyregexp"
-	"github.com/agentmbx/agentmbx/relay/loopback"
+	"github.com/agentmbx/agentmbx/relay/util/input"
+	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 )
 
 const (
@@ -74,7 +74,7 @@ func trustedURL(to *string, query bool) value {
 		if err != nil || !isHTTP(u) {
 			return validIf(false)
 		}
-		isProtected := u.Scheme == "https" || loopback.Is(u.Hostname())
+		isProtected := u.Scheme == "https" || netutil.IsLoopback(u.Hostname())
 		return validIf(isProtected && u.User == nil && !strings.ContainsAny(s, forbidden))
 	})
 }

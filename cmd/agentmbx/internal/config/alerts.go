@@ -9,10 +9,10 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay/delivery"
-	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/input"
 )
 
 // AlertSettings holds the alert channels and rules, which may contain secrets.
@@ -25,8 +25,8 @@ type AlertSettings struct {
 
 // Delivery builds the channels and rules. It is separate from Read because only the
 // relay needs access to their secret files.
-func (a AlertSettings) Delivery() (delivery.Settings, error) {
-	s, err := delivery.ParseSettings([]byte(a.JSON), delivery.ChannelOptions{Version: cmdutil.Version})
+func (a AlertSettings) Delivery() (alert.Settings, error) {
+	s, err := alert.ParseSettings([]byte(a.JSON), alert.ChannelOptions{Version: cmdutil.Version})
 	if err == nil {
 		return s, nil
 	}
@@ -70,7 +70,7 @@ func findProblem(n *yaml.Node, problem error) (at *yaml.Node) {
 			}
 		}
 	}
-	if e, ok := errors.AsType[*delivery.EntryError](problem); ok && e.Rule == 0 {
+	if e, ok := errors.AsType[*alert.EntryError](problem); ok && e.Rule == 0 {
 		enter("channels")
 		enter(e.Channel)
 	} else if ok {

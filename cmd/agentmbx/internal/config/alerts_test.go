@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/relay/delivery"
 )
 
 const (
@@ -107,7 +107,7 @@ func TestDiscordUserAgentHasTheVersion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Channels[0].Send(t.Context(), delivery.Message{}, 0, "text"); err != nil {
+	if err := s.Channels[0].Send(t.Context(), alert.Message{}, 0, "text"); err != nil {
 		t.Fatal(err)
 	}
 	if got, want := <-agents, "DiscordBot (agentmbx, "+cmdutil.Version+")"; got != want {

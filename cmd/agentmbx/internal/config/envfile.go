@@ -13,9 +13,9 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/agentmbx/agentmbx/relay/input"
-	"github.com/agentmbx/agentmbx/relay/lazyregexp"
-	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/util/input"
+	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // storeEnvFile holds a relay's variables in the store's folder.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/input"
 )
 
 // A protection is a setting whose absence leaves the relay open, or its data at risk.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/lazyregexp"
+	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 )
 
 // settingsHead is the text that precedes the tables of the settings page.

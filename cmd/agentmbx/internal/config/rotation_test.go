@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/fault"
+	"github.com/agentmbx/agentmbx/relay/util/fault"
 )
 
 // readWithSecretFile reads settings whose variable comes from a file. replace("-") removes it.

@@ -13,10 +13,9 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // Set overrides a setting in later reads. name is the setting's key or, if it has none, its
@@ -127,7 +126,7 @@ func Save(storeDir string, files []SavedFile) error {
 		return err
 	}
 	for _, f := range files {
-		tmp, err := owner.CreateTemp(filepath.Dir(f.Path), ".init-*.partial")
+		tmp, err := safefile.CreateTemp(filepath.Dir(f.Path), ".init-*.partial")
 		if err == nil {
 			err = safefile.WriteVia(tmp, f.Path, f.content, false)
 		}

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/admin/workflow"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay/lazyregexp"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 )
 
 // Given returns the flags and variables that set any of keys in the last read.

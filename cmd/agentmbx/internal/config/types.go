@@ -17,9 +17,9 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/input"
-	"github.com/agentmbx/agentmbx/relay/lazyregexp"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/input"
+	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 )
 
 // value is a setting's type, bound to the field that it fills. The same parser reads

@@ -1,5 +1,7 @@
 package config
 
+import "github.com/agentmbx/agentmbx/relay/host"
+
 // A variable is an environment variable that is not in the table of relay settings.
 type variable struct {
 	name      string
@@ -13,7 +15,7 @@ var otherVariables = []variable{
 	{EnvAdminTokenFile, "relay admin", "file with the admin token; same as --token-file"},
 	{"MBX_CONTEXT", "relay admin", "name of the context that selects the relay; same as --context"},
 	{"MBX_HOME", "host", "the host's folder; same as --home (default ~/.agentmbx)"},
-	{EnvAgent, "host", "the mailbox that mail commands, workers and the MCP server act as; same as --mailbox, or --from for send"},
+	{host.EnvAgent, "host", "the mailbox that mail commands, workers and the MCP server act as; same as --mailbox, or --from for send"},
 	{EnvLink, "host", "the pairing link with which send --join joins"},
 	{"MBX_RELAY_URL", "host", "relay URL; overrides the one saved by agentmbx relay set"},
 	{EnvTokenCommand, "host", "command that prints an account token; replaces agentmbx login"},
@@ -41,9 +43,6 @@ const (
 
 // EnvRequireStore keeps a relay whose disk is missing from creating an empty store.
 const EnvRequireStore = "MBX_REQUIRE_STORE"
-
-// EnvAgent names the default mailbox of the mail commands.
-const EnvAgent = "MBX_AGENT"
 
 // EnvLink holds the pairing link of a CI job.
 const EnvLink = "MBX_LINK"

@@ -13,13 +13,13 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/certfile"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
-	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/fault"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -53,8 +53,8 @@ type servingOptions struct {
 	jobEnded   func(jobs.Run)
 	live       *liveRelay // nil in a command
 
-	certificate    *certfile.Pair // nil without TLS
-	replicaName    string         // in the list of replicas
+	certificate    *netutil.CertPair // nil without TLS
+	replicaName    string            // in the list of replicas
 	agreedSettings func() map[string]string
 	probes         admin.Probes
 	faults         *fault.Hub

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
-	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -34,7 +34,7 @@ func RelayName(url string, key wire.PublicKey) string {
 
 // alertSettings returns the channels and rules for alerts about a start. Without its store, a
 // read-only relay cannot find out that it is a staging copy.
-func alertSettings(s config.Settings) (delivery.Settings, error) {
+func alertSettings(s config.Settings) (alert.Settings, error) {
 	alerts, err := s.Alerts.Delivery()
 	if s.IsRehearsal() {
 		alerts = muteAlerts(alerts)

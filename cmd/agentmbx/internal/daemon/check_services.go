@@ -7,12 +7,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/authority/jwks"
-	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -76,7 +76,7 @@ func ProbeServices(ctx context.Context, s config.Settings) (probes []ServiceProb
 	alerts, err := s.Alerts.Delivery()
 	for _, c := range alerts.Channels {
 		add("alert channel "+c.Name(), func(ctx context.Context) error {
-			m := delivery.Message{ID: wire.NewID(time.Now()), Kind: delivery.KindTest, Text: "this is a test of the relay's settings",
+			m := alert.Message{ID: wire.NewID(time.Now()), Kind: alert.KindTest, Text: "this is a test of the relay's settings",
 				Relay: RelayName(s.PublicURL, wire.PublicKey{}), Alerts: 1, At: time.Now()}
 			return c.Send(ctx, m, 0, c.Split(m)[0])
 		})

@@ -8,12 +8,12 @@ import (
 	"io"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/alert"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -26,7 +26,7 @@ func WithService(ctx context.Context, e cmdutil.Streams, s config.Settings, fn f
 	location := storage.Locate(s)
 	running, err := location.FindRelay(ctx)
 	if err != nil {
-		return errkind.FromAdmin(err)
+		return classify.Admin(err)
 	}
 	if running.ServesStore {
 		return fn(running.Client)
@@ -88,7 +88,7 @@ func openLocal(ctx context.Context, e cmdutil.Streams, s config.Settings) (_ *ad
 	// This process holds the store's lock, so any delivery in progress was left by a relay
 	// that crashed, and the operator must resolve it. If Recover fails, the next start
 	// retries.
-	_, _ = delivery.New(delivery.Options{Store: st, Log: log}).Recover(ctx)
+	_, _ = alert.New(alert.Options{Store: st, Log: log}).Recover(ctx)
 	r := relay.Detached(relay.Options{Store: st, Key: key, Version: cmdutil.Version, Limits: s.Limits, Observers: observers(setting), Log: log})
 	local, err := newLocal(s, st, r, in.RelayKey, key, setting, servingOptions{}, log)
 	if err != nil {

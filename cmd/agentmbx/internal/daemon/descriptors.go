@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/backoff"
-	"github.com/agentmbx/agentmbx/relay/fault"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
+	"github.com/agentmbx/agentmbx/relay/util/fault"
 )
 
 // spareFiles keeps some file descriptors for the moment when the process runs out. It then

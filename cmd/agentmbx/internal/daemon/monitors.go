@@ -5,21 +5,21 @@ import (
 	"crypto/sha256"
 	"fmt"
 
+	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/relay/delivery"
 )
 
 // monitors describes where a relay reports. A reload replaces it as a whole.
 type monitors struct {
-	channels     []string          // names
-	alerts       delivery.Settings // muted in a rehearsal
+	channels     []string       // names
+	alerts       alert.Settings // muted in a rehearsal
 	heartbeatURL string
 	marks        []string // see admin.Options.Monitors
 	rehearsal    bool     // they may be production's, so the relay does not use them
 }
 
 // applyMonitors puts the alert settings and the heartbeat URL of s to use, unless the relay is a rehearsal.
-func (lr *liveRelay) applyMonitors(ctx context.Context, s config.Settings, alerts delivery.Settings) {
+func (lr *liveRelay) applyMonitors(ctx context.Context, s config.Settings, alerts alert.Settings) {
 	m := &monitors{heartbeatURL: s.HeartbeatURL}
 	for _, ch := range alerts.Channels {
 		m.channels, m.marks = append(m.channels, ch.Name()), append(m.marks, ch.Mark())
@@ -52,7 +52,7 @@ func (lr *liveRelay) isStagingCopy(ctx context.Context, s config.Settings, marks
 }
 
 // muteAlerts keeps the channels for the operator's tests, but sets a rule that matches no alert.
-func muteAlerts(alerts delivery.Settings) delivery.Settings {
-	alerts.Rules = []delivery.Rule{{Kinds: []string{delivery.KindTest}}}
+func muteAlerts(alerts alert.Settings) alert.Settings {
+	alerts.Rules = []alert.Rule{{Kinds: []string{alert.KindTest}}}
 	return alerts
 }

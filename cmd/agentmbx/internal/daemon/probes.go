@@ -13,7 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/relay/outbound"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 )
 
 func (lr *liveRelay) probes() admin.Probes {
@@ -40,7 +40,7 @@ func (lr *liveRelay) callHeartbeatURL(ctx context.Context) error {
 	if m.heartbeatURL == "" || m.rehearsal {
 		return nil
 	}
-	body, err := callURL(ctx, outbound.Transport(&http.Transport{}), m.heartbeatURL)
+	body, err := callURL(ctx, netutil.Transport(&http.Transport{}), m.heartbeatURL)
 	if err != nil {
 		return err
 	}
@@ -72,10 +72,10 @@ func callURL(ctx context.Context, transport *http.Transport, address string) ([]
 	}
 	response, err := (&http.Client{Transport: transport}).Do(request)
 	if err != nil {
-		return nil, outbound.Describe(err)
+		return nil, netutil.DescribeError(err)
 	}
 	defer response.Body.Close()
-	if err := outbound.CheckCloudflare(response); err != nil {
+	if err := netutil.CheckCloudflare(response); err != nil {
 		return nil, err
 	}
 	if response.StatusCode/100 != 2 {
@@ -83,7 +83,7 @@ func callURL(ctx context.Context, transport *http.Transport, address string) ([]
 	}
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxProbeResponse))
 	if err != nil {
-		return nil, outbound.Describe(err)
+		return nil, netutil.DescribeError(err)
 	}
 	return body, nil
 }

@@ -3,7 +3,7 @@ package daemon
 import (
 	"testing"
 
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func TestHeartbeatResponses(t *testing.T) {

@@ -10,10 +10,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/systemd"
-	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/server"
 )
 
@@ -31,7 +31,7 @@ func TestWaitingStartUnderSystemd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for range starts {
 			b := &starter{process: &process{}, settings: config.Settings{StoreDir: dir}, log: log, output: new(processLog), adminServer: &adminServer{}, front: server.NewFront(server.FrontOptions{Log: log})}
-			b.alerts.Channels = []delivery.Channel{channel}
+			b.alerts.Channels = []alert.Channel{channel}
 			ctx, stop := context.WithTimeout(t.Context(), 90*time.Second)
 			b.alarm = newStartAlarm(b.settings, b.alerts, log)
 			up, err := b.startWithRetries(ctx)

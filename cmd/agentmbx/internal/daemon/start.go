@@ -16,22 +16,22 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/systemd"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/certfile"
-	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -47,15 +47,15 @@ type starter struct {
 	streams     cmdutil.Streams
 	settings    config.Settings
 	configured  config.Settings // the settings before replicaFolder changed them
-	alerts      delivery.Settings
+	alerts      alert.Settings
 	alarm       *startAlarm
 	log         *slog.Logger
 	output      *processLog // has log
 	spare       *spareFiles
 	adminServer *adminServer
 	front       *server.Front
-	memory      relay.Memory   // at the start
-	cert        *certfile.Pair // nil for plain HTTP
+	memory      relay.Memory      // at the start
+	cert        *netutil.CertPair // nil for plain HTTP
 
 	hooks metricsHooks
 
@@ -77,7 +77,7 @@ type liveRelay struct {
 	store      admin.Store
 	relay      *relay.Relay
 	admin      *admin.Local
-	dispatcher *delivery.Dispatcher
+	dispatcher *alert.Dispatcher
 	sock       net.Listener  // nil for a replica
 	shared     *sharedSocket // nil for SQLite
 
@@ -293,7 +293,7 @@ func (s *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 	if err != nil {
 		return nil, err
 	}
-	dispatcher := delivery.New(delivery.Options{Store: st, Settings: s.alerts, Relay: RelayName(s.settings.PublicURL, key.Public()), Log: log})
+	dispatcher := alert.New(alert.Options{Store: st, Settings: s.alerts, Relay: RelayName(s.settings.PublicURL, key.Public()), Log: log})
 	lr := &liveRelay{starter: s, store: st, relay: r, dispatcher: dispatcher, key: key, keySource: source, info: info}
 	if s.inherited != nil {
 		lr.described = s.inherited.described

@@ -10,12 +10,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
-	"github.com/agentmbx/agentmbx/relay/backoff"
-	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -40,7 +40,7 @@ type startAlarm struct {
 	began   time.Time
 	counted bool // this start is in FailedStarts
 	// Each channel has its own dispatcher, so that a dead one does not make the others repeat.
-	channels map[string]*delivery.Dispatcher
+	channels map[string]*alert.Dispatcher
 	startRecord
 }
 
@@ -53,12 +53,12 @@ type startRecord struct {
 	Relapses     int                  `json:"relapses,omitempty"`
 }
 
-func newStartAlarm(s config.Settings, alerts delivery.Settings, log *slog.Logger) *startAlarm {
-	a := &startAlarm{file: newAlertFile(s, "starts"), log: log, began: time.Now(), channels: map[string]*delivery.Dispatcher{}}
+func newStartAlarm(s config.Settings, alerts alert.Settings, log *slog.Logger) *startAlarm {
+	a := &startAlarm{file: newAlertFile(s, "starts"), log: log, began: time.Now(), channels: map[string]*alert.Dispatcher{}}
 	for _, ch := range alerts.Channels {
 		one := alerts
-		one.Channels = []delivery.Channel{ch}
-		dispatcher := delivery.New(delivery.Options{Settings: one, Relay: RelayName(s.PublicURL, wire.PublicKey{}), Log: log})
+		one.Channels = []alert.Channel{ch}
+		dispatcher := alert.New(alert.Options{Settings: one, Relay: RelayName(s.PublicURL, wire.PublicKey{}), Log: log})
 		if len(dispatcher.Channels(store.Alert{Kind: startAlertKind})) > 0 {
 			a.channels[ch.Name()] = dispatcher
 		}
@@ -143,7 +143,7 @@ func (a *startAlarm) resolve(ctx context.Context) {
 	}
 	pause := backoff.Step(a.Relapses, 15*time.Second, time.Minute, 10*time.Minute, time.Hour)
 	for ; len(a.SentAt) > 0 && backoff.Sleep(ctx, pause) == nil; pause = retryDelay {
-		resolved := delivery.Resolved(startAlertKind, a.Subject, "resolved: the relay has started", time.Now())
+		resolved := alert.Resolved(startAlertKind, a.Subject, "resolved: the relay has started", time.Now())
 		for _, name := range a.send(ctx, slices.Collect(maps.Keys(a.SentAt)), resolved) {
 			delete(a.SentAt, name)
 			a.ResolvedAt = resolved.At

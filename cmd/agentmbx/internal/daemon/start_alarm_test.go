@@ -10,11 +10,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 const startedText = "resolved: the relay has started"
@@ -23,8 +23,8 @@ type deadChannel struct{ recordingChannel }
 
 func (*deadChannel) Name() string { return "dead" }
 
-func (*deadChannel) Send(context.Context, delivery.Message, int, string) error {
-	return &delivery.SendError{Class: delivery.NotSent, Err: errors.New("connection refused")}
+func (*deadChannel) Send(context.Context, alert.Message, int, string) error {
+	return &alert.SendError{Class: alert.NotSent, Err: errors.New("connection refused")}
 }
 
 // supervisor plays the processes of a relay that has a working and a dead channel.
@@ -41,7 +41,7 @@ func withSupervisor(t *testing.T, test func(*supervisor)) {
 }
 
 func (s *supervisor) start() *startAlarm {
-	alerts := delivery.Settings{Channels: []delivery.Channel{&s.channel, new(deadChannel)}}
+	alerts := alert.Settings{Channels: []alert.Channel{&s.channel, new(deadChannel)}}
 	return newStartAlarm(config.Settings{StoreDir: s.dir}, alerts, slog.New(slog.DiscardHandler))
 }
 

@@ -14,20 +14,20 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -84,12 +84,12 @@ func TestShouldRetryStart(t *testing.T) {
 // recordingChannel is an alert channel that keeps the texts it is sent.
 type recordingChannel struct{ texts []string }
 
-func (*recordingChannel) Name() string                      { return "ops" }
-func (*recordingChannel) To() string                        { return "nowhere" }
-func (*recordingChannel) Mark() string                      { return "" }
-func (*recordingChannel) Split(m delivery.Message) []string { return []string{m.Text} }
+func (*recordingChannel) Name() string                   { return "ops" }
+func (*recordingChannel) To() string                     { return "nowhere" }
+func (*recordingChannel) Mark() string                   { return "" }
+func (*recordingChannel) Split(m alert.Message) []string { return []string{m.Text} }
 
-func (c *recordingChannel) Send(_ context.Context, _ delivery.Message, _ int, text string) error {
+func (c *recordingChannel) Send(_ context.Context, _ alert.Message, _ int, text string) error {
 	c.texts = append(c.texts, text)
 	return nil
 }
@@ -106,7 +106,7 @@ func TestFirstStartOnAFullVolume(t *testing.T) {
 		front := server.NewFront(server.FrontOptions{Log: log})
 		b := &starter{process: &process{}, settings: config.Settings{StoreDir: dir}, log: log, output: new(processLog), adminServer: &adminServer{}, front: front}
 		channel := &recordingChannel{}
-		b.alerts.Channels = []delivery.Channel{channel}
+		b.alerts.Channels = []alert.Channel{channel}
 		ctx, stop := context.WithTimeout(t.Context(), time.Hour)
 		defer stop()
 		b.alarm = newStartAlarm(b.settings, b.alerts, log)

@@ -10,19 +10,19 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay/certfile"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 )
 
 // loadCertificate returns the certificate of the mail port, or nil for plain HTTP.
-func loadCertificate(s config.Settings, log *slog.Logger) (*certfile.Pair, error) {
+func loadCertificate(s config.Settings, log *slog.Logger) (*netutil.CertPair, error) {
 	if s.TLSCert == "" && s.TLSKey == "" {
 		return nil, nil
 	}
 	if s.TLSCert == "" || s.TLSKey == "" {
 		return nil, errkind.Usage(errors.New("only one of MBX_RELAY_TLS_CERT and MBX_RELAY_TLS_KEY is set: set both or neither"))
 	}
-	cert, err := certfile.Load(s.TLSCert, s.TLSKey, log, time.Now)
+	cert, err := netutil.LoadCertPair(s.TLSCert, s.TLSKey, log, time.Now)
 	if err != nil {
 		return nil, errkind.Usage(fmt.Errorf("MBX_RELAY_TLS_CERT and MBX_RELAY_TLS_KEY: %w", err))
 	}

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/client"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // accountQuota is the number of items that an account may have queued.
@@ -22,10 +22,10 @@ func newBystander(name string) *hostKey { return newModelHost(name, "bystanders"
 // pushUntilRefused pushes up to n new messages, and returns how many were accepted and the last refusal.
 func (s *scenario) pushUntilRefused(from, to *hostKey, n int) (accepted int, refusal string) {
 	for accepted < n && refusal == "" {
-		items := make([]relayclient.Item, min(n-accepted, 100))
+		items := make([]client.Item, min(n-accepted, 100))
 		for i := range items {
 			id, sealed := from.Envelope(to.Host, "subject", "body")
-			items[i] = relayclient.Item{Kind: "envelope", ID: id, Target: to.Pub(), Wire: sealed}
+			items[i] = client.Item{Kind: "envelope", ID: id, Target: to.Pub(), Wire: sealed}
 		}
 		results, err := s.relay.client.Push(s.t.Context(), from.caller(), items)
 		testkit.Succeeds(s.t, "push as "+from.label, err)

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/authority/jwks/jwkstest"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/client"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // These steps end an enrolment without the operator.
@@ -52,7 +52,7 @@ func (s *scenario) post(uri string, header http.Header, body []byte) int {
 }
 
 // collect pulls and acknowledges all of k's mail.
-func (s *scenario) collect(k *hostKey) []relayclient.PulledItem {
+func (s *scenario) collect(k *hostKey) []client.PulledItem {
 	items, err := s.pull(k)
 	testkit.Succeeds(s.t, "pull as "+k.label, err)
 	if len(items) > 0 {
@@ -92,16 +92,16 @@ func (s *scenario) leaveAs(k *hostKey) *fact {
 	s.collect(k)
 	before := s.deliverable()
 	recorded := &recordedLeave{key: k}
-	client, err := relayclient.New(s.relay.url, relayclient.Options{Timeout: time.Minute, Transport: recorded})
+	relayClient, err := client.New(s.relay.url, client.Options{Timeout: time.Minute, Transport: recorded})
 	testkit.Succeeds(s.t, "make a client", err)
-	defer client.Close()
-	testkit.Succeeds(s.t, "leave", client.Leave(s.t.Context(), k.caller()))
+	defer relayClient.Close()
+	testkit.Succeeds(s.t, "leave", relayClient.Leave(s.t.Context(), k.caller()))
 	s.leaves = append(s.leaves, recorded)
 	if s.isServed(k) {
 		s.t.Fatalf("%s is served, although it has left", k)
 	}
 	after := s.deliverable()
-	if len(after) < len(before) || !slices.EqualFunc(before, after[:len(before)], func(a, b relayclient.PulledItem) bool { return a.ID == b.ID }) {
+	if len(after) < len(before) || !slices.EqualFunc(before, after[:len(before)], func(a, b client.PulledItem) bool { return a.ID == b.ID }) {
 		s.t.Fatalf("the recipient's %d items have changed after %s left", len(before), k)
 	}
 	for _, it := range after[len(before):] { // a store that has gone back in time gets its newer mail while it serves

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/authority/jwks/jwkstest"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -76,7 +76,7 @@ func (h *modelHost) underAnyName(request func(name string) error) (err error) {
 
 func (k *hostKey) String() string { return k.label }
 
-func (k *hostKey) caller() relayclient.Caller { return relayclient.Caller{Host: k.Name, Key: k.Key} }
+func (k *hostKey) caller() client.Caller { return client.Caller{Host: k.Name, Key: k.Key} }
 
 // chain returns the keys that lead to k by rotations, oldest first, without the host's first key.
 func (k *hostKey) chain() []*hostKey {
@@ -93,7 +93,7 @@ func (k *hostKey) rotation(name string) []byte {
 // refusalOnly returns err if it is nil or a refusal, and fails the test for any other error.
 func (s *scenario) refusalOnly(err error) error {
 	s.t.Helper()
-	status, ok := errors.AsType[*relayclient.StatusError](err)
+	status, ok := errors.AsType[*client.StatusError](err)
 	refused := ok && status.Status < http.StatusTooManyRequests
 	if err != nil && !refused {
 		s.t.Fatalf("a request failed without being refused: %v", err)
@@ -103,7 +103,7 @@ func (s *scenario) refusalOnly(err error) error {
 
 // enrolAs enrols a key with its account's token, if it has one, or with an invite.
 func (s *scenario) enrolAs(k *hostKey, name, invite string) error {
-	caller := relayclient.Caller{Host: name, Key: k.Key}
+	caller := client.Caller{Host: name, Key: k.Key}
 	challenge, err := s.relay.client.Challenge(s.t.Context(), caller)
 	if err != nil {
 		s.t.Fatalf("challenge for %s: %v", k, err)
@@ -142,8 +142,8 @@ func (s *scenario) rotateTo(k *hostKey) error {
 	return err
 }
 
-func (s *scenario) pull(k *hostKey) (items []relayclient.PulledItem, err error) {
-	for page := (relayclient.Page{More: true}); page.More && err == nil; {
+func (s *scenario) pull(k *hostKey) (items []client.PulledItem, err error) {
+	for page := (client.Page{More: true}); page.More && err == nil; {
 		page, err = s.relay.client.Pull(s.t.Context(), k.caller(), page.LastSeq, 100, "", 0)
 		items = append(items, page.Items...)
 	}
@@ -170,10 +170,10 @@ func (s *scenario) newMail(from *hostKey) *modelMail {
 	return &modelMail{id, sealed, from}
 }
 
-func (s *scenario) push(k *hostKey, mail ...*modelMail) ([]relayclient.PushResult, error) {
-	var items []relayclient.Item
+func (s *scenario) push(k *hostKey, mail ...*modelMail) ([]client.PushResult, error) {
+	var items []client.Item
 	for _, m := range mail {
-		items = append(items, relayclient.Item{Kind: "envelope", ID: m.id, Target: s.recipient.current().Pub(), Wire: m.wire})
+		items = append(items, client.Item{Kind: "envelope", ID: m.id, Target: s.recipient.current().Pub(), Wire: m.wire})
 	}
 	results, err := s.relay.client.Push(s.t.Context(), k.caller(), items)
 	return results, s.refusalOnly(err)
@@ -324,7 +324,7 @@ func (s *scenario) sendUnconfirmed(k *hostKey) []*modelMail {
 }
 
 // deliverable returns what the recipient can pull. It acknowledges nothing.
-func (s *scenario) deliverable() []relayclient.PulledItem {
+func (s *scenario) deliverable() []client.PulledItem {
 	items, err := s.pull(s.recipient.current())
 	if err != nil {
 		s.t.Fatalf("the recipient cannot pull: %v", err)
@@ -336,7 +336,7 @@ func (s *scenario) deliverable() []relayclient.PulledItem {
 func (s *scenario) queuedMail() []*modelMail {
 	items := s.deliverable()
 	return matching(s.mail, func(m *modelMail) bool {
-		return slices.ContainsFunc(items, func(it relayclient.PulledItem) bool { return it.ID == m.id })
+		return slices.ContainsFunc(items, func(it client.PulledItem) bool { return it.ID == m.id })
 	})
 }
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/client"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // sleeper is a host that enrols, gets one message, and makes no request until the scenario ends.
@@ -41,7 +41,7 @@ func (l *lossScenario) addSleeper() bool {
 	}
 	k, from := l.addHost(l.recipient.account), l.recipient.current()
 	id, sealed := from.Envelope(k.Host, "subject", "body")
-	results, err := l.relay.client.Push(l.t.Context(), from.caller(), []relayclient.Item{{Kind: "envelope", ID: id, Target: k.Pub(), Wire: sealed}})
+	results, err := l.relay.client.Push(l.t.Context(), from.caller(), []client.Item{{Kind: "envelope", ID: id, Target: k.Pub(), Wire: sealed}})
 	if err != nil || results[0].Status != "accepted" {
 		l.t.Fatalf("push: got %+v, %v", results, err)
 	}
@@ -63,7 +63,7 @@ func (l *lossScenario) wakeSleepers() bool {
 		if !s.copied {
 			continue
 		}
-		var items []relayclient.PulledItem
+		var items []client.PulledItem
 		l.relay.WaitUntil("the sleeping host has mail", func() bool { // a merge may still be running
 			items = testkit.Must(l.pull(s.key))
 			return len(items) > 0

@@ -1,6 +1,6 @@
 package e2e
 
-import "github.com/agentmbx/agentmbx/relay/testkit"
+import "github.com/agentmbx/agentmbx/relay/util/testkit"
 
 // newReplica returns a replica with the relay's settings and an empty folder. It is not started.
 func (d *modelRelay) newReplica() *modelRelay {

@@ -19,9 +19,9 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -31,7 +31,7 @@ const tokenAudience = "http://127.0.0.1"
 // modelRelay is the relay of a scenario, with its volume, database and bucket.
 type modelRelay struct {
 	*process // the relay that was started last
-	client   *relayclient.Client
+	client   *client.Client
 	started  time.Time
 
 	t          *testing.T
@@ -120,7 +120,7 @@ func (d *modelRelay) serve() bool {
 		return false
 	}
 	var err error
-	if d.client, err = relayclient.New(p.url, relayclient.Options{Timeout: time.Minute}); err != nil {
+	if d.client, err = client.New(p.url, client.Options{Timeout: time.Minute}); err != nil {
 		d.t.Fatal(err)
 	}
 	d.t.Cleanup(d.client.Close)

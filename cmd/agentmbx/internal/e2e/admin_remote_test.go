@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // newToken runs `relay admin token` and returns the token's file and hash.

@@ -25,9 +25,9 @@ import (
 // scriptHosts holds the hosts, keyed by script and name.
 var scriptHosts sync.Map
 
-func scriptHost(ts *testscript.TestScript, base, name string) *client {
+func scriptHost(ts *testscript.TestScript, base, name string) *bareHost {
 	if h, ok := scriptHosts.Load(runningKey{ts, name}); ok {
-		return h.(*client)
+		return h.(*bareHost)
 	}
 	c := newClient(name)
 	ts.Check(c.enrolAt(base))
@@ -80,7 +80,7 @@ func malformedScript(ts *testscript.TestScript, neg bool, args []string) {
 }
 
 // pushStatuses pushes items and returns the status of each.
-func pushStatuses(ts *testscript.TestScript, base string, from *client, items []pushItem) (status []string) {
+func pushStatuses(ts *testscript.TestScript, base string, from *bareHost, items []pushItem) (status []string) {
 	var out struct{ Results []pushResult }
 	code, err := from.call(base, "POST", "/v2/relay/items", map[string]any{"items": items}, &out)
 	ts.Check(err)

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func TestKeepEncryptedCopies(t *testing.T) {

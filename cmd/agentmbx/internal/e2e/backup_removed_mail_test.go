@@ -19,7 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -48,7 +48,7 @@ func TestBackupsHaveOnlyTheSubjectsOfWaitingMail(t *testing.T) {
 				got.want(t, 0, "")
 				return got
 			}
-			relay, sender, hosts := serve(t, dir, env...), newClient("sender"), map[string]*client{}
+			relay, sender, hosts := serve(t, dir, env...), newClient("sender"), map[string]*bareHost{}
 			sender.enrol(t, relay.url)
 			fates := []string{"delivered", "discarded", "purged", "waiting"}
 			for _, fate := range fates {

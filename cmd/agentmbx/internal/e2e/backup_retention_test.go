@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func TestCommandKeepsWhatTheRelayWould(t *testing.T) {

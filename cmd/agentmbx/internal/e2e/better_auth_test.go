@@ -22,7 +22,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/account"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 

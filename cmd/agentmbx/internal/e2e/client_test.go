@@ -10,26 +10,26 @@ import (
 	"testing"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// client is a minimal host that sends signed requests to a relay.
-type client struct {
+// bareHost is a minimal host that sends signed requests to a relay.
+type bareHost struct {
 	*wiretest.Host
 	http *http.Client
 }
 
-func newClient(name string) *client {
+func newClient(name string) *bareHost {
 	// A relay closes idle connections after 5 s, and a POST that meets the close is not retried.
 	transport := &http.Transport{IdleConnTimeout: time.Second}
-	return &client{wiretest.NewHost(name), &http.Client{Timeout: 2 * time.Minute, Transport: transport}}
+	return &bareHost{wiretest.NewHost(name), &http.Client{Timeout: 2 * time.Minute, Transport: transport}}
 }
 
 // call sends a signed request and returns the HTTP status. An error means that no complete
 // response arrived.
-func (c *client) call(base, method, path string, in, out any) (int, error) {
+func (c *bareHost) call(base, method, path string, in, out any) (int, error) {
 	var body []byte
 	if in != nil {
 		var err error
@@ -67,7 +67,7 @@ type enrolment struct{ challenge, enrol int }
 
 // tryEnrol asks for a challenge and answers it, with proof unless that is nil. It sends the
 // second request even if the first is refused, so that a test can check both.
-func (c *client) tryEnrol(base string, proof any) (status enrolment, err error) {
+func (c *bareHost) tryEnrol(base string, proof any) (status enrolment, err error) {
 	in := map[string]any{"host": c.Name, "pubkey": c.Pub()}
 	var out struct{ Challenge string }
 	if status.challenge, err = c.call(base, "POST", "/v1/relay/challenge", in, &out); err != nil {
@@ -82,7 +82,7 @@ func (c *client) tryEnrol(base string, proof any) (status enrolment, err error) 
 }
 
 // enrolAt returns an error unless the relay admits the host.
-func (c *client) enrolAt(base string) error {
+func (c *bareHost) enrolAt(base string) error {
 	status, err := c.tryEnrol(base, nil)
 	if err != nil || status != (enrolment{http.StatusOK, http.StatusOK}) {
 		return fmt.Errorf("enrol %s: got %+v, %v; want 200 for both", c.Name, status, err)
@@ -90,13 +90,13 @@ func (c *client) enrolAt(base string) error {
 	return nil
 }
 
-func (c *client) enrol(t testing.TB, base string) {
+func (c *bareHost) enrol(t testing.TB, base string) {
 	t.Helper()
 	testkit.NoError(t, c.enrolAt(base))
 }
 
 // enrolInvited returns the HTTP status of an enrolment with an invite.
-func (c *client) enrolInvited(t testing.TB, base, token string) int {
+func (c *bareHost) enrolInvited(t testing.TB, base, token string) int {
 	t.Helper()
 	status, err := c.tryEnrol(base, wire.InviteProof{Token: token})
 	testkit.NoError(t, err)
@@ -114,7 +114,7 @@ type pushItem struct {
 	Targets []pushTarget `json:"targets"`
 }
 
-func (c *client) item(to *client) pushItem {
+func (c *bareHost) item(to *bareHost) pushItem {
 	id, w := c.Envelope(to.Host, "subject", "body")
 	return pushItem{"envelope", id, []pushTarget{{to.Pub().String(), wire.EncodeBase64(w)}}}
 }
@@ -131,7 +131,7 @@ type pushResult struct {
 }
 
 // push pushes items and returns the results. It verifies each accept against the relay's key.
-func (c *client) push(base string, relay wire.PublicKey, items ...pushItem) ([]pushResult, error) {
+func (c *bareHost) push(base string, relay wire.PublicKey, items ...pushItem) ([]pushResult, error) {
 	var out struct{ Results []pushResult }
 	code, err := c.call(base, "POST", "/v2/relay/items", map[string]any{"items": items}, &out)
 	if err != nil {
@@ -166,12 +166,12 @@ type page struct {
 	More    bool         `json:"more"`
 }
 
-func (c *client) pull(base string, after int64, query string) (p page, code int, err error) {
+func (c *bareHost) pull(base string, after int64, query string) (p page, code int, err error) {
 	code, err = c.call(base, "GET", fmt.Sprintf("/v2/relay/items?after=%d%s", after, query), nil, &p)
 	return p, code, err
 }
 
-func (c *client) ack(base, epoch string, through int64) error {
+func (c *bareHost) ack(base, epoch string, through int64) error {
 	code, err := c.call(base, "POST", "/v2/relay/ack", map[string]any{"epoch": epoch, "through": through}, nil)
 	if err == nil && code != 200 {
 		err = fmt.Errorf("ack: status %d", code)

@@ -17,7 +17,7 @@ import (
 // mail is an item of the crash test, with what the relay has reported about it.
 type mail struct {
 	item   pushItem
-	target *client
+	target *bareHost
 	round  int   // the round in which it was pushed
 	seq    int64 // from the accept; 0 if there was no response
 	pulled int64 // the seq under which it was pulled, or 0
@@ -37,7 +37,7 @@ func TestCrashDuringPushes(t *testing.T) {
 	dir := t.TempDir()
 	p := serve(t, dir)
 	epoch, key := p.epoch, relayKey(t, p.url)
-	c := &crashTest{t: t, key: key, byID: map[string]*mail{}, acked: map[*client]int64{}}
+	c := &crashTest{t: t, key: key, byID: map[string]*mail{}, acked: map[*bareHost]int64{}}
 	for i := range 8 {
 		c.senders = append(c.senders, newClient(fmt.Sprintf("sender%d", i)))
 		c.senders[i].enrol(t, p.url)
@@ -46,7 +46,7 @@ func TestCrashDuringPushes(t *testing.T) {
 		c.targets = append(c.targets, newClient(fmt.Sprintf("target%d", i)))
 		c.targets[i].enrol(t, p.url)
 	}
-	highest := map[*client]int64{}
+	highest := map[*bareHost]int64{}
 	for round := range rounds {
 		c.round = round
 		c.generateLoad(p, 50+rnd.IntN(250), rnd)
@@ -83,16 +83,16 @@ func envInt(t *testing.T, name string, def int) int {
 type crashTest struct {
 	t                *testing.T
 	key              wire.PublicKey
-	senders, targets []*client
+	senders, targets []*bareHost
 	round            int
 	mu               sync.Mutex
 	byID             map[string]*mail
-	open             []openMail        // pushes that got no response
-	acked            map[*client]int64 // the highest ack that the relay confirmed
+	open             []openMail          // pushes that got no response
+	acked            map[*bareHost]int64 // the highest ack that the relay confirmed
 }
 
 type openMail struct {
-	from *client
+	from *bareHost
 	m    *mail
 }
 
@@ -123,7 +123,7 @@ func (c *crashTest) generateLoad(p *process, accepts int, rnd *rand.Rand) {
 
 // pushSome pushes a batch of new items and records the results. It returns false once the
 // relay is down.
-func (c *crashTest) pushSome(p *process, s *client, r *rand.Rand, accepted *atomic.Int64) bool {
+func (c *crashTest) pushSome(p *process, s *bareHost, r *rand.Rand, accepted *atomic.Int64) bool {
 	var items []pushItem
 	var mails []*mail
 	for range 1 + r.IntN(5) {
@@ -157,7 +157,7 @@ func (c *crashTest) pushSome(p *process, s *client, r *rand.Rand, accepted *atom
 }
 
 // pullSome pulls the items after the target's last ack, then acks them.
-func (c *crashTest) pullSome(p *process, target *client) error {
+func (c *crashTest) pullSome(p *process, target *bareHost) error {
 	c.mu.Lock()
 	after := c.acked[target]
 	c.mu.Unlock()
@@ -180,7 +180,7 @@ func (c *crashTest) pullSome(p *process, target *client) error {
 
 // recordPull records a pulled page. It checks that items arrive in order, keep their seq
 // and do not reappear after an ack.
-func (c *crashTest) recordPull(target *client, pg page, after int64) {
+func (c *crashTest) recordPull(target *bareHost, pg page, after int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	last := after

@@ -17,7 +17,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/demo"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // demoRun is a running demo. Its environment names the user's own host and relay, which the

@@ -3,7 +3,7 @@ package e2e
 import (
 	"testing"
 
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // A replica whose URL came from a missing file or a mistyped reference must not become a second relay.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // Every evidence command works through PgBouncer in transaction mode, and an application

@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -23,7 +23,7 @@ import (
 // command, and on the other in the TUI.
 type twinRelays struct {
 	cli, tui *twinRelay
-	hosts    map[string]*client // by the name under which they first enrolled
+	hosts    map[string]*bareHost // by the name under which they first enrolled
 }
 
 type twinRelay struct {
@@ -36,7 +36,7 @@ type twinRelay struct {
 var byFixture = admin.Action{Actor: "fixture", Reason: "set up"}
 
 func newTwinRelays(t *testing.T) *twinRelays {
-	return &twinRelays{cli: newTwinRelay(t), tui: newTwinRelay(t), hosts: map[string]*client{}}
+	return &twinRelays{cli: newTwinRelay(t), tui: newTwinRelay(t), hosts: map[string]*bareHost{}}
 }
 
 // newTwinRelay starts a relay that has one alert to review, and no scheduled backups or drills.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/host"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // TestFiveMachinesFormAGroup joins five machines that reach only the relay with one link. It then

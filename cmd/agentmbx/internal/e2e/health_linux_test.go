@@ -21,7 +21,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
 	"github.com/agentmbx/agentmbx/relay/authority/jwks/jwkstest"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // healthFault is a fault that a real relay must notice, report and recover from.

@@ -3,7 +3,7 @@ package e2e
 import (
 	"os"
 
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func refuseMailUploads(r *watchedRelay) (repair func()) {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // ordinaryEvent is something that happens to every relay, and that must not need the operator.

@@ -21,7 +21,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/relaycmd"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -41,7 +41,7 @@ type watchedRelay struct {
 	heartbeats *heartbeatService
 	// These lead to the alert channel and to the heartbeat service.
 	alertGate, heartbeatGate *gate
-	alpha, beta              *client
+	alpha, beta              *bareHost
 }
 
 func newWatchedRelay(t *testing.T) *watchedRelay {

@@ -7,7 +7,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func TestCommandSaysThatItWaitsForAServer(t *testing.T) {

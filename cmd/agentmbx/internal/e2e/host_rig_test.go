@@ -15,7 +15,7 @@ import (
 
 	_ "modernc.org/sqlite" // to read host.db directly
 
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // homeDir is a host's home folder and, once started, its daemon.

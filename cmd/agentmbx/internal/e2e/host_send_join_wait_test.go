@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // admin runs an admin command on the rig's relay, and returns its output.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // workIn returns a worker for the mailbox "worker", as a shell would start it in folder.

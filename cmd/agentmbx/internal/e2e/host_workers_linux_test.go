@@ -17,9 +17,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/host"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // watchfulAgent prints its task's number. It records a task that is already running, and a log that

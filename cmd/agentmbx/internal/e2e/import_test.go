@@ -57,7 +57,7 @@ func tsRelay(t *testing.T, statements ...string) (dir string) {
 	return dir
 }
 
-func tsClient(t *testing.T, name, host string) *client {
+func tsClient(t *testing.T, name, host string) *bareHost {
 	t.Helper()
 	key, err := wire.ParsePrivateKey(tsSeeds[name])
 	if err != nil {
@@ -111,7 +111,7 @@ func TestImportServed(t *testing.T) {
 	}
 	home, work := tsClient(t, "home", "home"), tsClient(t, "work", "work")
 	wires := map[string]string{}
-	for _, c := range []*client{home, work} {
+	for _, c := range []*bareHost{home, work} {
 		pg, code, err := c.pull(p.url, 0, "&epoch="+p.epoch)
 		if err != nil || code != 200 {
 			t.Fatalf("pull: status %d, %v", code, err)

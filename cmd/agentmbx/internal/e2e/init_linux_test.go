@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // answerInit runs "relay init" on a terminal. Each step is the end of a question, and its answer.

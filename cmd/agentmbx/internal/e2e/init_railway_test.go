@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // linkedFolder is an operator's folder that is linked to an imitation of a Railway service.

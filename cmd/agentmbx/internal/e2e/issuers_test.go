@@ -13,7 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/authority/jwks/jwkstest"
 	"github.com/agentmbx/agentmbx/relay/host/account"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 

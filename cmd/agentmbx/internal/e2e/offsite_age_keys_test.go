@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/backup/drill"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // newPostQuantumKey returns a file with the output of keygen.

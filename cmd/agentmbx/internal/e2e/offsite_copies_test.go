@@ -14,7 +14,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // staging returns a relay with r's variables, but its own folder and port.

@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/relaycmd"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -30,7 +30,7 @@ type bucketRelay struct {
 	env         []string
 	key         wire.PublicKey
 	identity    *age.X25519Identity
-	alpha, beta *client
+	alpha, beta *bareHost
 }
 
 // newBucketRelay prepares the variables and the bucket, but does not start the relay.
@@ -152,7 +152,7 @@ func (r *bucketRelay) awaitRecord() {
 	})
 }
 
-func (r *bucketRelay) wantKeptOut(c *client) {
+func (r *bucketRelay) wantKeptOut(c *bareHost) {
 	r.t.Helper()
 	if status, err := c.tryEnrol(r.url, nil); err != nil || status.enrol != http.StatusForbidden {
 		r.t.Errorf("%s enrols: got %+v, %v; want 403", c.Name, status, err)

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // snapshot copies the stopped relay's store, and returns a function that puts the copy back.
@@ -20,7 +20,7 @@ func (r *bucketRelay) snapshot() (rollBack func()) {
 	return func() { writeFile(r.t, db, data) }
 }
 
-func (r *bucketRelay) wantPullStatus(c *client, want int) {
+func (r *bucketRelay) wantPullStatus(c *bareHost, want int) {
 	r.t.Helper()
 	if _, code, err := c.pull(r.url, 0, ""); code != want {
 		r.t.Errorf("%s pulls: got %d, %v; want %d", c.Name, code, err, want)

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/host/account"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // startOIDCProvider runs npm oidc-provider, with new keys, as the issuer of h.

@@ -10,7 +10,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/agentmbx/agentmbx/relay/outbound/proxytest"
+	"github.com/agentmbx/agentmbx/relay/util/netutil/proxytest"
 )
 
 // TestTinyproxy makes every outbound call through Tinyproxy. Tinyproxy cannot resolve the

@@ -12,9 +12,9 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/authority/jwks/jwkstest"
-	"github.com/agentmbx/agentmbx/relay/certfile/certtest"
-	"github.com/agentmbx/agentmbx/relay/outbound/proxytest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/netutil/certtest"
+	"github.com/agentmbx/agentmbx/relay/util/netutil/proxytest"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // outside imitates every remote service. Its names end in .mbx.invalid, so only a test

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // readOnlyRoot runs the program in a root folder in which only /data/store is writable.

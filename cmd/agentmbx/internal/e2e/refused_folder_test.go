@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 const importAdvice = "agentmbx relay import FILE --store-dir NEW_FOLDER"

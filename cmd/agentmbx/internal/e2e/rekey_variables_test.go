@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // setNewKey changes MBX_RELAY_KEY, and returns the variable that makes a start accept that.

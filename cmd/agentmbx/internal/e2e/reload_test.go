@@ -21,8 +21,8 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/jobs"
-	"github.com/agentmbx/agentmbx/relay/load"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/load"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // configured is a relay with a settings file in its store directory.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // robbedRelay is a relay on PostgreSQL that has revoked a host.
@@ -18,7 +18,7 @@ type robbedRelay struct {
 	databaseRelay
 	dir   string
 	first *process
-	thief *client
+	thief *bareHost
 }
 
 func newRobbedRelay(t *testing.T, env ...string) *robbedRelay {

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // This test has a time limit, so it does not run in parallel with the others.
@@ -69,7 +69,7 @@ type pollResult struct {
 
 // longPoll starts a long poll and returns once it is waiting at the replica. The replica
 // must have no other open poll.
-func (c *testCluster) longPoll(n *clusterNode, host *client, after int64) <-chan pollResult {
+func (c *testCluster) longPoll(n *clusterNode, host *bareHost, after int64) <-chan pollResult {
 	c.t.Helper()
 	result := make(chan pollResult, 1)
 	go func() {

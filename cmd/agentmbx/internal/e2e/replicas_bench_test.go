@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // BenchmarkClusterIdle measures the database traffic of three replicas without online hosts.

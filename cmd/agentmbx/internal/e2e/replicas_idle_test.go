@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // Hosted databases charge for the bytes that they send. A slow machine only lowers the rate.

@@ -7,7 +7,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // Under load, each of MBX_TORTURE_ROUNDS rounds kills a random replica or the database. One

@@ -10,8 +10,8 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // newTightIncident starts a relay on a small volume. It has one backup without mail, and four of about 4 MiB.

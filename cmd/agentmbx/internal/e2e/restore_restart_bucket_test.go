@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // The relay comes back, and keeps a revocation that only the bucket has.

@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // restoreOnTerminal runs "relay restore" on a terminal, and types answer after its plan and its

@@ -13,12 +13,12 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // serveWithBackup starts a relay with two messages in beta's queue, and takes a backup that
 // holds only the first.
-func serveWithBackup(t *testing.T) (p *process, dir, file string, beta *client) {
+func serveWithBackup(t *testing.T) (p *process, dir, file string, beta *bareHost) {
 	t.Helper()
 	dir, file = t.TempDir(), filepath.Join(t.TempDir(), "it's a backup.db")
 	p = serve(t, dir)
@@ -39,7 +39,7 @@ func serveWithBackup(t *testing.T) (p *process, dir, file string, beta *client) 
 	return p, dir, file, beta
 }
 
-func wantPull(t *testing.T, c *client, p *process, want int) {
+func wantPull(t *testing.T, c *bareHost, p *process, want int) {
 	t.Helper()
 	if page, code, err := c.pull(p.url, 0, ""); err != nil || code != 200 || len(page.Items) != want {
 		t.Errorf("pull: got %d items, %d, %v; want %d", len(page.Items), code, err, want)

@@ -82,7 +82,7 @@ type torture struct {
 	rnd         *rand.Rand
 	round       int
 	hosts       []*tortureHost
-	revokedHost *client
+	revokedHost *bareHost
 
 	dir, at     string
 	unprunedDir string // holds backups to named files, which are never pruned

@@ -13,7 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // uploadRelay has an admin listener and two items, of which file, on the operator's machine, has one.
@@ -22,7 +22,7 @@ type uploadRelay struct {
 	t                         *testing.T
 	dir, file, address, token string
 	env                       []string
-	beta                      *client
+	beta                      *bareHost
 	local                     func(args ...string) commandResult
 }
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // No failure of the relay in MBX_ADMIN_URL sends a command to the store in MBX_RELAY_DIR.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 

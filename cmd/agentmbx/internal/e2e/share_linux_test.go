@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/agentmbx/agentmbx/relay/safefile/sharetest"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/safefile/sharetest"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // twoMachines returns one new path as two machines see it. Like sshfs, two bindfs mounts share

@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // terminalOutput runs a command on a terminal, and returns its output once that has reached lastText.

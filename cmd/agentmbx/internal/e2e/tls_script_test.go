@@ -9,7 +9,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/agentmbx/agentmbx/relay/certfile/certtest"
+	"github.com/agentmbx/agentmbx/relay/util/netutil/certtest"
 )
 
 // Script commands for TLS tests.

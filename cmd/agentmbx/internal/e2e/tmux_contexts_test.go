@@ -5,7 +5,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // sendFlood queues 320 items from the host "noisy".

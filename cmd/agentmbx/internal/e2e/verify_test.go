@@ -8,7 +8,7 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // An encrypted backup verifies with its identity. With the wrong identity, verify must not

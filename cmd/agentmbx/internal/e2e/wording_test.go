@@ -19,8 +19,8 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
-	"github.com/agentmbx/agentmbx/relay/input"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/input"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // wordingReport names the file to which a script's commands append the faults in their own output.

@@ -9,8 +9,8 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/railway"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/railway"
-	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/util/input"
 )
 
 // scriptStart does the work of [List]. printf is built into the shell, so no value reaches the

@@ -9,10 +9,9 @@ import (
 	"path/filepath"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // firstStartFile lets a relay with MBX_REQUIRE_STORE create its store. It is in the store's folder,
@@ -24,7 +23,7 @@ func AllowFirstStart(dir string) error {
 	if err := sqlite.MakeFolder(dir); err != nil {
 		return err
 	}
-	tmp, err := owner.CreateTemp(dir, ".init-*.partial")
+	tmp, err := safefile.CreateTemp(dir, ".init-*.partial")
 	if err == nil {
 		const text = "This file lets one start of the relay create its store. That start removes it.\n"
 		err = safefile.WriteVia(tmp, filepath.Join(dir, firstStartFile), []byte(text), true)

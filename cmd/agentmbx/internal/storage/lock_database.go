@@ -11,11 +11,11 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // scratchFolder, in the store's folder, holds temporary SQLite copies of the store.
@@ -59,7 +59,7 @@ func (l databaseLocation) withLock(ctx context.Context, purpose lockPurpose, fn 
 		// A frozen run loses the lock and may resume later, so each run has its own subfolder.
 		parent := filepath.Join(l.s.StoreDir, scratchFolder)
 		db := &lockedDatabase{Transfer: t, s: l.s, scratch: filepath.Join(parent, rand.Text())}
-		if err := errors.Join(os.RemoveAll(parent), owner.Mkdir(parent, 0o700), owner.Mkdir(db.scratch, 0o700)); err != nil {
+		if err := errors.Join(os.RemoveAll(parent), safefile.Mkdir(parent, 0o700), safefile.Mkdir(db.scratch, 0o700)); err != nil {
 			return err
 		}
 		defer os.Remove(parent)

@@ -10,12 +10,13 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // lockedFolder is exclusive access to the store in a folder.
@@ -96,7 +97,7 @@ func lockStoppedStore(ctx context.Context, dir string) (*sqlite.Lock, error) {
 		return nil, errors.New("interrupted; the store was not changed")
 	}
 	if err != nil {
-		return nil, errkind.FromStore(err)
+		return nil, classify.Store(err)
 	}
 	if IsListening(ctx, dir) {
 		return nil, errors.Join(errkind.Refused(fmt.Errorf("RELAY_RUNNING: a relay is listening on the admin socket in %s: %s", dir,

@@ -10,14 +10,14 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -96,7 +96,7 @@ func Migrate(ctx context.Context, e cmdutil.Streams, s config.Settings, o Migrat
 	if err != nil && ctx.Err() != nil {
 		err = errors.New("the migration was interrupted: run the command again")
 	}
-	return m.result, errors.Join(errkind.FromStore(err), lock.Undo(), removeFolder())
+	return m.result, errors.Join(classify.Store(err), lock.Undo(), removeFolder())
 }
 
 func (m *migration) run(ctx context.Context) error {
@@ -190,7 +190,7 @@ func (m *migration) archiveMigrated() error {
 	if !m.hasFile(migratedFile) {
 		return nil
 	}
-	if err := owner.Mkdir(m.path("rollback"), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := safefile.Mkdir(m.path("rollback"), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	to := filepath.Join(m.path("rollback"), "migrated-"+time.Now().UTC().Format("20060102T150405.000Z")+".db")

@@ -7,12 +7,11 @@ import (
 	"os"
 	"time"
 
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 const storeInDatabase = "the store in PostgreSQL"
@@ -96,7 +95,7 @@ func (m *migration) exportDatabase(ctx context.Context, db *lockedDatabase) erro
 	if err := m.renameDurably(db.copyPath(), m.path(incomingFile)); err != nil {
 		return err
 	}
-	source, err := owner.CreateTemp(db.scratch, "source")
+	source, err := safefile.CreateTemp(db.scratch, "source")
 	if err != nil {
 		return err
 	}

@@ -7,8 +7,8 @@ import (
 	"log/slog"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -17,13 +17,13 @@ import (
 // Open locks the database only to create or restore the store, and never generates a key.
 func (l databaseLocation) Open(ctx context.Context, o OpenOptions) (_ admin.Store, key wire.PrivateKey, source string, err error) {
 	if key, source, err = ReadKey(l.s, KeyExisting); err != nil {
-		return nil, key, "", errkind.FromStore(err)
+		return nil, key, "", classify.Store(err)
 	}
 	create, err := l.prepare(ctx, o, key)
 	if errors.Is(err, postgres.ErrRejected) {
 		return nil, key, "", databaseError(err)
 	} else if err != nil {
-		return nil, key, "", errkind.FromStore(err)
+		return nil, key, "", classify.Store(err)
 	}
 	if err := l.s.CheckEncryption(); err != nil {
 		return nil, key, "", err
@@ -124,5 +124,5 @@ func (l databaseLocation) withStore(ctx context.Context, fn func(*postgres.Store
 
 // databaseError names the setting, because the store's errors never show the URL.
 func databaseError(err error) error {
-	return errkind.FromStore(fmt.Errorf("%s: %w", config.EnvDatabaseURL, err))
+	return classify.Store(fmt.Errorf("%s: %w", config.EnvDatabaseURL, err))
 }

@@ -10,12 +10,13 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -38,7 +39,7 @@ func (l folderLocation) Open(ctx context.Context, o OpenOptions) (_ admin.Store,
 	}}
 	lock, err := lockStore(ctx, options, l.s.RestoresAtStart())
 	if err != nil {
-		return nil, key, "", errkind.FromStore(explainLeftovers(l.s, err))
+		return nil, key, "", classify.Store(explainLeftovers(l.s, err))
 	}
 	defer func() {
 		if lock != nil {
@@ -59,12 +60,12 @@ func (l folderLocation) Open(ctx context.Context, o OpenOptions) (_ admin.Store,
 		access = KeyExisting
 	}
 	if key, source, err = ReadKey(l.s, access); err != nil {
-		return nil, key, "", errkind.FromStore(err)
+		return nil, key, "", classify.Store(err)
 	}
 	var oldKey wire.PublicKey
 	if exists {
 		if oldKey, err = l.keyToReplace(ctx, key.Public()); err != nil {
-			return nil, key, "", errkind.FromStore(err)
+			return nil, key, "", classify.Store(err)
 		}
 	}
 	options.Key, options.Committed, options.Migrating = cmp.Or(oldKey, key.Public()), o.Committed, o.reportMigration
@@ -75,7 +76,7 @@ func (l folderLocation) Open(ctx context.Context, o OpenOptions) (_ admin.Store,
 	options.Lock, lock = lock, nil // the store now owns the lock
 	st, err := sqlite.Open(ctx, options)
 	if err != nil {
-		return nil, key, "", errkind.FromStore(err)
+		return nil, key, "", classify.Store(err)
 	}
 	if err := endFirstStart(dir); err != nil {
 		return nil, key, "", errors.Join(err, st.Close())
@@ -108,7 +109,7 @@ func (l folderLocation) prepare(ctx context.Context, o OpenOptions, lock *sqlite
 	key, _, err := ReadKey(l.s, KeyExisting)
 	mayBeNew := !exists && errors.Is(err, relay.ErrKeyLost)
 	if err != nil && !mayBeNew {
-		return false, errkind.FromStore(err)
+		return false, classify.Store(err)
 	}
 	if !exists {
 		if err := checkMigrated(l.s.StoreDir); err != nil {
@@ -120,7 +121,7 @@ func (l folderLocation) prepare(ctx context.Context, o OpenOptions, lock *sqlite
 	}
 	oldKey, err := l.keyToRestore(ctx, key.Public(), exists)
 	if err != nil {
-		return false, errkind.FromStore(err)
+		return false, classify.Store(err)
 	}
 	restored, err := startup{OpenOptions: o, settings: l.s, key: key, oldKey: oldKey, target: lockedFolder{l.s, lock}}.prepareStore(ctx, exists)
 	return exists || restored, err
@@ -148,13 +149,13 @@ func (l folderLocation) openFile(ctx context.Context) (*sqlite.Store, error) {
 		o.Lock, err = lockStore(ctx, o, false)
 	}
 	if err != nil {
-		return nil, errkind.FromStore(err)
+		return nil, classify.Store(err)
 	}
 	st, err := sqlite.Open(ctx, o)
 	if errors.Is(err, sqlite.ErrNoStore) {
 		err = fmt.Errorf("%s: %w; %s%s; for a new relay, run: %s", dir, sqlite.ErrNoStore, config.ServiceHint(), storeLostHint, l.s.CreateCommand())
 	}
-	return st, errkind.FromStore(err)
+	return st, classify.Store(err)
 }
 
 func logLockWait(log *slog.Logger, dir string, h sqlite.Holder) {

@@ -9,10 +9,11 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // checkInterrupted refuses a folder in which a migration was interrupted. A migration that is
@@ -61,7 +62,7 @@ func CheckUnwritableFolder(ctx context.Context, s config.Settings) error {
 	}
 	key, _, err := ReadKey(s, KeyReadOnly)
 	if err != nil {
-		return errkind.FromStore(err)
+		return classify.Store(err)
 	}
 	firstStartErr := checkFirstStart(s)
 	lostStoreErr := checkLostStore(ctx, s, key.Public())

@@ -6,10 +6,11 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 var errEmptyDatabase = fmt.Errorf("the PostgreSQL database: %w: check %s; %s", sqlite.ErrNoStore, config.EnvDatabaseURL, storeLostHint)
@@ -67,5 +68,5 @@ func (l databaseLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyO
 	if err == nil {
 		result.Confirm = confirmCommand(l.s, result.To)
 	}
-	return result, errors.Join(errkind.FromStore(err), removeFolder())
+	return result, errors.Join(classify.Store(err), removeFolder())
 }

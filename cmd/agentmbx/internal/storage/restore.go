@@ -12,12 +12,13 @@ import (
 	"filippo.io/age"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -151,7 +152,7 @@ func explainRestoreError(err error, identity string) error {
 	if errors.Is(err, backup.ErrEncrypted) {
 		err = fmt.Errorf("%w with %s", err, identity)
 	}
-	return errkind.FromRestore(err)
+	return classify.Restore(err)
 }
 
 // restoreEvent returns the evidence event of a restore.

@@ -9,9 +9,10 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -83,7 +84,7 @@ func (s startup) prepareStore(ctx context.Context, exists bool) (restored bool, 
 		return restored, err
 	}
 	if err := backup.CheckInterruptedRestore(s.settings.StoreDir); err != nil {
-		return false, errkind.FromStore(explainLeftovers(s.settings, err))
+		return false, classify.Store(explainLeftovers(s.settings, err))
 	}
 	if _, onPlatform := config.Platform(); onPlatform && !s.settings.Platform.Init {
 		return false, errkind.Refused(fmt.Errorf("there is no store in %s and nothing to restore in %s: if this is the first start, set MBX_RELAY_INIT=1; if not, correct MBX_BACKUP_URL",

@@ -16,10 +16,9 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -242,7 +241,7 @@ func (r *restorer) writeConfig(file []byte) (note string, err error) {
 		path += ".restored"
 		note = "the saved configuration file differs from the one in use: see " + path
 	}
-	tmp, err := owner.CreateTemp(r.s.StoreDir, ".config-*.partial")
+	tmp, err := safefile.CreateTemp(r.s.StoreDir, ".config-*.partial")
 	if err != nil {
 		return "", err
 	}

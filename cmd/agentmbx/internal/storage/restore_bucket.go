@@ -15,10 +15,10 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -254,7 +254,7 @@ func (r *restorer) restoreTemporary(ctx context.Context, source string, write fu
 // withDownloadFolder runs fn with an empty temporary folder.
 func (r *restorer) withDownloadFolder(fn func(dir string) error) (err error) {
 	dir := filepath.Join(r.target.workFolder(), downloadFolder)
-	if err := errors.Join(os.RemoveAll(dir), owner.Mkdir(dir, 0o700)); err != nil {
+	if err := errors.Join(os.RemoveAll(dir), safefile.Mkdir(dir, 0o700)); err != nil {
 		return err
 	}
 	defer func() {

@@ -14,10 +14,9 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/state"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -145,7 +144,7 @@ func (h restoreHistory) save(s config.Settings) error {
 	if err != nil {
 		return err
 	}
-	tmp, err := owner.CreateTemp(s.StoreDir, ".restore-from-*.partial")
+	tmp, err := safefile.CreateTemp(s.StoreDir, ".restore-from-*.partial")
 	if err != nil {
 		return err
 	}

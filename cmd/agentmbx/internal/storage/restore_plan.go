@@ -11,12 +11,12 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -56,7 +56,7 @@ func PlanRestore(ctx context.Context, o PlanOptions) (_ *PlannedRestore, err err
 	r := newRestorer(s, o.Key, identities, o.Actor, o.Log)
 	p := &PlannedRestore{o: o, restorer: r}
 	// It is named like a drill's, so the start after a crash removes it.
-	if p.folder, err = owner.MkdirTemp(s.StoreDir, backup.DrillPrefix(r.o.Key)+"restore-"); err != nil {
+	if p.folder, err = safefile.MkdirTemp(s.StoreDir, backup.DrillPrefix(r.o.Key)+"restore-"); err != nil {
 		return nil, err
 	}
 	r.target = servingFolder{lockedFolder{s: s}, o.Store, p.folder}
@@ -89,7 +89,7 @@ func (p *PlannedRestore) Discard() (err error) {
 // Check returns why the relay, which still serves, should not restart for the plan.
 func (p *PlannedRestore) Check(ctx context.Context) error {
 	if _, err := safefile.Within(folderTimeout, func() (os.FileInfo, error) { return os.Lstat(p.restorer.chosen.path) }); err != nil {
-		return errkind.FromRestore(fmt.Errorf("the backup can no longer be read, and may have been pruned: %w", err))
+		return classify.Restore(fmt.Errorf("the backup can no longer be read, and may have been pruned: %w", err))
 	}
 	in, err := store.View(ctx, p.o.Store, store.Reader.Info)
 	if err != nil && !sqlite.Damaged(err) {
@@ -134,7 +134,7 @@ func (p *PlannedRestore) Finish(ctx context.Context) (backup.RestoreReceipt, err
 	r := p.restorer
 	lock, err := sqlite.AcquireLock(ctx, r.s.StoreDir, lockWait, nil)
 	if err != nil {
-		return backup.RestoreReceipt{}, errkind.FromStore(err)
+		return backup.RestoreReceipt{}, classify.Store(err)
 	}
 	r.target, r.recordsTimeout = lockedFolder{r.s, lock}, recordsRereadTimeout
 	r.warnings = slices.Clone(r.chosen.warnings)

@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // Required is an environment variable. When it is "required", a test fails instead of

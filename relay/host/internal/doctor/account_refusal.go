@@ -6,7 +6,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/lazyregexp"
+	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 )
 
 // Self describes the host that advice is for.

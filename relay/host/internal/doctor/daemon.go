@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // RestartDaemon is the advice for a daemon that is out of date.
@@ -167,5 +167,5 @@ func (c *checker) proxyDiffers(url string) bool {
 }
 
 func (c *checker) reachesRelay(ctx context.Context, r *hostdb.Relay) bool {
-	return c.withRelay(ctx, r, func(context.Context, *relayclient.Client, relayclient.Info) error { return nil }) == nil
+	return c.withRelay(ctx, r, func(context.Context, *client.Client, client.Info) error { return nil }) == nil
 }

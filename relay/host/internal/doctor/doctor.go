@@ -9,12 +9,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/input"
-	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/input"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -43,7 +43,7 @@ type Options struct {
 	RelayURL                string // overrides the configured relay
 	TokenCommand, TokenFile string
 	Now                     time.Time
-	Client                  *relayclient.Options // if set, the relay may be contacted
+	Client                  *client.Options // if set, the relay may be contacted
 
 	// Tests replace these functions. If they are nil, Run asks the operating system.
 	FreeBytes func(dir string) (int64, error)

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -40,7 +40,7 @@ func (c *checker) checkRelay(ctx context.Context, t *hostdb.Tx) error {
 		c.fail("relay", "not used: this host has not finished leaving", "run agentmbx leave again, or agentmbx relay set URL to stay")
 		return nil
 	}
-	if _, err := relayclient.ParseURL(url); err != nil {
+	if _, err := client.ParseURL(url); err != nil {
 		c.fail("relay", "the saved setting is "+err.Error(), "run agentmbx relay set URL, or correct MBX_RELAY_URL if it is set")
 		return nil
 	}

@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/host/internal/timeouts"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/internal/timeouts"
 )
 
 // askTimeout limits one check's requests to the relay together.
@@ -70,7 +70,7 @@ func (c *checker) checkRevoked(ctx context.Context, t *hostdb.Tx) error {
 
 // askRelay adds the IDs of the peers that the relay has revoked to reported.
 func (c *checker) askRelay(ctx context.Context, t *hostdb.Tx, r *hostdb.Relay, reported map[string]bool) error {
-	return c.withRelay(ctx, r, func(ctx context.Context, client *relayclient.Client, info relayclient.Info) error {
+	return c.withRelay(ctx, r, func(ctx context.Context, client *client.Client, info client.Info) error {
 		if info.RelayKey != r.Key || !info.Features.Rotations {
 			return errors.New("it presents another key, or is too old")
 		}
@@ -79,10 +79,10 @@ func (c *checker) askRelay(ctx context.Context, t *hostdb.Tx, r *hostdb.Relay, r
 }
 
 // withRelay fetches the relay's info and calls fn with it, all within askTimeout.
-func (c *checker) withRelay(ctx context.Context, r *hostdb.Relay, fn func(context.Context, *relayclient.Client, relayclient.Info) error) error {
+func (c *checker) withRelay(ctx context.Context, r *hostdb.Relay, fn func(context.Context, *client.Client, client.Info) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeouts.Of(askTimeout))
 	defer cancel()
-	client, err := relayclient.New(r.URL, *c.opts.Client)
+	client, err := client.New(r.URL, *c.opts.Client)
 	if err != nil {
 		return err
 	}
@@ -94,17 +94,17 @@ func (c *checker) withRelay(ctx context.Context, r *hostdb.Relay, fn func(contex
 	return fn(ctx, client, info)
 }
 
-func (c *checker) lookUpRevoked(ctx context.Context, t *hostdb.Tx, client *relayclient.Client, reported map[string]bool) error {
+func (c *checker) lookUpRevoked(ctx context.Context, t *hostdb.Tx, relayClient *client.Client, reported map[string]bool) error {
 	allKeys, allFormer, err := hostdb.LookupKeys(t)
 	if err != nil {
 		return err
 	}
 	for page := 0; ; page++ {
-		keys, former := hostdb.PageOf(allKeys, page, relayclient.MaxRotationKeys), hostdb.PageOf(allFormer, page, relayclient.MaxRotationKeys)
+		keys, former := hostdb.PageOf(allKeys, page, client.MaxRotationKeys), hostdb.PageOf(allFormer, page, client.MaxRotationKeys)
 		if len(keys)+len(former) == 0 {
 			return nil
 		}
-		got, err := client.LookUpPeers(ctx, relayclient.Caller{Host: c.config.Host, Key: c.keys.Key}, keys, former)
+		got, err := relayClient.LookUpPeers(ctx, client.Caller{Host: c.config.Host, Key: c.keys.Key}, keys, former)
 		if err != nil {
 			return err
 		}
@@ -120,7 +120,7 @@ func (c *checker) lookUpRevoked(ctx context.Context, t *hostdb.Tx, client *relay
 
 // askFailure describes an error of askRelay without the relay's own words.
 func askFailure(err error) string {
-	if e, ok := errors.AsType[*relayclient.StatusError](err); ok {
+	if e, ok := errors.AsType[*client.StatusError](err); ok {
 		return "it responded with status " + strconv.Itoa(e.Status)
 	}
 	return oneLine(err)

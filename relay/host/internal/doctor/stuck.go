@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // outageGrace is how long the relay may be unusable, with no mail waiting here,

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 

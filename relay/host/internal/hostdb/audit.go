@@ -3,7 +3,7 @@ package hostdb
 import (
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 const maxAudit = 10_000

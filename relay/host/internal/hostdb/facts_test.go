@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/group"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 

@@ -3,7 +3,7 @@ package hostdb
 import (
 	"testing"
 
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // The queries run for every message, so their cost must not grow with the queues.

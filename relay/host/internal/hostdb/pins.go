@@ -3,7 +3,7 @@ package hostdb
 import (
 	"slices"
 
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -14,7 +14,7 @@ import (
 // owner chose come first, and then those that worked last.
 func otherSpellings(t *Tx, url string) ([]string, error) {
 	urls, err := Column[string](t, "SELECT url FROM relays WHERE url <> ? ORDER BY pin_source = 'owner' OR expected <> '' DESC, ok_at DESC, url", url)
-	return slices.DeleteFunc(urls, func(other string) bool { return !relayclient.SameURL(url, other) }), err
+	return slices.DeleteFunc(urls, func(other string) bool { return !client.SameURL(url, other) }), err
 }
 
 func (r *Relay) hasPin() bool { return !r.Key.IsZero() || r.Expected != "" }

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 

@@ -3,7 +3,7 @@ package hostdb
 import (
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 

@@ -3,8 +3,8 @@ package hostdb
 import (
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/account"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // SessionCheckInterval is how often an idle daemon checks whether a request to the relay is due

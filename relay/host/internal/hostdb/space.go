@@ -10,11 +10,10 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
-	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // Removing mail takes disk space before it frees any, because SQLite must checkpoint the WAL and then
@@ -144,7 +143,7 @@ func writeReserve(home string, size int64) error {
 	if _, err := ReleaseReserve(home); err != nil {
 		return err
 	}
-	f, err := owner.OpenFile(filepath.Join(home, ReserveFile), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := safefile.OpenOwned(filepath.Join(home, ReserveFile), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) { // another process is writing it
 		return nil
 	}

@@ -9,10 +9,10 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
-	"github.com/agentmbx/agentmbx/relay/input"
-	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/util/input"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -98,7 +98,7 @@ func writeJSON(path string, v any) error {
 // a valid URL, because a pinned key must not depend on a trailing slash.
 func (c Config) RelayURL(override string) string {
 	raw := cmp.Or(override, c.Relay)
-	if url, err := relayclient.ParseURL(raw); err == nil {
+	if url, err := client.ParseURL(raw); err == nil {
 		return url
 	}
 	return raw

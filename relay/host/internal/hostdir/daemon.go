@@ -13,7 +13,7 @@ import (
 	"github.com/gofrs/flock"
 
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
-	"github.com/agentmbx/agentmbx/relay/internal/filelock"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // Daemon is what a running daemon reports about itself.
@@ -45,7 +45,7 @@ func (d Daemon) Publish(home string) (*flock.Flock, error) {
 		}
 	}
 	l := flock.New(path, flock.SetFlag(lockFlags))
-	locked, err := filelock.TryBriefly(l)
+	locked, err := safefile.TryLockBriefly(l)
 	if err == nil && !locked {
 		err = errors.New(DaemonFile + " is locked by another process")
 	}

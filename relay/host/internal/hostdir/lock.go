@@ -9,7 +9,7 @@ import (
 	"github.com/gofrs/flock"
 
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
-	"github.com/agentmbx/agentmbx/relay/internal/filelock"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // lockFlags neither follow a link nor wait for a FIFO that has replaced a checked lock file.
@@ -28,7 +28,7 @@ func LockDaemon(home string) (*flock.Flock, error) {
 	if err != nil {
 		return nil, err
 	}
-	locked, err := filelock.TryBriefly(l) // DaemonRuns in another process may hold the lock for a moment
+	locked, err := safefile.TryLockBriefly(l) // DaemonRuns in another process may hold the lock for a moment
 	if err != nil {
 		return nil, err
 	}

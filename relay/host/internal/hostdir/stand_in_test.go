@@ -3,7 +3,7 @@ package hostdir
 import (
 	"testing"
 
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func TestDaemonTakesOverFromAStandIn(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
 )
 
 // Requests per minute that a host accepts from a peer, and that a relay accepts if it does not publish its limit.

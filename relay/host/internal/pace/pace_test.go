@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/ratelimit"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/ratelimit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 var t0 = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 type watchFunc func(Signal, string, *slog.Logger) *Watcher

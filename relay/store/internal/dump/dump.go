@@ -9,7 +9,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // Sequences is the table of the highest id that each table has assigned. Its rows are

@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/internal/timeouts"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/internal/trips"
-	"github.com/agentmbx/agentmbx/relay/testkit"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // URL returns a new, empty database whose owner is not a superuser.

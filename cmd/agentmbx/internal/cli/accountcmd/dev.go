@@ -12,9 +12,9 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/authority/devissuer"
-	"github.com/agentmbx/agentmbx/relay/loopback"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 )
 
 // issuerFlags holds the flags of `accounts dev`.
@@ -78,7 +78,7 @@ func (f *issuerFlags) validate() (err error) {
 	if err != nil || host == "" || port == "" {
 		return fmt.Errorf("--listen is %s: use an address and a port, such as 127.0.0.1:7380", cmdutil.QuoteValue(f.listen))
 	}
-	if !loopback.Is(host) {
+	if !netutil.IsLoopback(host) {
 		switch {
 		case !f.remote:
 			return fmt.Errorf("--listen is %s: the development issuer listens only on loopback unless you pass --allow-remote", cmdutil.QuoteValue(f.listen))

@@ -8,9 +8,9 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 func newAdminAccounts(e cmdutil.Streams) *cobra.Command {

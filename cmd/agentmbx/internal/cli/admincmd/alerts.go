@@ -11,17 +11,18 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay/delivery"
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-var Resolutions = []string{string(delivery.AsDelivered), string(delivery.AsResend), string(delivery.AsDiscard)}
+var Resolutions = []string{string(alert.AsDelivered), string(alert.AsResend), string(alert.AsDiscard)}
 
 func newAdminDeliveries(e cmdutil.Streams) *cobra.Command {
 	list := listDeliveries(e, &cobra.Command{
@@ -192,7 +193,7 @@ func followDelivery(ctx context.Context, svc admin.API, d admin.Delivery) (admin
 		}
 		next, err := svc.Delivery(ctx, d.ID)
 		if err != nil {
-			return d, errkind.FromAdmin(err)
+			return d, classify.Admin(err)
 		}
 		d = next
 	}

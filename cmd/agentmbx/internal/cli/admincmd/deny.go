@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 func newAdminDeny(e cmdutil.Streams) *cobra.Command {

@@ -16,7 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/backupcmd"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 func newAdminDrills(e cmdutil.Streams) *cobra.Command {

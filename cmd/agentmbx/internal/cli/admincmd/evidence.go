@@ -8,10 +8,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 func newAdminEvidence(e cmdutil.Streams) *cobra.Command {
@@ -117,7 +117,7 @@ func poisonEventIDs(ctx context.Context, svc admin.API) (ids []int64, err error)
 		page, err := svc.Evidence(ctx, p)
 		loopErr := cursors.Follow(p.After, page.Next)
 		if err := cmp.Or(err, loopErr); err != nil {
-			return nil, errkind.FromAdmin(err)
+			return nil, classify.Admin(err)
 		}
 		for _, r := range page.Items {
 			ids = append(ids, r.ID)

@@ -12,10 +12,11 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/workflow"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -151,9 +152,9 @@ func runItemAction(ctx context.Context, e cmdutil.Streams, svc admin.API, action
 			display.PluralOf(result.Batches, "batch", "batches"), relay.MaxItems, relay.MaxActionBytes>>20)
 	}
 	if failed != nil && len(result.Outcomes) == 0 {
-		return nil, errkind.FromAdmin(failed)
+		return nil, classify.Admin(failed)
 	}
-	return cmdutil.Render(result, printItemResult).FailWith(errkind.FromAdmin(cmp.Or(failed, result.Err()))), nil
+	return cmdutil.Render(result, printItemResult).FailWith(classify.Admin(cmp.Or(failed, result.Err()))), nil
 }
 
 // printItemPlan prints the number of affected items and lists the first few.

@@ -12,11 +12,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -74,7 +75,7 @@ func resolveRefs(ctx context.Context, e cmdutil.Streams, svc admin.API, args []s
 		case admin.Kind(err) == "NOT_FOUND":
 			gone = append(gone, relay.Outcome{ItemRef: relay.ItemRef{Target: key, Seq: seq}, Problem: relay.ProblemGone})
 		case err != nil:
-			return nil, nil, errkind.FromAdmin(err)
+			return nil, nil, classify.Admin(err)
 		case !slices.Contains(refs, it.ItemRef):
 			refs = append(refs, it.ItemRef)
 		}

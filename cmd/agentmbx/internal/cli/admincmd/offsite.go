@@ -6,9 +6,10 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // actionFunc is the function of a command that changes the relay.
@@ -37,7 +38,7 @@ func awaitingBucket(e cmdutil.Streams, f *cmdutil.ActionFlags, run actionFunc) a
 // changedNothing reports whether err stopped a command before its first change.
 func changedNothing(err error) bool {
 	if !errkind.IsSet(err) {
-		err = errkind.FromAdmin(err)
+		err = classify.Admin(err)
 	}
 	kind := errkind.Of(err)
 	return kind == errkind.KindUsage || kind == errkind.KindRefused || kind == errkind.KindNotFound

@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/relaycmd"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 func newAdminOverview(e cmdutil.Streams) *cobra.Command {

@@ -14,11 +14,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 func newAdminProfile(e cmdutil.Streams) *cobra.Command {
@@ -78,7 +79,7 @@ func takeProfile(ctx context.Context, e cmdutil.Streams, dir, kind string, lengt
 	if errors.Is(err, api.ErrNotRunning) {
 		err = errkind.NotFound(fmt.Errorf("%w: only a running relay can be profiled, on its own machine", err))
 	}
-	if err = errors.Join(errkind.FromAdmin(err), f.Sync(), f.Close(), safefile.Sync(filepath.Dir(file))); err != nil {
+	if err = errors.Join(classify.Admin(err), f.Sync(), f.Close(), safefile.Sync(filepath.Dir(file))); err != nil {
 		return errors.Join(err, os.Remove(file))
 	}
 	_, err = fmt.Fprintf(e.Out, "wrote the %s profile to %s\n", kind, file)

@@ -11,11 +11,12 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/tui"
 )
 
@@ -49,7 +50,7 @@ func (o tuiOptions) printSnapshot(ctx context.Context, e cmdutil.Streams, target
 		_, t.ASCII = tui.Terminal(os.Getenv)
 		text, err := tui.Once(ctx, t, onceWidth)
 		if err != nil {
-			return errkind.FromAdmin(err)
+			return classify.Admin(err)
 		}
 		_, err = io.WriteString(e.Out, text)
 		return err

@@ -11,13 +11,13 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 func NewBackups(e cmdutil.Streams) *cobra.Command {
@@ -69,14 +69,14 @@ func listBackups(ctx context.Context, e cmdutil.Streams, target *connect.Target,
 		if exists, err := storage.Locate(s).Available(ctx); err == nil && !exists {
 			key, _, _ := storage.ReadKey(s, storage.KeyExisting) // without a key, local backups are listed as foreign
 			if list, err = storage.ListBackups(ctx, s, key.Public()); err != nil || len(list) > 0 || s.BackupURL != "" {
-				return list, errkind.FromAdmin(err)
+				return list, classify.Admin(err)
 			}
 		}
 	}
 	err = target.With(ctx, e, func(svc admin.API) (err error) {
 		noteIgnoredSettings(ctx, e, svc, target, "backup.dir")
 		list, err = svc.Backups(ctx)
-		return errkind.FromAdmin(err)
+		return classify.Admin(err)
 	})
 	return list, err
 }

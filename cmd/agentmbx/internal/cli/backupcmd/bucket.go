@@ -11,10 +11,10 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -58,7 +58,7 @@ func findRemote(ctx context.Context, s config.Settings, url string) (b remoteBac
 	if err == nil {
 		b.Backup, err = folder.Find(ctx, name)
 	}
-	return b, errkind.FromAdmin(err)
+	return b, classify.Admin(err)
 }
 
 // recordVerification stores the result of a verification in the bucket, or prints why it could not.

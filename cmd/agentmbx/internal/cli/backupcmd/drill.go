@@ -16,13 +16,14 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 func NewDrill(e cmdutil.Streams) *cobra.Command {
@@ -96,7 +97,7 @@ func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		}
 		if _, err := os.Stat(a.File); err != nil && filepath.IsAbs(a.File) {
 			if _, listed := owningRelay(ctx, s, a.File); !listed {
-				return errkind.FromAdmin(err)
+				return classify.Admin(err)
 			}
 		}
 		if a.Identity != "" { // report a bad file here, before the relay reads it
@@ -170,7 +171,7 @@ func drillWithoutStore(ctx context.Context, e cmdutil.Streams, s config.Settings
 		return errkind.Refused(errors.New("a drill requires the relay's key: set MBX_RELAY_KEY, or set --store-dir to the folder that contains relay.key"))
 	}
 	if err != nil {
-		return errkind.FromStore(err)
+		return classify.Store(err)
 	}
 	ids, err := s.Identities(a.Identity)
 	if err != nil {
@@ -197,7 +198,7 @@ func drillWithoutStore(ctx context.Context, e cmdutil.Streams, s config.Settings
 		return errkind.Usage(fmt.Errorf("%w with --identity", err))
 	}
 	if err != nil {
-		return errkind.FromAdmin(err)
+		return classify.Admin(err)
 	}
 	if err := cmdutil.Render(receipt, format.print).Write(e, format.asJSON); err != nil {
 		return err

@@ -6,12 +6,13 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // pruneNamed removes the named backups from the relay's backup folder.
@@ -34,7 +35,7 @@ func pruneNamed(ctx context.Context, e cmdutil.Streams, target *connect.Target, 
 	if errkind.IsSet(err) {
 		return done, err
 	}
-	return done, errkind.FromAdmin(err)
+	return done, classify.Admin(err)
 }
 
 func confirmAndRemove(e cmdutil.Streams, flags *cmdutil.ActionFlags, remove func(dryRun bool) ([]backup.Decision, error)) ([]backup.Decision, error) {

@@ -10,12 +10,12 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // listReplaced reads a local folder itself, so it works without a usable store and migrates none.
@@ -89,7 +89,7 @@ func summariseReplaced(list []backup.ReplacedStore) string {
 func pruneReplaced(ctx context.Context, e cmdutil.Streams, target *connect.Target, s config.Settings, selected []string, flags *cmdutil.ActionFlags) (done []backup.Decision, err error) {
 	if !target.Remote() && !storage.Locate(s).Shared() {
 		if err := backup.CheckNoRestore(s.StoreDir); err != nil {
-			return nil, errkind.FromRestore(err)
+			return nil, classify.Restore(err)
 		}
 	}
 	list, err := listReplaced(ctx, e, target, s)
@@ -97,7 +97,7 @@ func pruneReplaced(ctx context.Context, e cmdutil.Streams, target *connect.Targe
 		return nil, err
 	}
 	if list, err = selectReplaced(list, selected); err != nil {
-		return nil, errkind.FromAdmin(err)
+		return nil, classify.Admin(err)
 	}
 	var spare []backup.ReplacedStore
 	for _, replaced := range list {

@@ -16,8 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -98,7 +97,7 @@ func stagingFolder(ctx context.Context, c *api.Client) (path, relayPath string, 
 	if err != nil {
 		return "", "", err
 	}
-	path, err = owner.MkdirTemp(c.Location(), backup.DrillPrefix(key)+"transfer-")
+	path, err = safefile.MkdirTemp(c.Location(), backup.DrillPrefix(key)+"transfer-")
 	return path, filepath.Join(relayDir, filepath.Base(path)), err
 }
 
@@ -112,7 +111,7 @@ func saveBackup(m backup.Manifest, file, storeDir string, fill func(io.Writer) e
 		}
 	}
 	dir, name := filepath.Dir(file), filepath.Base(file)
-	tmp, err := owner.CreateTemp(dir, name+".*.partial")
+	tmp, err := safefile.CreateTemp(dir, name+".*.partial")
 	if err != nil {
 		return m, err
 	}
@@ -136,7 +135,7 @@ func saveBackup(m backup.Manifest, file, storeDir string, fill func(io.Writer) e
 	if err := safefile.Link(tmp.Name(), file); err != nil {
 		return m, err
 	}
-	manifestTmp, err := owner.CreateTemp(dir, name+".json.*.partial")
+	manifestTmp, err := safefile.CreateTemp(dir, name+".json.*.partial")
 	if err == nil {
 		err = safefile.WriteVia(manifestTmp, file+".json", append(manifest, '\n'), false)
 	}

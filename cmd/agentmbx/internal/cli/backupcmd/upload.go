@@ -16,10 +16,11 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 func bindUpload(cmd *cobra.Command, upload *bool) {
@@ -33,7 +34,7 @@ func uploadPath(name string) (string, error) {
 		return "", errkind.Usage(errors.New("--upload requires FILE"))
 	}
 	if _, err := os.Lstat(name); err != nil {
-		return "", errkind.FromAdmin(fmt.Errorf("--upload requires a file on this machine: %w", err))
+		return "", classify.Admin(fmt.Errorf("--upload requires a file on this machine: %w", err))
 	}
 	return filepath.Abs(name)
 }
@@ -126,7 +127,7 @@ func drillViaUpload(ctx context.Context, e cmdutil.Streams, svc admin.API, a adm
 	}
 	id, err := uploadBackup(ctx, e, svc, a.File, admin.UploadAction{Action: admin.Action{Actor: cmdutil.Actor()}})
 	if err != nil {
-		return errkind.FromAdmin(err)
+		return classify.Admin(err)
 	}
 	if q.Args, err = json.Marshal(admin.DrillArgs{Upload: id}); err != nil {
 		return err

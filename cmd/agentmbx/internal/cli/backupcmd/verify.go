@@ -19,14 +19,15 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -107,10 +108,10 @@ func BindVerify(e cmdutil.Streams, cmd *cobra.Command, asJob bool) *cobra.Comman
 func findListed(ctx context.Context, e cmdutil.Streams, svc admin.API, name string) (string, error) {
 	list, err := svc.Backups(ctx)
 	if err != nil {
-		return "", errkind.FromAdmin(err)
+		return "", classify.Admin(err)
 	}
 	entry, err := storage.FindBackup(e.Err, list, name)
-	return entry.Path, errkind.FromAdmin(err)
+	return entry.Path, classify.Admin(err)
 }
 
 // noteRemoteFile prevents a remote relay's file from being taken for a local copy of the same name.

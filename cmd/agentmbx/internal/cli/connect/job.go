@@ -10,8 +10,8 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/admin/workflow"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 )
 
 // PollInterval is how often commands poll for progress.
@@ -43,7 +43,7 @@ func QueueJob(ctx context.Context, e cmdutil.Streams, svc admin.API, q jobs.Requ
 		}
 		// A run's ID changes when its start is recorded.
 		if _, err := awaitRun(ctx, e, svc, *other, "waiting"); err != nil && admin.Kind(err) != "NOT_FOUND" {
-			return run, errkind.FromAdmin(fmt.Errorf("%w: your %s job was not started", err, q.Job))
+			return run, classify.Admin(fmt.Errorf("%w: your %s job was not started", err, q.Job))
 		}
 	}
 }
@@ -108,18 +108,18 @@ func FollowJob(ctx context.Context, e cmdutil.Streams, svc admin.API, q jobs.Req
 	}
 	run, err := svc.StartJob(ctx, q)
 	if err != nil {
-		return run, errkind.FromAdmin(err)
+		return run, classify.Admin(err)
 	}
 	switch run, err = awaitRun(ctx, e, svc, run, strings.TrimSuffix(q.Job, "-file")); {
 	case err == nil && run.WasStopped():
-		return run, errkind.FromAdmin(fmt.Errorf("%w, so the %s job did not finish: repeat the command when the relay runs again", workflow.RunError(run), q.Job))
+		return run, classify.Admin(fmt.Errorf("%w, so the %s job did not finish: repeat the command when the relay runs again", workflow.RunError(run), q.Job))
 	case err == nil:
 	case ctx.Err() == nil:
-		return run, errkind.FromAdmin(fmt.Errorf("%w: the %s job was started and may have finished; before you retry, check agentmbx relay admin jobs", err, q.Job))
+		return run, classify.Admin(fmt.Errorf("%w: the %s job was started and may have finished; before you retry, check agentmbx relay admin jobs", err, q.Job))
 	case Running(svc):
 		return run, fmt.Errorf("interrupted: the %s job is still running in the relay; see: agentmbx relay admin jobs", q.Job)
 	default:
 		return run, fmt.Errorf("interrupted: the %s job was cancelled and leaves nothing behind", q.Job)
 	}
-	return run, errkind.FromAdmin(workflow.RunError(run))
+	return run, classify.Admin(workflow.RunError(run))
 }

@@ -12,10 +12,11 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -23,7 +24,7 @@ import (
 func logOp(ctx context.Context, svc admin.API, op string) (string, error) {
 	return cmdutil.Filter("--op", op, relay.LogOps(), func() (bool, error) {
 		entries, err := svc.Log(ctx, admin.LogFilter{Op: input.Trim(op), Limit: 1})
-		return len(entries) > 0 && entries[0].Op == op, errkind.FromAdmin(err)
+		return len(entries) > 0 && entries[0].Op == op, classify.Admin(err)
 	})
 }
 

@@ -13,9 +13,9 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
@@ -59,7 +59,7 @@ func pollLog(ctx context.Context, e cmdutil.Streams, r Relay, f admin.LogFilter,
 		case stopped && !waiting:
 			fmt.Fprintf(e.Err, "waiting for the relay at %s to start\n", cmdutil.Printable(r.Where))
 		case err != nil && !stopped:
-			return errkind.FromAdmin(err)
+			return classify.Admin(err)
 		}
 		waiting = stopped
 		for _, entry := range entries {

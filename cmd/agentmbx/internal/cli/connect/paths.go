@@ -13,8 +13,8 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // MaxIdentityFile is the largest age identity file that is sent to a relay.
@@ -61,7 +61,7 @@ func attachIdentity(ctx context.Context, svc admin.API, q *jobs.Request) error {
 		text, err = safefile.Read(a.Identity, MaxIdentityFile)
 	}
 	if err != nil {
-		return errkind.FromAdmin(fmt.Errorf("read the age identities: %w", err))
+		return classify.Admin(fmt.Errorf("read the age identities: %w", err))
 	}
 	q.Secret = []byte(backup.IdentityText(text) + "\n") // never empty, which would mean no file
 	return nil

@@ -11,12 +11,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/file"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 func New(e cmdutil.Streams) *cobra.Command {
@@ -126,7 +127,7 @@ func (f *outboxFlags) withProducer(ctx context.Context, fn func(evidence.Produce
 // outboxError classifies an outbox's error, and adds the code of a refused event.
 func outboxError(err error) error {
 	if !errkind.IsSet(err) {
-		err = errkind.FromOutbox(err)
+		err = classify.Outbox(err)
 	}
 	if refusal, ok := errors.AsType[*evidence.RefusedError](err); ok && !errkind.IsSet(err) {
 		return errkind.Usage(fmt.Errorf("%s: %w", refusal.Code, err))

@@ -7,8 +7,8 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 func newEvidenceMigrate(e cmdutil.Streams) *cobra.Command {

@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 func newEvidenceReplay(e cmdutil.Streams) *cobra.Command {

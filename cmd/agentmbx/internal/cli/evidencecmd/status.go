@@ -14,10 +14,10 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/evidence"
-	"github.com/agentmbx/agentmbx/relay/outbound"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 )
 
 func newEvidenceStatus(e cmdutil.Streams) *cobra.Command {
@@ -117,7 +117,7 @@ func queryReadiness(ctx context.Context, address string) (state string, problems
 	if err != nil {
 		return noResponse, nil
 	}
-	resp, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true, MaxResponseHeaderBytes: outbound.MaxHeaderBytes}}).Do(req)
+	resp, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true, MaxResponseHeaderBytes: netutil.MaxHeaderBytes}}).Do(req)
 	if err != nil {
 		return noResponse, nil
 	}

@@ -11,10 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay/host"
-	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -41,13 +40,13 @@ const (
 
 // name returns "" if no mailbox was chosen.
 func (c *mailboxChoice) name() (string, error) {
-	value := os.Getenv(config.EnvAgent)
+	value := os.Getenv(host.EnvAgent)
 	if c.given != "" || value == "" {
 		return c.given, nil
 	}
 	name := wire.FoldName(input.Trim(value))
 	if !wire.ValidAgentName(name) {
-		return "", errkind.Usage(fmt.Errorf("%s must be a mailbox without @host, such as reviewer: %w", config.EnvAgent, host.ErrBadName))
+		return "", errkind.Usage(fmt.Errorf("%s must be a mailbox without @host, such as reviewer: %w", host.EnvAgent, host.ErrBadName))
 	}
 	return name, nil
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -177,7 +177,7 @@ func checkStopped(tasks []host.TaskStop) error {
 	}
 	first, kind := running[0], errkind.KindUnhealthy
 	if i := slices.IndexFunc(running, func(task host.TaskStop) bool { return task.Err != nil }); i >= 0 {
-		first, kind = running[i], errkind.Of(errkind.FromHost(running[i].Err))
+		first, kind = running[i], errkind.Of(host.Classify(running[i].Err))
 	}
 	failure := fmt.Errorf("%s may still run on %s", first.ID, first.Host)
 	if len(running) > 1 {

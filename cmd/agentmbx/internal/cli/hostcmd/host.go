@@ -15,10 +15,10 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/worker"
 	"github.com/agentmbx/agentmbx/relay/host"
-	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/host/worker"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/input"
 )
 
 // homeFlag is the --home flag, which selects the host's folder.
@@ -137,5 +137,5 @@ func hostError(err error) error {
 	case errors.Is(err, host.ErrNoHome), errors.Is(err, host.ErrRelayUnusable):
 		err = noteSandbox(err)
 	}
-	return errkind.FromHost(err)
+	return host.Classify(err)
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/mcpserver"
+	"github.com/agentmbx/agentmbx/relay/host/mcp"
 )
 
 func NewMCP(e cmdutil.Streams) *cobra.Command {
@@ -31,7 +31,7 @@ See docs/start/agents.md and docs/hosts/mcp.md.`,
 		if err != nil {
 			return err
 		}
-		return mcpserver.Serve(ctx, open, cmdutil.Version, cmdutil.Interruptible(ctx, cmdutil.RawInput(e.In), io.Discard), e.Out)
+		return mcp.Serve(ctx, open, cmdutil.Version, cmdutil.Interruptible(ctx, cmdutil.RawInput(e.In), io.Discard), e.Out)
 	}
 	return cmd
 }

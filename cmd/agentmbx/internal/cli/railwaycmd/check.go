@@ -24,16 +24,16 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/input"
-	"github.com/agentmbx/agentmbx/relay/outbound"
-	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/input"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 func newRailwayCheck(e cmdutil.Streams) *cobra.Command {
@@ -294,7 +294,7 @@ func probeReadiness(ctx context.Context, s config.Settings) (r railway.ReadyFact
 	if err != nil {
 		return railway.ReadyFacts{Err: err}
 	}
-	t := &http.Transport{Proxy: nil, DisableKeepAlives: true, MaxResponseHeaderBytes: outbound.MaxHeaderBytes} // ignore proxy variables for a local request
+	t := &http.Transport{Proxy: nil, DisableKeepAlives: true, MaxResponseHeaderBytes: netutil.MaxHeaderBytes} // ignore proxy variables for a local request
 	resp, err := t.RoundTrip(req)
 	if err != nil {
 		return railway.ReadyFacts{Err: err}

@@ -15,13 +15,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/railwaysetup"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -280,7 +281,7 @@ func checkSecretFiles(o railwaysetup.Options) error {
 func recipientOf(file string) (string, error) {
 	ids, err := backup.ReadIdentities(file)
 	if err != nil {
-		return "", errkind.FromAdmin(fmt.Errorf("%w; generate one with: (umask 077; set -C; agentmbx relay keygen --age > %s)", err, file))
+		return "", classify.Admin(fmt.Errorf("%w; generate one with: (umask 077; set -C; agentmbx relay keygen --age > %s)", err, file))
 	}
 	switch id := ids[0].(type) {
 	case *age.X25519Identity:

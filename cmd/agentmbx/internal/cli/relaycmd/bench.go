@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay/load"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/load"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // benchFlags are the flags of the bench command.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/load"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/load"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // benchDisplay shows the progress of a load test. On a terminal it overwrites one line.

@@ -12,14 +12,15 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/workflow"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
-	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/lazyregexp"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 )
 
 // NewConfig returns "relay config".
@@ -83,7 +84,7 @@ func showRemoteSettings(cmd *cobra.Command, target *connect.Target, show func([]
 	}
 	list, err := workflow.Settings(cmd.Context(), c, admin.Action{Actor: cmdutil.Actor()})
 	if err != nil {
-		return errkind.FromAdmin(err)
+		return classify.Admin(err)
 	}
 	connect.PrintNote(cmd, "these are the settings of the relay at "+c.Location())
 	return show(list)

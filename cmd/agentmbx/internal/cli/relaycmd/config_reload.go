@@ -12,11 +12,12 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/workflow"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
-	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 func newConfigReload(e cmdutil.Streams) *cobra.Command {
@@ -61,7 +62,7 @@ If a setting is invalid, nothing changes and the exit code is 2.`,
 			return errkind.NotFound(errors.New("no relay is running on " + client.Location() + ": changed settings apply at its next start"))
 		}
 		if err != nil {
-			return errkind.FromAdmin(err)
+			return classify.Admin(err)
 		}
 		if res.Warning != "" {
 			e.Advise("agentmbx: warning: " + display.Line(res.Warning))

@@ -18,13 +18,13 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/host"
-	"github.com/agentmbx/agentmbx/relay/input"
-	"github.com/agentmbx/agentmbx/relay/loopback"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/input"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -237,7 +237,7 @@ func listenerForURL(s config.Settings) (bind, port string) {
 		bind = u.Hostname()
 	case ip != nil && ip.To4() == nil:
 		bind = "::"
-	case !loopback.Is(u.Hostname()):
+	case !netutil.IsLoopback(u.Hostname()):
 		bind = "0.0.0.0"
 	}
 	return bind, port
@@ -301,7 +301,7 @@ func (o initResult) lines(s config.Settings) []string {
 	if s.BackupURL == "" {
 		lines = append(lines, "Backups stay on this machine until you add a bucket: see docs/operate/offsite.md.")
 	}
-	if u, err := url.Parse(o.PublicURL); err == nil && loopback.Is(s.Bind) && !loopback.Is(u.Hostname()) {
+	if u, err := url.Parse(o.PublicURL); err == nil && netutil.IsLoopback(s.Bind) && !netutil.IsLoopback(u.Hostname()) {
 		lines = append(lines, "Hosts need a proxy from the public URL to "+o.Listen+": see docs/deploy/proxy.md.")
 	}
 	if o.Warning != "" {

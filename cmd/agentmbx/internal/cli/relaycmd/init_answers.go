@@ -9,9 +9,8 @@ import (
 	"path/filepath"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // answers are the operator's answers by question. They may be secret.
@@ -40,7 +39,7 @@ func (a answers) keep(storeDir string, failure error) error {
 	err := sqlite.MakeFolder(storeDir)
 	var tmp *os.File
 	if err == nil {
-		tmp, err = owner.CreateTemp(storeDir, ".init-*.partial")
+		tmp, err = safefile.CreateTemp(storeDir, ".init-*.partial")
 	}
 	path := filepath.Join(storeDir, config.AnswersFile)
 	if err == nil {

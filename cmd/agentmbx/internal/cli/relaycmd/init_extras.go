@@ -10,10 +10,10 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/input"
-	"github.com/agentmbx/agentmbx/relay/loopback"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/input"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 )
 
 // extras are the flags for the heartbeat, accounts, Cloudflare and metrics.
@@ -57,7 +57,7 @@ func (q *questions) mayUseCloudflare() bool {
 		return false
 	}
 	name := u.Hostname()
-	return net.ParseIP(name) == nil && !loopback.Is(name) && !strings.HasSuffix(name, ".railway.app")
+	return net.ParseIP(name) == nil && !netutil.IsLoopback(name) && !strings.HasSuffix(name, ".railway.app")
 }
 
 func (q *questions) askExtras(ctx context.Context) error {

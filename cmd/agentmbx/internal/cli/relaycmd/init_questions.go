@@ -11,15 +11,15 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/railwaysetup"
 	"github.com/agentmbx/agentmbx/railway"
-	"github.com/agentmbx/agentmbx/relay/delivery"
-	"github.com/agentmbx/agentmbx/relay/input"
-	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/input"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // parseAlertType accepts the alert channels that need only a URL.
@@ -269,7 +269,7 @@ func (q *questions) checkChannel(kind string) func(string) (string, error) {
 		return nil
 	}
 	return func(url string) (string, error) {
-		_, err := delivery.ParseSettings([]byte(alertsFor(kind, url)), delivery.ChannelOptions{})
+		_, err := alert.ParseSettings([]byte(alertsFor(kind, url)), alert.ChannelOptions{})
 		return url, err
 	}
 }

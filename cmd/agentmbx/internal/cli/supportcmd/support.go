@@ -16,10 +16,11 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/buildinfo"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/errkind"
-	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 const (
@@ -58,7 +59,7 @@ keys, addresses, paths and operators' reasons, so read it before you publish it.
 			return err
 		}
 		if err := b.collect(cmd.Context(), e, target); err != nil {
-			return errkind.FromAdmin(err)
+			return classify.Admin(err)
 		}
 		archive, err := b.archive(now)
 		if err == nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/internal/sqliteos"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // Errors that package sqlite exports under the same names.
@@ -47,7 +47,7 @@ func TranslateError(err error, path string) error {
 	what := ""
 	switch sqlitefile.Code(err) {
 	case sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_PERM, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_NOMEM, sqlite3.SQLITE_AUTH:
-		what = "cannot be opened for writing" + owner.Describe(path)
+		what = "cannot be opened for writing" + safefile.DescribeOwner(path)
 	case sqlite3.SQLITE_NOTADB:
 		return fmt.Errorf("%s: %w: not an SQLite database", path, ErrNotAStore)
 	case sqlite3.SQLITE_CORRUPT:

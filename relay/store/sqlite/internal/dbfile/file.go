@@ -9,10 +9,9 @@ import (
 	"io"
 	"os"
 
-	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // File is an open store that nothing writes to.
@@ -121,7 +120,7 @@ func readHeader(path string) (h [100]byte, err error) {
 func readSQLiteHeader(path string) (h [100]byte, err error) {
 	f, err := safefile.Open(path)
 	if err != nil {
-		return h, owner.Explain(err)
+		return h, safefile.ExplainOwner(err)
 	}
 	defer f.Close()
 	n, err := io.ReadFull(f, h[:])

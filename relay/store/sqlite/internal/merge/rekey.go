@@ -3,9 +3,9 @@ package merge
 import (
 	"fmt"
 
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/rekey"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // rebindBackup binds a backup from before a rekey to the current key. It comes before the

@@ -12,8 +12,8 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // checkFreeSpace checks in advance that there is disk space for the new store and, if one
@@ -102,7 +102,7 @@ func (o *Job) logSuffixes() (list []string, err error) {
 // copySource copies a database with its WAL or journal into dir, and recovers the copy into
 // a single file.
 func copySource(file, dir string, logs []string) (path string, err error) {
-	if err := owner.Mkdir(dir, 0o700); err != nil {
+	if err := safefile.Mkdir(dir, 0o700); err != nil {
 		return "", err
 	}
 	path = filepath.Join(dir, "relay.db")

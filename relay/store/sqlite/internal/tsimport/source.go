@@ -10,11 +10,11 @@ import (
 
 	sqlite3 "modernc.org/sqlite/lib"
 
-	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/internal/sqliteos"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
+	"github.com/agentmbx/agentmbx/relay/util/input"
 )
 
 // newestTSSchema is the newest TypeScript relay schema that can be imported.

@@ -13,8 +13,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -81,7 +81,7 @@ const minHeartbeatAge = 90 * time.Second
 // Build writes the new store to path in one transaction, checks it and syncs it. It fails
 // if the source has changed since Open.
 func (o *Job) Build(ctx context.Context, path string) (result Result, err error) {
-	file, err := owner.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	file, err := safefile.OpenOwned(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return result, err
 	}

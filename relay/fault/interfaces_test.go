@@ -1,8 +1,0 @@
-package fault_test
-
-import (
-	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/fault"
-)
-
-var _ fault.ClientError = (*relay.Error)(nil)

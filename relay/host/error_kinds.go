@@ -1,0 +1,23 @@
+package host
+
+import (
+	"github.com/agentmbx/agentmbx/relay/host/account"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+var hostRules = []errkind.Rule{
+	{Kind: errkind.KindRefused, Matches: errkind.HasType[*KeyMismatchError]},
+	{Kind: errkind.KindNotFound, Matches: errkind.IsAnyOf(ErrNoHome, account.ErrNoRecord, ErrNoPeer, ErrNotPaused, ErrNoRelay, ErrNoMessage, ErrNotQuarantined)},
+	{Kind: errkind.KindNotFound, Matches: errkind.IsAnyOf(ErrNoMailbox)},
+	{Kind: errkind.KindTimeout, Matches: errkind.IsAnyOf(ErrNoResponse)},
+	{Kind: errkind.KindUsage, Matches: errkind.IsAnyOf(ErrAmbiguousID, ErrBadLease, ErrBadLinkUses)},
+	{Kind: errkind.KindUsage, Matches: errkind.IsAnyOf(ErrBadMail, ErrBadName, ErrBadRelayKey, ErrBadTokenLife, ErrBadLinkLife, wire.ErrBadToken)},
+	{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(ErrUnsafe, ErrExists, ErrDaemonRuns, ErrOtherMachine, ErrForeignDB, ErrNewerDB)},
+	{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(ErrTaken, ErrPairRefused, ErrUnproven, ErrTooManyOpen, ErrGroupFull, ErrNotIntroducer)},
+	{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(ErrNotEnrolled, ErrLinkRefused, ErrOtherRelay, ErrTooManyLinks, ErrDeclined)},
+	{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(ErrNoMemberList)},
+}
+
+// Classify classifies an error of a host.
+func Classify(err error) error { return errkind.Classify(err, hostRules) }
