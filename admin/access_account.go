@@ -6,9 +6,28 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
+
+// AccountReader has the reads that concern accounts.
+type AccountReader interface {
+	// Accounts lists, by name, the accounts that have an enrolment, a block or a purge.
+	Accounts(ctx context.Context, f AccountFilter) (Page[Account], error)
+	// Account returns one account, including what its purge has left behind.
+	Account(ctx context.Context, name string) (Account, error)
+}
+
+// AccountWriter has the writes that concern accounts.
+type AccountWriter interface {
+	// BlockAccount refuses all hosts of an account, including future ones. It requires a reason.
+	BlockAccount(ctx context.Context, a AccountAction) (AccountResult, error)
+	// UnblockAccount ends a block. The keys of a purged account stay revoked.
+	UnblockAccount(ctx context.Context, a AccountAction) (AccountResult, error)
+	// PurgeAccount starts or continues a purge and returns after part of the work. A
+	// running relay finishes it in the background; otherwise call it again while the
+	// state is AccountPurging. It requires a reason.
+	PurgeAccount(ctx context.Context, a AccountAction) (AccountResult, error)
+}
 
 // States of an Account.
 const (
@@ -55,130 +74,6 @@ type AccountResult struct {
 	DryRun  bool               `json:"dry_run,omitempty"`
 }
 
-const listAccounts = "accounts"
-
-// Accounts implements [API].
-func (l *Local) Accounts(ctx context.Context, f AccountFilter) (page Page[Account], err error) {
-	if err := checkText("text", f.Text); err != nil {
-		return page, err
-	}
-	text := newSearchText(f.Text)
-	return readList(ctx, l, f.Paging, listAccounts, func(snap *snapshot) rowSource[string, Account] {
-		return rowSource[string, Account]{
-			read: func(after cursor, each func(string) bool) (err error) {
-				for name := after.Name; ; {
-					if name, err = relay.NextAccount(snap.Reader, name); err != nil || name == "" || !each(name) {
-						return err
-					}
-				}
-			},
-			render: func(name string) (a Account, ok bool, err error) {
-				if !text.matchesAny("", name) {
-					return a, false, nil
-				}
-				a, err = snap.readAccount(name)
-				return a, true, err
-			},
-			cursorOf: func(name string) cursor { return cursor{List: listAccounts, Name: name} },
-		}
-	})
-}
-
-func (snap *snapshot) readAccount(name string) (a Account, err error) {
-	a.Name = name
-	if err := relay.AccountEnrolments(snap.Reader, name, func(e store.Enrolment) error {
-		if !e.Live() {
-			a.Revoked++
-			current, err := relay.CurrentKey(snap.Reader, e.Key)
-			if current != e.Key {
-				a.Rotated++
-			}
-			return err
-		}
-		a.Hosts++
-		seen, err := snap.relay.LastSeen(snap.Reader, e.Key)
-		if seen.After(a.LastSeen) {
-			a.LastSeen = seen
-		}
-		return err
-	}); err != nil {
-		return a, err
-	}
-	u, err := snap.AccountUsage(name)
-	if err != nil {
-		return a, err
-	}
-	a.Items, a.Bytes = u.Items, u.Bytes
-	if a.AccountState, err = relay.ReadAccountState(snap.Reader, name); err != nil {
-		return a, err
-	}
-	a.Progress, err = relay.ReadPurgeProgress(snap.Reader, name)
-	switch {
-	case a.Progress != nil:
-		a.State = AccountPurging
-	case a.Block == nil:
-		a.State = AccountActive
-	case a.Purge != nil && a.Hosts+a.Revoked == 0:
-		a.State = AccountPurged
-	default:
-		a.State = AccountBlocked
-	}
-	return a, err
-}
-
-// isListed reports whether the account has an enrolment, a block or a purge.
-func (a Account) isListed() bool {
-	return a.Hosts+a.Revoked > 0 || a.AccountState != (relay.AccountState{})
-}
-
-func (l *Local) readAccount(ctx context.Context, name string) (a Account, err error) {
-	if err := relay.CheckAccount(name); err != nil {
-		return a, err
-	}
-	err = l.view(ctx, func(snap *snapshot) (err error) {
-		if a, err = snap.readAccount(name); err != nil {
-			return err
-		}
-		a.Quota, err = snap.relay.QuotaUsage(snap.Reader, relay.QuotaSubject{Account: name})
-		return err
-	})
-	return a, err
-}
-
-// Account implements [API].
-func (l *Local) Account(ctx context.Context, name string) (Account, error) {
-	a, err := l.readAccount(ctx, name)
-	switch {
-	case err == nil && !a.isListed():
-		_, err = l.planPurge(ctx, a) // an unlisted account may still have data of forgotten hosts
-	case err == nil && a.Purge != nil && a.Progress == nil:
-		a.Remains = l.listRemains(ctx, a.Purge.FinishedAt)
-	}
-	return a, err
-}
-
-// BlockAccount implements [API].
-func (l *Local) BlockAccount(ctx context.Context, a AccountAction) (AccountResult, error) {
-	return l.changeAccount(ctx, a, reasonRequired, l.o.Relay.BlockAccount)
-}
-
-// UnblockAccount implements [API].
-func (l *Local) UnblockAccount(ctx context.Context, a AccountAction) (AccountResult, error) {
-	return l.changeAccount(ctx, a, reasonOptional, l.o.Relay.UnblockAccount)
-}
-
-func (l *Local) changeAccount(ctx context.Context, a AccountAction, needsReason bool, change func(context.Context, string, relay.Action) (bool, error)) (r AccountResult, err error) {
-	if err := a.validate(needsReason); err != nil {
-		return r, err
-	}
-	r.DryRun = a.DryRun
-	if r.Changed, err = change(ctx, a.Account, a.toRelayAction(a.DryRun)); err != nil {
-		return r, translateError(err)
-	}
-	r.Account, err = l.readAccount(context.WithoutCancel(ctx), a.Account)
-	return r, err
-}
-
 // Facts describes an account as names and values.
 func (a Account) Facts(formatTime func(time.Time) string) [][2]string {
 	facts := [][2]string{
@@ -207,4 +102,85 @@ func (a Account) Facts(formatTime func(time.Time) string) [][2]string {
 		facts = append(facts, [2]string{"removed", PurgeSummary(a.Purge.PurgeCounts)})
 	}
 	return facts
+}
+
+// Remains says where data of a purged account is still stored.
+type Remains struct {
+	Backups []RemainingBackup `json:"backups"`
+	// Unlisted has an error for each backup location that could not be read.
+	Unlisted []string `json:"unlisted,omitempty"`
+	Other    []string `json:"other"`
+}
+
+// RemainingBackup is a backup that was taken before a purge finished.
+type RemainingBackup struct {
+	Path    string    `json:"path"`
+	TakenAt time.Time `json:"taken_at,omitzero"`
+	// PrunedAfter is the number of further backups after which this one is pruned, or 0 for never.
+	// If there is a schedule, it counts scheduled backups.
+	PrunedAfter int `json:"pruned_after,omitempty"`
+	// PrunedAfterDays is the number of further days that must also have a backup. It is set only without a schedule.
+	PrunedAfterDays int `json:"pruned_after_days,omitempty"`
+	// Until estimates that time from the backup schedule.
+	Until time.Time `json:"until,omitzero"`
+}
+
+// Expiry describes when the backup will be removed.
+func (b RemainingBackup) Expiry() string {
+	switch {
+	case b.PrunedAfter == 0:
+		return "until you delete it"
+	case b.PrunedAfterDays > 0:
+		return fmt.Sprintf("until you take %d more, on %s", max(b.PrunedAfter, b.PrunedAfterDays), display.Plural(b.PrunedAfterDays, "more day"))
+	case b.Until.IsZero():
+		return fmt.Sprintf("until you take %d more", b.PrunedAfter)
+	}
+	return "until about " + b.Until.UTC().Format(time.DateOnly)
+}
+
+// PurgeSummary describes the plan or the result of a purge in one line.
+func PurgeSummary(n relay.PurgeCounts) string {
+	s := fmt.Sprintf("%s, %s to it, %d from it", display.Plural(n.Keys, "key"), display.Plural(n.Received, "item"), n.Sent)
+	if n.Notices > 0 {
+		s += "; " + display.Plural(n.Notices, "expiry notice") + " sent"
+	}
+	if n.SendersFull > 0 {
+		s += "; " + display.Plural(n.SendersFull, "notice") + " not sent because the sender's queue is full"
+	}
+	return s
+}
+
+// Lines describes what remains. It returns nil for a nil receiver.
+func (r *Remains) Lines() (lines []string) {
+	switch {
+	case r == nil:
+		return nil
+	case len(r.Backups) > 0:
+		lines = append(lines, "backups that may still contain the account:")
+	case len(r.Unlisted) == 0:
+		lines = append(lines, "no listed backup contains the account")
+	}
+	for _, b := range r.Backups {
+		lines = append(lines, "  "+b.Expiry()+": "+b.Path)
+	}
+	for _, problem := range r.Unlisted {
+		lines = append(lines, "cannot list backups, which may contain the account: "+problem)
+	}
+	lines = append(lines, "a purge also keeps:")
+	for _, what := range r.Other {
+		lines = append(lines, "  "+what)
+	}
+	return lines
+}
+
+func (readOnly) BlockAccount(context.Context, AccountAction) (AccountResult, error) {
+	return AccountResult{}, refuseWrite("block an account")
+}
+
+func (readOnly) UnblockAccount(context.Context, AccountAction) (AccountResult, error) {
+	return AccountResult{}, refuseWrite("unblock an account")
+}
+
+func (readOnly) PurgeAccount(context.Context, AccountAction) (AccountResult, error) {
+	return AccountResult{}, refuseWrite("purge an account")
 }

@@ -16,13 +16,19 @@ type Action struct {
 	Reason string `json:"reason"`
 }
 
-// validate checks the actor and the reason. Actions that restrict a host or its mail
+// Plan describes what a call would do.
+type Plan struct {
+	DryRun bool   `json:"dry_run"` // always true
+	Effect string `json:"effect"`  // completes the sentence "It would"
+}
+
+// Validate checks the actor and the reason. Actions that restrict a host or its mail
 // require a reason.
-func (a Action) validate(needsReason bool) error {
+func (a Action) Validate(needsReason bool) error {
 	switch {
 	case strings.TrimSpace(a.Actor) == "" || len(a.Actor) > 200 || len(a.Reason) > 1000 || !utf8.ValidString(a.Actor+a.Reason):
 		return fmt.Errorf("%w: the actor must be 1 to 200 bytes and the reason at most 1000 bytes of UTF-8", ErrBadRequest)
-	case strings.ContainsFunc(a.Actor+a.Reason, isControlChar):
+	case strings.ContainsFunc(a.Actor+a.Reason, IsControlChar):
 		return fmt.Errorf("%w: the actor and the reason must each be one line, without control characters", ErrBadRequest)
 	case needsReason && strings.TrimSpace(a.Reason) == "":
 		return fmt.Errorf("%w: this action requires a reason", ErrBadRequest)
@@ -30,24 +36,12 @@ func (a Action) validate(needsReason bool) error {
 	return nil
 }
 
-// Arguments of Action.validate.
-const (
-	reasonOptional = false
-	reasonRequired = true
-)
-
-// isControlChar reports whether r could change how the relay log or an alert is displayed.
-// That covers control characters, line separators and bidirectional marks.
-func isControlChar(r rune) bool {
-	return unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp, unicode.Bidi_Control)
-}
-
-func (a Action) toRelayAction(dry bool) relay.Action {
+func (a Action) ForRelay(dry bool) relay.Action {
 	return relay.Action{Actor: a.Actor, Reason: a.Reason, Dry: dry}
 }
 
-// Plan describes what a call would do.
-type Plan struct {
-	DryRun bool   `json:"dry_run"` // always true
-	Effect string `json:"effect"`  // completes the sentence "It would"
+// IsControlChar reports whether r could change how the relay log or an alert is displayed.
+// That covers control characters, line separators and bidirectional marks.
+func IsControlChar(r rune) bool {
+	return unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp, unicode.Bidi_Control)
 }

@@ -1,25 +1,31 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
-	"fmt"
-	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-const (
-	// TokenPrefix starts every token that NewToken returns.
-	TokenPrefix = "mbxa_"
+// TokenReader has the reads that concern admin tokens.
+type TokenReader interface {
+	// Tokens lists the named tokens, newest first.
+	Tokens(ctx context.Context, p Paging) (Page[relay.AdminToken], error)
+}
 
-	defaultTokenLife = 90 * 24 * time.Hour
-	maxTokenLife     = 10 * 365 * 24 * time.Hour
-	listTokens       = "tokens"
-)
+// TokenWriter has the writes that concern admin tokens.
+type TokenWriter interface {
+	// CreateToken creates a named admin token.
+	CreateToken(ctx context.Context, a CreateTokenAction) (TokenResult, error)
+	// RevokeToken revokes a named admin token. It requires no reason.
+	RevokeToken(ctx context.Context, a RevokeTokenAction) (TokenResult, error)
+}
+
+// TokenPrefix starts every token that NewToken returns.
+const TokenPrefix = "mbxa_"
 
 // NewToken returns a random bearer token.
 func NewToken() string {
@@ -51,18 +57,6 @@ type RevokeTokenAction struct {
 	DryRun          bool `json:"dry_run,omitempty"`
 }
 
-func (a RevokeTokenAction) scope() (relay.TokenScope, error) {
-	switch {
-	case a.Stolen && a.KeepDescendants:
-		return 0, fmt.Errorf("%w: a stolen token's descendants cannot be kept", ErrBadRequest)
-	case a.Stolen:
-		return relay.AsStolen, nil
-	case a.KeepDescendants:
-		return relay.KeepDescendants, nil
-	}
-	return relay.WithDescendants, nil
-}
-
 // TokenResult is a named admin token after a change.
 type TokenResult struct {
 	relay.AdminToken
@@ -88,69 +82,55 @@ type TokenResult struct {
 	Incomplete string `json:"incomplete,omitempty"`
 }
 
-// Tokens implements [API].
-func (l *Local) Tokens(ctx context.Context, paging Paging) (Page[relay.AdminToken], error) {
-	type token = relay.AdminToken
-	return readList(ctx, l, paging, listTokens, func(snap *snapshot) rowSource[token, token] {
-		return rowSource[token, token]{
-			read: func(after cursor, each func(token) bool) error {
-				list, err := snap.relay.AdminTokens(snap.Reader)
-				last := token{ID: after.Name, TokenGrant: relay.TokenGrant{CreatedAt: after.timestamp()}}
-				eachAfter(list, resumeAfter(after, last), token.Compare, each)
-				return err
-			},
-			render:   func(t token) (token, bool, error) { return t, true, nil },
-			cursorOf: func(t token) cursor { return cursor{List: listTokens, Name: t.ID, At: t.CreatedAt.UnixMilli()} },
-		}
-	})
+// TokenTheft lists what a stolen token and its descendants have done, which their revocation does not undo.
+type TokenTheft struct {
+	// Hosts are those that they have approved or invited, and that still have access.
+	Hosts []relay.JoinRequest `json:"hosts"`
+	// Changes are their entries in the relay log, newest first, except those that create tokens and invites.
+	Changes []TokenChange `json:"changes"`
+	// Omitted counts the older entries of each kind that Changes leaves out.
+	Omitted map[string]int `json:"omitted,omitempty"`
+
+	// LogGaps are the periods in the token's life for which Changes may be incomplete.
+	LogGaps []backup.LogGap `json:"log_gaps,omitempty"`
+	// Unattributed are the blocks and revocations of those periods, newest first. The token may have made any of them.
+	Unattributed []UnloggedChange `json:"unattributed,omitempty"`
+	// UnattributedOmitted counts the older ones of each kind that Unattributed leaves out.
+	UnattributedOmitted map[string]int `json:"unattributed_omitted,omitempty"`
 }
 
-// CreateToken implements [API].
-func (l *Local) CreateToken(ctx context.Context, a CreateTokenAction) (TokenResult, error) {
-	if err := a.validate(reasonOptional); err != nil {
-		return TokenResult{}, err
-	}
-	inRange := a.ExpiresIn >= 0 && a.ExpiresIn <= int64(maxTokenLife/time.Second)
-	contradicts := a.NeverExpires && a.ExpiresIn != 0
-	if !inRange || contradicts {
-		return TokenResult{}, fmt.Errorf("%w: a token must expire either after 1 second to 10 years, or never", ErrBadRequest)
-	}
-	life := cmp.Or(time.Duration(a.ExpiresIn)*time.Second, defaultTokenLife)
-	if a.NeverExpires {
-		life = 0
-	}
-	secret := NewToken()
-	grant := relay.TokenGrant{Name: strings.ToLower(a.Name), ReadOnly: a.ReadOnly, Backups: a.Backups}
-	t, err := l.o.Relay.GrantAdminToken(ctx, secret, grant, life, a.toRelayAction(a.DryRun))
-	if err != nil {
-		return TokenResult{}, translateError(err)
-	}
-	if a.DryRun {
-		t.ID, secret = "", ""
-	}
-	return TokenResult{AdminToken: t, Token: secret, Changed: true, DryRun: a.DryRun}, nil
+// TokenChange summarises an entry of the relay log. Actor and Summary are untrusted text.
+type TokenChange struct {
+	ID      int64     `json:"id"`
+	At      time.Time `json:"at"`
+	Op      string    `json:"op"`
+	Actor   string    `json:"actor"`
+	Summary string    `json:"summary"`
 }
 
-// RevokeToken implements [API].
-func (l *Local) RevokeToken(ctx context.Context, a RevokeTokenAction) (TokenResult, error) {
-	if err := a.validate(reasonOptional); err != nil {
-		return TokenResult{}, err
-	}
-	scope, err := a.scope()
-	if err != nil {
-		return TokenResult{}, err
-	}
-	t, err := l.o.Relay.RevokeAdminToken(ctx, strings.ToLower(a.Name), scope, a.toRelayAction(a.DryRun))
-	if err != nil {
-		return TokenResult{}, translateError(err)
-	}
-	r := TokenResult{AdminToken: t.AdminToken, Created: t.Created, Changed: t.Changed, DryRun: a.DryRun, Descendants: t.Descendants,
-		Invites: t.OpenInvites, RevokedInvites: t.RevokedInvites, Namesakes: t.Namesakes, Predecessor: t.Predecessor, EndsCaller: t.EndsCaller, KeepsCaller: t.KeepsCaller}
-	if a.Stolen {
-		r.Invites = t.RevokedInvites
-		if r.Stolen, err = l.describeTheft(ctx, t); err != nil {
-			r.Incomplete = err.Error()
-		}
-	}
-	return r, nil
+// Values of UnloggedChange.Op.
+const (
+	UnloggedBlock        = "block" // any denial that an operator has added
+	UnloggedAccountBlock = "block-account"
+	UnloggedRevocation   = "revoke"
+)
+
+// UnloggedChange is a block or a revocation that has outlasted its entry in the relay log. Its
+// strings other than Op and Fingerprint are untrusted text.
+type UnloggedChange struct {
+	At          time.Time `json:"at"`
+	Op          string    `json:"op"`
+	Name        string    `json:"name,omitempty"` // of the host, if the store knows it
+	Fingerprint string    `json:"fingerprint,omitempty"`
+	ClientID    string    `json:"client_id,omitempty"`
+	Account     string    `json:"account,omitempty"`
+	Reason      string    `json:"reason,omitempty"` // only the log has that of a revocation
+}
+
+func (readOnly) CreateToken(context.Context, CreateTokenAction) (TokenResult, error) {
+	return TokenResult{}, refuseWrite("create a token")
+}
+
+func (readOnly) RevokeToken(context.Context, RevokeTokenAction) (TokenResult, error) {
+	return TokenResult{}, refuseWrite("revoke a token")
 }

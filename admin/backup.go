@@ -2,37 +2,120 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
+	"io"
 	"path/filepath"
+	"time"
 
-	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
-	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay/util/safefile"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 )
+
+// BackupReader has the reads that concern backups.
+type BackupReader interface {
+	// Backups lists the backups in the folder, then those in the bucket, each newest
+	// first.
+	Backups(ctx context.Context) ([]backup.Entry, error)
+	// ReplacedStores lists the stores that restores and migrations have left on this process's
+	// disk, newest first.
+	ReplacedStores(ctx context.Context) ([]backup.ReplacedStore, error)
+}
+
+// BackupWriter has the writes that concern backups.
+type BackupWriter interface {
+	// PruneBackups removes the backups that retention does not keep. With dryRun, it
+	// only reports them.
+	PruneBackups(ctx context.Context, dryRun bool, a Action) ([]backup.Decision, error)
+	// RemoveBackups removes backups from the backup folder. It refuses the newest good one, and any in use.
+	RemoveBackups(ctx context.Context, a RemoveBackupsAction) ([]backup.Decision, error)
+	// PruneReplaced removes replaced stores, except one that a pending restore needs.
+	PruneReplaced(ctx context.Context, a PruneReplacedAction) ([]backup.Decision, error)
+	// DownloadBackup writes a backup to w as it is stored. The caller compares it with the size and
+	// SHA-256 that Backups lists. It is no read, because a backup has every host's sealed mail and metadata.
+	DownloadBackup(ctx context.Context, a DownloadAction, w io.Writer) error
+}
+
+// DownloadAction selects a backup to download.
+type DownloadAction struct {
+	Action
+	Name string `json:"name"` // see FindBackup
+	// Offset skips that many bytes, to continue an interrupted download. Compare the result with
+	// the manifest's SHA-256.
+	Offset int64 `json:"offset,omitempty"`
+	// RefusePlain refuses an unencrypted backup if the relay encrypts its backups.
+	RefusePlain bool `json:"refuse_plain,omitempty"`
+}
+
+// FindBackup returns the entry that has name as its path, URL or file name. It prefers a
+// verified one, and then a local one. A folder and the bucket number their backups separately,
+// so a file name also finds the bucket's only backup of that second. The error is ErrNotFound.
+//
+// Unless a backup has that name, [LatestBackup] finds the newest one. That has another error
+// if the list is incomplete, or the newest backup cannot be read from here.
+func FindBackup(list []backup.Entry, name string) (found backup.Entry, err error) {
+	var copies []backup.Entry
+	hint := "list them with agentmbx relay admin backups"
+	for _, e := range list {
+		named := e.Path == name || filepath.Base(e.Path) == name
+		usable := e.Ours && e.Receipt.SHA256 != ""
+		mayConcernIt := named || e.Receipt.File == "" // an unreadable location may have the backup
+		switch {
+		case usable && named && isPreferred(e, found):
+			found = e
+		case usable && offsite.IsURL(e.Path) && backupNumber().ReplaceAllString(filepath.Base(e.Path), "") == backupNumber().ReplaceAllString(name, ""):
+			copies = append(copies, e)
+		case e.Problem != "" && mayConcernIt:
+			hint = e.Problem
+		}
+	}
+	switch {
+	case found.Path != "":
+		return found, nil
+	case IsLatest(name):
+		return findLatest(list)
+	case len(copies) == 1:
+		return copies[0], nil
+	}
+	return found, fmt.Errorf("%w: this relay has no backup %.200q: %s", ErrNotFound, name, hint)
+}
+
+// isPreferred reports whether e is a better match than found, which is zero if there is none yet.
+func isPreferred(e, found backup.Entry) bool {
+	if found.Path == "" {
+		return true
+	}
+	return e.Verified && !found.Verified
+}
+
+var backupNumber = lazyregexp.New(`-\d+\.db`)
+
+// RemoveBackupsAction selects backups in the backup folder by their file names.
+type RemoveBackupsAction struct {
+	Action
+	Names  []string `json:"names"`
+	DryRun bool     `json:"dry_run,omitempty"`
+}
+
+// PruneReplacedAction selects the replaced stores to remove.
+type PruneReplacedAction struct {
+	Action
+	// Names are the file names of ReplacedStores, so that a store which was replaced since that
+	// call stays. Any other name is ignored.
+	Names  []string `json:"names"`
+	DryRun bool     `json:"dry_run,omitempty"`
+}
 
 // BackupArgs are the arguments of [JobBackup] and [JobBackupFile]. File is an absolute
 // path for JobBackupFile, and empty for JobBackup. Redact omits mail, alerts and alert
-// deliveries; with it, JobBackup runs as JobBackupFile in the store's folder. Plain turns
-// encryption off. TakeOver, only for JobBackup, makes this relay the one that a recovery
-// restores if two have used the bucket.
-type BackupArgs = backupjobs.BackupArgs
-
-// startRedactedBackup keeps a backup without mail out of the backup folder and the bucket,
-// where it would displace a full one and be chosen by a recovery.
-func (l *Local) startRedactedBackup(ctx context.Context, q jobs.Request, a BackupArgs) (run jobs.Run, err error) {
-	if a.TakeOver || q.Confirm {
-		return run, fmt.Errorf("%w: a redacted backup goes into neither the backup folder nor the bucket: omit --redact", ErrBadRequest)
-	}
-	q.Job, a.File = JobBackupFile, l.o.Backups.StoreDir+"/"
-	if q.Args, err = json.Marshal(a); err != nil {
-		return run, err
-	}
-	return l.jobs.Start(ctx, q)
+// deliveries; with it, JobBackup runs as JobBackupFile in the store's folder.
+type BackupArgs struct {
+	File   string `json:"file,omitempty"`
+	Plain  bool   `json:"plain,omitempty"` // do not encrypt, even if the settings or the store require it
+	Redact bool   `json:"redact,omitempty"`
+	// TakeOver makes this relay the one that a recovery restores, if two have used the
+	// bucket. It applies only to JobBackup.
+	TakeOver bool `json:"take_over,omitempty"`
 }
 
 // DrillArgs are the arguments of [JobDrill] and [JobDrillFile]. File is as in
@@ -40,102 +123,60 @@ func (l *Local) startRedactedBackup(ctx context.Context, q jobs.Request, a Backu
 // newest verified backup, off-site if there is a bucket. Identity is the path of an age
 // identity file, whose content may be sent in [jobs.Request.Secret] instead of being read.
 // Upload, only for JobDrillFile, is the ID of a complete [Upload] to use instead of File.
-type DrillArgs = backupjobs.DrillArgs
+type DrillArgs struct {
+	File     string `json:"file"`
+	Identity string `json:"identity"`
+	Upload   string `json:"upload,omitempty"`
+}
 
 // VerifyArgs are the arguments of [JobVerify]. File is the name of a backup,
 // [LatestBackup], an absolute path or an s3:// URL. Identity is the path of an age
 // identity file.
-type VerifyArgs = backupjobs.VerifyArgs
-
-// Begin removes the files left by interrupted backups and drills, and tests the backup
-// folder. The caller must hold the store's lock. If the folder is slow or hangs, the
-// work continues in the background.
-func (l *Local) Begin() { l.backups.Begin() }
-
-// Backups implements [API]. Of another replica's folder, it lists only the newest
-// backup, with a Problem that names the replica. If a bucket is
-// configured, a location that cannot be listed appears as an entry with a Problem and no
-// manifest.
-func (l *Local) Backups(ctx context.Context) ([]backup.Entry, error) {
-	list, err := l.backups.List(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return l.addPeerBackups(ctx, list), nil
+type VerifyArgs struct {
+	File     string `json:"file"`
+	Identity string `json:"identity"`
 }
 
-func (l *Local) verifyBackup(ctx context.Context, t *jobs.Task, a VerifyArgs) (o backupjobs.Outcome, err error) {
-	if a.File, err = l.locateBackup(ctx, a.File); err != nil {
-		return o, err
-	}
-	return l.backups.Verify(ctx, t, a)
+// OffsiteStatus is the state of the bucket at the last contact.
+type OffsiteStatus struct {
+	URL       string        `json:"url"`
+	CheckedAt time.Time     `json:"checked_at,omitzero"` // the last successful listing
+	Backups   int           `json:"backups"`             // verified ones of this store
+	Backup    *backup.Entry `json:"backup"`              // the newest of them, or nil
+	// RevocationsAt is when the current revocation record was uploaded.
+	RevocationsAt time.Time `json:"revocations_at,omitzero"`
+	// Lag is the age, in seconds, of the oldest revocation, denial or key rotation
+	// that is not in the bucket, or 0 if all are.
+	Lag   float64 `json:"revocation_lag_seconds"`
+	Error string  `json:"error,omitempty"`
+	// Mail is nil with PostgreSQL, if the relay is not running, and before version 0.12.0.
+	Mail *OffsiteMailStatus `json:"waiting_mail,omitempty"`
 }
 
-func (l *Local) drillBackup(ctx context.Context, t *jobs.Task, a DrillArgs) (o backupjobs.Outcome, err error) {
-	if a.Upload != "" {
-		return l.drillUpload(ctx, t, a)
-	}
-	path, err := l.locateBackup(ctx, a.File)
-	switch {
-	case err == nil:
-		a.File = path
-	case IsLatest(a.File), !errors.Is(err, ErrNotFound): // DrillFile rejects any other relative path
-		return o, err
-	}
-	return l.backups.DrillFile(ctx, t, a)
+// OffsiteMailStatus is the state of the bucket's copy of the waiting mail.
+type OffsiteMailStatus struct {
+	On bool `json:"on"`
+	// Through is a time before which all the waiting messages were copied. It is zero until the relay
+	// has uploaded the mail from before its start, and while the bucket does not list all of it.
+	Through time.Time `json:"copied_through,omitzero"`
+	// Lag is how long ago that was, in seconds, or how long the relay has run. It is 0 while the only
+	// mail that the bucket lacks is waiting for the next regular upload.
+	Lag   float64 `json:"lag_seconds"`
+	Error string  `json:"error,omitempty"`
 }
 
-// locateBackup returns the path or URL for the name of a backup, and anything else unchanged.
-// A file in the backup folder comes first, even if it has failed a check or has no manifest.
-func (l *Local) locateBackup(ctx context.Context, name string) (string, error) {
-	if filepath.Base(name) != name || !filepath.IsLocal(name) || name == "." {
-		return name, nil
-	}
-	path := filepath.Join(l.o.Backups.Dir, name)
-	info, err := safefile.Within(l.o.FolderTimeout, func() (fs.FileInfo, error) { return os.Lstat(path) })
-	if err == nil && !info.IsDir() {
-		return path, nil
-	}
-	list, err := l.Backups(ctx)
-	if err != nil {
-		return "", err
-	}
-	e, err := FindBackup(list, name)
-	return e.Path, err
+func (readOnly) PruneBackups(context.Context, bool, Action) ([]backup.Decision, error) {
+	return nil, refuseWrite("prune backups")
 }
 
-// planBackupJob describes a backup, drill or verification, and names the backup that
-// LatestBackup means.
-func (l *Local) planBackupJob(ctx context.Context, q jobs.Request) (effect string, err error) {
-	var a VerifyArgs
-	readsFile := q.Job == JobVerify || q.Job == JobDrillFile
-	if readsFile && json.Unmarshal(q.Args, &a) == nil && IsLatest(a.File) {
-		if a.File, err = l.locateBackup(ctx, a.File); err != nil {
-			return "", err
-		}
-		q.Args, _ = json.Marshal(a) // strings always encode
-	}
-	return l.backups.PlanJob(ctx, q)
+func (readOnly) RemoveBackups(context.Context, RemoveBackupsAction) ([]backup.Decision, error) {
+	return nil, refuseWrite("remove backups")
 }
 
-// PruneBackups implements [API].
-func (l *Local) PruneBackups(ctx context.Context, dryRun bool, a Action) ([]backup.Decision, error) {
-	if err := a.validate(reasonOptional); err != nil && !dryRun {
-		return nil, err
-	}
-	l.peersForBackups(ctx) // for its warning
-	return l.backups.Prune(ctx, dryRun, a.Actor, a.Reason)
+func (readOnly) PruneReplaced(context.Context, PruneReplacedAction) ([]backup.Decision, error) {
+	return nil, refuseWrite("remove replaced stores")
 }
 
-// SetBackupPolicy replaces both schedules ("" for none), and the numbers of backups and of daily ones that
-// the next prune keeps. On error it changes nothing. Calls must not overlap.
-func (l *Local) SetBackupPolicy(backupSchedule, drillSchedule string, keep, keepDaily int) error {
-	if err := l.jobs.SetSchedules(map[string]string{JobBackup: backupSchedule, JobDrill: drillSchedule}); err != nil {
-		return err
-	}
-	l.backups.SetPolicy(backupSchedule, drillSchedule, keep, keepDaily)
-	return nil
+func (readOnly) DownloadBackup(context.Context, DownloadAction, io.Writer) error {
+	return refuseWrite("download a backup")
 }
-
-// SetConfigFile replaces the configuration file that is kept with encrypted backups.
-func (l *Local) SetConfigFile(file []byte) { l.backups.SetConfigFile(file) }

@@ -27,7 +27,7 @@ func findLatest(list []backup.Entry) (backup.Entry, error) {
 	}
 	var newest backup.Entry
 	for _, e := range latestCandidates(list) {
-		if newest.Path == "" || isNewer(list, e, newest) {
+		if newest.Path == "" || IsNewer(list, e, newest) {
 			newest = e
 		}
 	}
@@ -49,24 +49,24 @@ func latestCandidates(list []backup.Entry) (candidates []backup.Entry) {
 		if !usable && !unreadable {
 			continue
 		}
-		if !slices.ContainsFunc(candidates, func(c backup.Entry) bool { return inOneSequence(c, e) }) {
+		if !slices.ContainsFunc(candidates, func(c backup.Entry) bool { return InOneSequence(c, e) }) {
 			candidates = append(candidates, e)
 		}
 	}
 	return candidates
 }
 
-// inOneSequence reports whether the numbers of a and b give their order.
-func inOneSequence(a, b backup.Entry) bool {
+// InOneSequence reports whether the numbers of a and b give their order.
+func InOneSequence(a, b backup.Entry) bool {
 	if offsite.IsURL(a.Path) || offsite.IsURL(b.Path) {
 		return offsite.IsURL(a.Path) == offsite.IsURL(b.Path)
 	}
 	return a.Ours && b.Ours && a.Receipt.N > 0 && b.Receipt.N > 0
 }
 
-// isNewer reports whether a was taken after b. Clocks can be wrong, so their times count only
+// IsNewer reports whether a was taken after b. Clocks can be wrong, so their times count only
 // if no sequence has both.
-func isNewer(list []backup.Entry, a, b backup.Entry) bool {
+func IsNewer(list []backup.Entry, a, b backup.Entry) bool {
 	if after, before := followsCopy(list, a, b), followsCopy(list, b, a); after != before {
 		return after
 	}
@@ -82,38 +82,8 @@ func isNewer(list []backup.Entry, a, b backup.Entry) bool {
 func followsCopy(list []backup.Entry, a, b backup.Entry) bool {
 	return slices.ContainsFunc(list, func(e backup.Entry) bool {
 		isCopy := e.Receipt.SHA256 == b.Receipt.SHA256 && e.Receipt.At.Equal(b.Receipt.At)
-		return isCopy && inOneSequence(e, a) && e.Receipt.N < a.Receipt.N
+		return isCopy && InOneSequence(e, a) && e.Receipt.N < a.Receipt.N
 	})
-}
-
-// SkippedBackups returns the damaged backups in list that are newer than latest, which
-// [FindBackup] returned for [LatestBackup]. It returns one copy of each.
-func SkippedBackups(list []backup.Entry, latest backup.Entry) (skipped []backup.Entry) {
-	seen := append(OtherCopies(list, latest), latest)
-	for _, e := range list {
-		isForeign := !e.Ours && e.Receipt.SHA256 != ""
-		isSeen := slices.ContainsFunc(seen, func(s backup.Entry) bool { return s.Path == e.Path })
-		if e.Verified || e.Receipt.Redacted || isForeign || isSeen {
-			continue
-		}
-		if wasTakenAfter(list, e, latest) {
-			skipped, seen = append(skipped, e), append(seen, OtherCopies(list, e)...)
-		}
-	}
-	return skipped
-}
-
-// wasTakenAfter is isNewer for an entry that may be in the sequence of b, or lack its manifest.
-func wasTakenAfter(list []backup.Entry, e, b backup.Entry) bool {
-	if e.Receipt.SHA256 == "" {
-		e.Ours, e.Receipt.At = true, timeInName(e)
-	}
-	for _, c := range append(OtherCopies(list, b), b) {
-		if inOneSequence(e, c) {
-			return e.Receipt.N > c.Receipt.N
-		}
-	}
-	return isNewer(list, e, b)
 }
 
 // OtherCopies returns the other entries in list that are the same backup as e, whether or not they
@@ -121,13 +91,13 @@ func wasTakenAfter(list []backup.Entry, e, b backup.Entry) bool {
 // was taken in that second.
 func OtherCopies(list []backup.Entry, e backup.Entry) (copies []backup.Entry) {
 	var sameSecond []backup.Entry
-	at := timeInName(e)
+	at := TimeInName(e)
 	for _, other := range list {
 		switch {
 		case other.Path == e.Path:
 		case e.Receipt.SHA256 != "" && other.Receipt.SHA256 == e.Receipt.SHA256:
 			copies = append(copies, other)
-		case !at.IsZero() && timeInName(other).Equal(at):
+		case !at.IsZero() && TimeInName(other).Equal(at):
 			sameSecond = append(sameSecond, other)
 		}
 	}
@@ -142,8 +112,8 @@ func OtherCopies(list []backup.Entry, e backup.Entry) (copies []backup.Entry) {
 	return nil
 }
 
-// timeInName returns the time in the name of a numbered backup, and otherwise zero.
-func timeInName(e backup.Entry) time.Time {
+// TimeInName returns the time in the name of a numbered backup, and otherwise zero.
+func TimeInName(e backup.Entry) time.Time {
 	stamp, _, _ := strings.Cut(strings.TrimPrefix(filepath.Base(e.Path), "relay-"), "-")
 	at, _ := time.Parse("20060102T150405Z", stamp) // zero if it is no date
 	return at

@@ -65,35 +65,3 @@ type kindError struct {
 func (e *kindError) Error() string { return e.text }
 
 func (e *kindError) Unwrap() error { return e.kind }
-
-// translateError maps a relay error to one of this package's error kinds, keeping its text.
-func translateError(err error) error {
-	var refusal *relay.Error
-	switch {
-	case errors.Is(err, relay.ErrBadAction): // a Client returns it as ErrBadRequest
-		return &kindError{errors.Join(ErrBadRequest, err), err.Error()}
-	case err == nil || Kind(err) != "":
-		return err
-	case errors.Is(err, store.ErrNotFound):
-		return &kindError{ErrNotFound, err.Error()}
-	case !errors.As(err, &refusal):
-		return err
-	}
-	switch refusal.Kind {
-	case relay.BadRequest:
-		return &kindError{ErrBadRequest, err.Error()}
-	case relay.Unauthorized, relay.Forbidden, relay.Conflict, relay.TooMany:
-		return &kindError{ErrRefused, err.Error()}
-	case relay.NotFound:
-		return &kindError{ErrNotFound, err.Error()}
-	}
-	return err // a temporary failure, not a refusal
-}
-
-// translateNotFound returns notFound if err is store.ErrNotFound, and otherwise err.
-func translateNotFound(err, notFound error) error {
-	if errors.Is(err, store.ErrNotFound) {
-		return notFound
-	}
-	return err
-}

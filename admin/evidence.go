@@ -2,57 +2,23 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"slices"
-	"time"
 
-	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/relay/evidence"
-	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
-	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// JobEvidence is the job that projects evidence. It exists only in a running relay with
-// evidence on.
-const JobEvidence = "evidence"
-
-// Projector writes evidence to its sink; see package relay/evidence/embedded. It must be
-// safe for concurrent use.
-type Projector interface {
-	// Due reports whether Pass has work at the given time.
-	Due(r store.Reader, at time.Time) (bool, error)
-	// Pass projects the events that are due. It returns within minutes, leaving the rest for
-	// the next call.
-	Pass(ctx context.Context) (detail string, err error)
+// EvidenceReader has the reads that concern evidence.
+type EvidenceReader interface {
+	// Evidence lists the events that cannot be projected, newest first.
+	Evidence(ctx context.Context, p Paging) (Page[evidence.Row], error)
 }
 
-const listEvidence = "evidence-poison"
-
-// Evidence implements [API].
-func (l *Local) Evidence(ctx context.Context, f Paging) (page Page[evidence.Row], err error) {
-	return readList(ctx, l, f, listEvidence, func(snap *snapshot) rowSource[store.Evidence, evidence.Row] {
-		return rowSource[store.Evidence, evidence.Row]{
-			read: func(after cursor, each func(store.Evidence) bool) error {
-				list, err := snap.PoisonEvidence(after.N, min(f.Limit, rowBatch)+1)
-				eachAfter(list, nil, nil, each)
-				return err
-			},
-			render:   func(e store.Evidence) (evidence.Row, bool, error) { return eventView(e), true, nil },
-			cursorOf: func(e store.Evidence) cursor { return cursor{List: listEvidence, N: e.ID} },
-		}
-	})
-}
-
-// eventView converts an event for display. It hides the payload unless the event's class is
-// Metadata, because other payloads may contain anything.
-func eventView(e store.Evidence) evidence.Row {
-	row := embedded.RowOf(e)
-	if row.Event.Class != evidence.Metadata {
-		row.Event.Payload = json.RawMessage("null")
-	}
-	return row
+// EvidenceWriter has the writes that concern evidence.
+type EvidenceWriter interface {
+	// ResolveEvidence requeues or discards an event that cannot be projected.
+	ResolveEvidence(ctx context.Context, a EvidenceAction) (EvidenceResult, error)
+	// RebuildEvidence queues the delivered events that are still in the store for
+	// projection again. Status then stops reporting the events that the sink has lost.
+	RebuildEvidence(ctx context.Context, a RebuildAction) (RebuildResult, error)
 }
 
 // The values of EvidenceAction.As.
@@ -75,68 +41,22 @@ type EvidenceResult struct {
 	DryRun bool         `json:"dry_run,omitempty"`
 }
 
-// evidenceLogEntry is the relay log entry for an operator's action on an evidence event.
-type evidenceLogEntry struct {
-	logHeader
-	ID    int64  `json:"id"`
-	Event string `json:"event_id"`
-	Kind  string `json:"event_type"`
-	As    string `json:"as"`
+// RebuildAction is the request of RebuildEvidence.
+type RebuildAction struct {
+	Action
+	DryRun bool `json:"dry_run,omitempty"`
 }
 
-// ResolveEvidence implements [API].
-func (l *Local) ResolveEvidence(ctx context.Context, a EvidenceAction) (EvidenceResult, error) {
-	if err := a.validate(a.As == EvidenceDiscard); err != nil {
-		return EvidenceResult{}, err
-	}
-	if a.As != EvidenceRequeue && a.As != EvidenceDiscard {
-		return EvidenceResult{}, fmt.Errorf("%w: \"as\" must be %s or %s", ErrBadRequest, EvidenceRequeue, EvidenceDiscard)
-	}
-	var was store.Evidence
-	err := l.applyLogged(ctx, "resolve-evidence", a.Action, a.DryRun, func(tx store.Tx, now time.Time, h logHeader) (_ any, err error) {
-		if a.As == EvidenceRequeue {
-			was, err = embedded.Requeue(tx, a.ID, now)
-		} else {
-			was, err = embedded.Discard(tx, a.ID)
-		}
-		if err != nil {
-			return nil, err
-		}
-		return evidenceLogEntry{h, a.ID, embedded.RowOf(was).Event.ID.String(), was.Type, a.As}, nil
-	})
-	switch {
-	case errors.Is(err, evidence.ErrNoEvent):
-		return EvidenceResult{}, fmt.Errorf("%w: there is no poison event %d: see agentmbx relay admin evidence list", ErrNotFound, a.ID)
-	case err != nil:
-		return EvidenceResult{}, err
-	}
-	return EvidenceResult{Event: eventView(was), DryRun: a.DryRun}, nil
+// RebuildResult is the result of RebuildEvidence.
+type RebuildResult struct {
+	Replayed int64 `json:"replayed"`
+	DryRun   bool  `json:"dry_run,omitempty"`
 }
 
-// evidenceCounts returns the number of events in each state. It returns nil if evidence is
-// off and the store has no events.
-func (l *Local) evidenceCounts(r store.Reader) (*evidence.Counts, error) {
-	n, err := r.EvidenceCounts()
-	if err != nil {
-		return nil, err
-	}
-	hasEvents := slices.ContainsFunc(store.EvidenceStates, func(state string) bool { return n.ByState[state] > 0 })
-	if !hasEvents && !l.o.Evidence {
-		return nil, nil
-	}
-	return new(embedded.CountsOf(n)), nil
+func (readOnly) ResolveEvidence(context.Context, EvidenceAction) (EvidenceResult, error) {
+	return EvidenceResult{}, refuseWrite("resolve evidence")
 }
 
-// evidenceConditions reports poison events and a failing sink.
-func evidenceConditions(s Status, inherited inheritance) (found []health.Condition) {
-	if s.Evidence == nil {
-		return nil
-	}
-	if n := s.Evidence.ByState[evidence.Poison]; n > 0 && n != inherited.Poison {
-		found = append(found, health.EvidencePoison.When(fmt.Sprintf("evidence has poison events (%d) that cannot be projected; requeue or discard them: agentmbx relay admin evidence list", n)))
-	}
-	if j := s.Job(JobEvidence); j != nil && j.Last != nil && j.Last.Outcome == store.OutcomeFailed && !s.Evidence.Oldest.IsZero() {
-		found = append(found, health.EvidenceWaiting.When(health.EvidenceWaiting.Summary+": "+j.Last.Detail))
-	}
-	return found
+func (readOnly) RebuildEvidence(context.Context, RebuildAction) (RebuildResult, error) {
+	return RebuildResult{}, refuseWrite("rebuild evidence")
 }

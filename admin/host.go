@@ -3,13 +3,29 @@ package admin
 import (
 	"cmp"
 	"context"
-	"fmt"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
+
+// HostReader has the reads that concern enrolled hosts.
+type HostReader interface {
+	// Enrolments lists hosts.
+	Enrolments(ctx context.Context, f EnrolmentFilter) (Page[Enrolment], error)
+	// Enrolment returns the enrolment of a key, live or revoked. That of a former key
+	// names the current one in RotatedTo.
+	Enrolment(ctx context.Context, key wire.PublicKey) (Enrolment, error)
+	// Resolve returns up to MaxResolved hosts that have or had text as their key,
+	// fingerprint or name, under their current keys and live hosts first.
+	Resolve(ctx context.Context, text string) ([]Enrolment, error)
+	// SenderLists lists the published sender lists, without their senders.
+	SenderLists(ctx context.Context, p Paging) (Page[SenderList], error)
+	// SenderList returns the sender list that a host published.
+	SenderList(ctx context.Context, key wire.PublicKey) (SenderList, error)
+}
 
 // Host identifies a host. Name is empty if the key is not enrolled.
 type Host struct {
@@ -18,55 +34,11 @@ type Host struct {
 	Name        string         `json:"name"`
 }
 
-func newHost(key wire.PublicKey, e *store.Enrolment) Host {
-	h := Host{Key: key, Fingerprint: key.Fingerprint()}
-	if e != nil {
-		h.Name = e.Name
-	}
-	return h
-}
-
-// hostView returns the name and fingerprint of the host with the given key.
-func (snap *snapshot) hostView(key wire.PublicKey) (Host, error) {
-	e, err := snap.findEnrolment(key)
-	return newHost(key, e), err
-}
-
-// currentHost names the host that has or had a key. The zero key is the zero Host.
-func (snap *snapshot) currentHost(key wire.PublicKey) (_ Host, err error) {
-	if key.IsZero() {
-		return Host{}, nil
-	}
-	if key, err = relay.CurrentKey(snap.Reader, key); err != nil {
-		return Host{}, err
-	}
-	return snap.hostView(key)
-}
-
-func checkKey(what string, key wire.PublicKey) error {
-	if key.IsZero() {
-		return fmt.Errorf("%w: %s must be a host's public key", ErrBadRequest, what)
-	}
-	return nil
-}
-
-func hostNotFound(key wire.PublicKey) error {
-	return fmt.Errorf("%w: no host is enrolled with the key %s", ErrNotFound, key)
-}
-
 // HostAction is an admin action on one host. A former key selects the host that had it.
 type HostAction struct {
 	Action
 	Key    wire.PublicKey `json:"key"`
 	DryRun bool           `json:"dry_run,omitempty"`
-}
-
-// validateWithKey checks the actor, the reason and the host's key.
-func (a HostAction) validateWithKey(needsReason bool) error {
-	if err := a.validate(needsReason); err != nil {
-		return err
-	}
-	return checkKey("key", a.Key)
 }
 
 // HostResult is the result of a [HostAction].
@@ -77,25 +49,102 @@ type HostResult struct {
 	Note      string    `json:"note,omitempty"` // after a revocation, [Enrolment.CredentialAdvice]
 }
 
-// hostResult returns the details of a host after an action on it. The action has already
-// committed, so hostResult ignores cancellation, and if the read fails it returns just the
-// key. Only a dry run returns the read error.
-func (l *Local) hostResult(ctx context.Context, a HostAction, changed bool) (r HostResult, err error) {
-	r = HostResult{Changed: changed, DryRun: a.DryRun}
-	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
-	defer stop()
-	err = l.view(ctx, func(snap *snapshot) error {
-		h, errHost := snap.currentHost(a.Key)
-		e, errEnrolment := snap.lastEnrolment(h.Key)
-		if err := cmp.Or(errHost, errEnrolment); err != nil {
-			return err
-		}
-		r.Enrolment, err = snap.detailedView(*cmp.Or(e, &store.Enrolment{Key: h.Key}))
-		return err
-	})
-	if err != nil && !a.DryRun {
-		l.log.Warn("the action succeeded, but the host's details cannot be read", "host", a.Key.Fingerprint(), "err", err)
-		r.Enrolment, err = Enrolment{Host: newHost(a.Key, nil)}, nil
-	}
-	return r, err
+// Enrolment describes a host. EnrolledAt is zero if [API.Block] blocked a key that
+// is not enrolled. SessionEnds is set only on a hosted relay.
+type Enrolment struct {
+	Host
+	OwnerFP        string    `json:"owner_fp"` // claimed by the host, not verified
+	Account        string    `json:"account,omitempty"`
+	Org            string    `json:"org,omitempty"`
+	AuthorizedBy   string    `json:"authorized_by"`
+	ClientID       string    `json:"client_id,omitempty"` // the account's credential
+	SessionEnds    time.Time `json:"session_ends,omitzero"`
+	SessionOver    bool      `json:"session_over,omitempty"` // the host has no current session and must enrol again
+	EnrolledAt     time.Time `json:"enrolled_at"`
+	RevokedAt      time.Time `json:"revoked_at,omitzero"`
+	LeftAt         time.Time `json:"left_at,omitzero"` // the host has ended this enrolment, and is in no list
+	LastSeen       time.Time `json:"last_seen,omitzero"`
+	Denial         *Denial   `json:"denial,omitempty"` // the newest active denial
+	AccountBlocked bool      `json:"account_blocked,omitempty"`
+	Senders        *int      `json:"senders"` // keys on its sender list; nil if it published none
+	Items          int64     `json:"items"`   // queued and held for it
+	Bytes          int64     `json:"bytes"`
+	// RotatedTo is the host under its current key, if Key is a former one.
+	RotatedTo Host `json:"rotated_to,omitzero"`
+	// History is nil if it is empty, and in the pages of [API.Enrolments].
+	History *HostHistory `json:"history,omitempty"`
 }
+
+// Values of EnrolmentFilter.State.
+const (
+	StateAll     = "all"
+	StateLive    = "live"
+	StateRevoked = "revoked"
+	StateBlocked = "blocked" // a denial names the host or its credential, or its account is blocked
+)
+
+// EnrolmentFilter selects enrolments. They are ordered by name, except that
+// [StateBlocked] lists the most recently denied first.
+type EnrolmentFilter struct {
+	Paging
+	Text    string `json:"text,omitempty"` // part of the name, fingerprint, account, organisation or client ID, in any case
+	Account string `json:"account,omitempty"`
+	State   string `json:"state,omitempty"` // "" means all
+	// NotSeenSince, if set, selects hosts that were neither seen nor enrolled since then.
+	// They are live ones unless State is StateRevoked. See [relay.Relay.AbsenceCutoff].
+	NotSeenSince time.Time `json:"not_seen_since,omitzero"`
+	// NotMoved selects the live hosts that have not been seen at the announced URL. Without
+	// an announcement, it causes ErrNotFound.
+	NotMoved bool `json:"not_moved,omitempty"`
+}
+
+// HostHistory describes a host across all its keys.
+type HostHistory struct {
+	Rotations   []FormerKey `json:"rotations,omitempty"`    // newest first
+	FormerNames []string    `json:"former_names,omitempty"` // sorted, in lower case
+	SentItems   int64       `json:"sent_items"`             // sent by the host, and still queued or held
+	// Namesakes are the other pending and approved keys with the name that was resolved.
+	Namesakes []relay.JoinRequest `json:"namesakes,omitempty"`
+}
+
+// FormerKey is a key that a host has rotated away from, with the name that it had then.
+type FormerKey struct {
+	Host
+	RotatedAt time.Time `json:"rotated_at,omitzero"` // zero if the rotation was only published
+}
+
+// HistoryOrZero returns e.History, or an empty history if that is nil.
+func (e Enrolment) HistoryOrZero() HostHistory { return *cmp.Or(e.History, &HostHistory{}) }
+
+// IsRevoked reports whether the key is revoked and has no successor.
+func (e Enrolment) IsRevoked() bool { return !e.RevokedAt.IsZero() && e.RotatedTo.Key.IsZero() }
+
+// HistoryFields returns the host's history as labels and untrusted texts.
+func (e Enrolment) HistoryFields(formatTime func(time.Time) string) (fields [][2]string) {
+	h := e.HistoryOrZero()
+	if h.SentItems > 0 {
+		fields = append(fields, [2]string{"sent mail", display.Plural(h.SentItems, "item") + " queued or held"})
+	}
+	if len(h.FormerNames) > 0 {
+		fields = append(fields, [2]string{"former names", strings.Join(h.FormerNames, ", ")})
+	}
+	if !e.RotatedTo.Key.IsZero() {
+		fields = append(fields, [2]string{"rotated to", e.RotatedTo.Fingerprint})
+	}
+	for _, k := range h.Rotations {
+		fields = append(fields, [2]string{"former key", k.Fingerprint + ", rotated " + formatTime(k.RotatedAt)})
+	}
+	return fields
+}
+
+// SenderList is the list of hosts that a target accepts mail from. Senders is omitted
+// in the pages of [API.SenderLists].
+type SenderList struct {
+	Target  Host      `json:"target"`
+	Count   int       `json:"count"`
+	IAT     time.Time `json:"iat"`
+	Senders []Host    `json:"senders,omitempty"`
+}
+
+// MaxResolved is the maximum number of hosts that [API.Resolve] returns.
+const MaxResolved = 20

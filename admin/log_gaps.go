@@ -92,7 +92,7 @@ var opsBeforeMerge = []string{"start", "stop", "crash", "rotate-epoch", "clock-j
 // snapshot of its volume was put back. The snapshot's time is unknown, so it begins after the last entry
 // that the snapshot must have had.
 func gapBeforeMerge(ctx context.Context, svc API, merge LogEntry) (backup.LogGap, error) {
-	earlier, err := svc.Log(ctx, LogFilter{Before: merge.ID, Limit: logBatch})
+	earlier, err := svc.Log(ctx, LogFilter{Before: merge.ID, Limit: LogBatch})
 	gap := backup.LogGap{Until: merge.At}
 	for _, e := range earlier {
 		if !slices.Contains(opsBeforeMerge, e.Op) {
@@ -100,8 +100,8 @@ func gapBeforeMerge(ctx context.Context, svc API, merge LogEntry) (backup.LogGap
 			return gap, err
 		}
 	}
-	if len(earlier) == logBatch {
-		gap.From = earlier[logBatch-1].At
+	if len(earlier) == LogBatch {
+		gap.From = earlier[LogBatch-1].At
 	}
 	return gap, err
 }

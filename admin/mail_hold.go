@@ -4,7 +4,28 @@ import (
 	"context"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
+
+// HoldReader has the reads that concern held and refused mail.
+type HoldReader interface {
+	// Quarantine lists held items, then refused pushes.
+	Quarantine(ctx context.Context, f QuarantineFilter) (Page[Quarantined], error)
+}
+
+// HoldWriter has the writes that concern held and refused mail.
+type HoldWriter interface {
+	// Hold moves queued items into quarantine. It requires a reason.
+	Hold(ctx context.Context, a ItemAction) (ItemResult, error)
+	// Release moves held items to the end of their queues.
+	Release(ctx context.Context, a ItemAction) (ItemResult, error)
+	// Discard removes held items and notifies their senders. It requires a reason.
+	Discard(ctx context.Context, a ItemAction) (ItemResult, error)
+	// Dismiss removes refused pushes from the quarantine.
+	Dismiss(ctx context.Context, a DismissAction) (DismissResult, error)
+	// ChangeMailBatch changes one batch in one transaction. [ChangeSenderMail] calls it in a loop.
+	ChangeMailBatch(ctx context.Context, a MailBatchAction) (relay.MailBatch, error)
+}
 
 // ItemAction holds, releases or discards up to [relay.MaxItems] items in one
 // transaction. A hold or release moves at most [relay.MaxActionBytes] per call.
@@ -35,54 +56,69 @@ func OutcomeText(value string) string {
 	return value
 }
 
-// Hold implements [API].
-func (l *Local) Hold(ctx context.Context, a ItemAction) (ItemResult, error) {
-	return a.applyToItems(ctx, reasonRequired, l.withSpace(l.o.Relay.Hold, a.DryRun))
+// MailBatchAction applies Op to a batch of the mail that a host has sent.
+type MailBatchAction struct {
+	HostAction
+	Op    relay.MailOp  `json:"op"`
+	After relay.ItemRef `json:"after,omitzero"` // Next of the previous batch
 }
 
-// Release implements [API].
-func (l *Local) Release(ctx context.Context, a ItemAction) (ItemResult, error) {
-	return a.applyToItems(ctx, reasonOptional, l.withSpace(l.o.Relay.Release, a.DryRun))
+// Quarantined is an entry of the quarantine: a held item or a refused push.
+type Quarantined struct {
+	Kind    string         `json:"kind"` // QuarantineHeld or QuarantineRefused
+	Item    *Item          `json:"item,omitempty"`
+	Refusal *relay.Refusal `json:"refusal,omitempty"`
+	// Count is the number of held items that Item represents. Only QuarantineFilter.BySender sets it.
+	Count int64 `json:"count,omitempty"`
 }
 
-// Discard implements [API].
-func (l *Local) Discard(ctx context.Context, a ItemAction) (ItemResult, error) {
-	return a.applyToItems(ctx, reasonRequired, l.o.Relay.Discard)
+// Values of Quarantined.Kind.
+const (
+	QuarantineHeld    = "held"
+	QuarantineRefused = "refused"
+)
+
+// QuarantineFilter selects entries of the quarantine. Held items come first, then
+// refused pushes, each newest first.
+type QuarantineFilter struct {
+	Paging
+	Kind   string         `json:"kind,omitempty"` // "" means all
+	Target wire.PublicKey `json:"target,omitzero"`
+	Sender wire.PublicKey `json:"sender,omitzero"`
+	// BySender lists only the newest held item of each sender's key, with a count. It applies to
+	// each page on its own, so add up the counts of all pages.
+	BySender bool `json:"by_sender,omitempty"`
 }
 
-type itemsFunc func(context.Context, []relay.ItemRef, relay.Action) ([]relay.Outcome, error)
-
-// withSpace lets old backups make way for the mail that move copies, except in a dry run.
-func (l *Local) withSpace(move itemsFunc, dryRun bool) itemsFunc {
-	return func(ctx context.Context, items []relay.ItemRef, a relay.Action) (list []relay.Outcome, err error) {
-		err = l.backups.RetryWithSpace(ctx, dryRun, func() (err error) {
-			list, err = move(ctx, items, a)
-			return err
-		})
-		return list, err
-	}
+// DismissAction removes refused pushes from the quarantine.
+type DismissAction struct {
+	Action
+	IDs    []int64 `json:"ids"` // empty means all
+	DryRun bool    `json:"dry_run,omitempty"`
 }
 
-// applyToItems validates the action, calls apply on its items and counts the outcomes. The
-// relay validates the items themselves.
-func (a ItemAction) applyToItems(ctx context.Context, needsReason bool, apply itemsFunc) (r ItemResult, err error) {
-	if err := a.validate(needsReason); err != nil {
-		return r, err
-	}
-	list, err := apply(ctx, a.Items, a.toRelayAction(a.DryRun))
-	if err != nil {
-		return r, translateError(err)
-	}
-	r = ItemResult{Outcomes: list, DryRun: a.DryRun}
-	for _, o := range list {
-		switch {
-		case o.Done:
-			r.Done++
-		case o.Problem == relay.ProblemLater:
-			r.Later++
-		default:
-			r.Failed++
-		}
-	}
-	return r, nil
+// DismissResult counts the refused pushes that were removed.
+type DismissResult struct {
+	Dismissed int  `json:"dismissed"`
+	DryRun    bool `json:"dry_run,omitempty"`
+}
+
+func (readOnly) Hold(context.Context, ItemAction) (ItemResult, error) {
+	return ItemResult{}, refuseWrite("hold items")
+}
+
+func (readOnly) Release(context.Context, ItemAction) (ItemResult, error) {
+	return ItemResult{}, refuseWrite("release items")
+}
+
+func (readOnly) Discard(context.Context, ItemAction) (ItemResult, error) {
+	return ItemResult{}, refuseWrite("discard items")
+}
+
+func (readOnly) Dismiss(context.Context, DismissAction) (DismissResult, error) {
+	return DismissResult{}, refuseWrite("dismiss refused pushes")
+}
+
+func (readOnly) ChangeMailBatch(context.Context, MailBatchAction) (relay.MailBatch, error) {
+	return relay.MailBatch{}, refuseWrite("change queued mail")
 }

@@ -1,18 +1,24 @@
 package admin
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"fmt"
-	"slices"
-	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
+
+// TraceReader has the reads that concern what happened to messages.
+type TraceReader interface {
+	// Messages lists accepted and rejected messages for each target, newest first. It omits
+	// receipts and notices, and sets neither Position nor Notice: Trace reports those.
+	Messages(ctx context.Context, f MessageFilter) (Page[TracedItem], error)
+	// Trace reports what happened to a message. An ID that the relay has no record of
+	// is not an error: the result has only a diagnosis.
+	Trace(ctx context.Context, q TraceQuery) (Trace, error)
+	// Rejections lists the counts by sender, target and reason, last rejected first.
+	Rejections(ctx context.Context, f RejectionFilter) (Page[Rejection], error)
+}
 
 // TraceQuery names a message, a receipt or an expiry notice.
 type TraceQuery struct {
@@ -72,205 +78,40 @@ type TracedItem struct {
 	TargetLastSeen time.Time  `json:"target_last_seen,omitzero"`
 }
 
-// Bounds on the cost of a trace.
-const (
-	maxTraced   = 1024   // limit on copies and on receipts; equals an item's maximum targets
-	maxPosition = 10_000 // queued items counted, over all copies; the default queue limit
-)
-
-// Trace implements [API].
-func (l *Local) Trace(ctx context.Context, q TraceQuery) (t Trace, err error) {
-	t.ID = strings.TrimSpace(q.ID)
-	if upper := strings.ToUpper(t.ID); wire.ValidID(upper) {
-		t.ID = upper
-	}
-	if !wire.ValidItemID(t.ID) {
-		return Trace{}, fmt.Errorf("%w: id must be a complete message ID of at most %d characters", ErrBadRequest, wire.MaxItemID)
-	}
-	rejections, err := l.o.Relay.RejectedItems(ctx, func(id string) bool { return id == t.ID || recipientOf(id, t.ID) != "" })
-	if err != nil {
-		return t, err
-	}
-	err = l.view(ctx, func(snap *snapshot) error { return snap.fillTrace(&t, rejections) })
-	return t, err
+// MessageFilter selects messages. Sender and Target are like [LogFilter.Host]. The period
+// applies to the time of acceptance, or to the span from the first rejection to the last.
+type MessageFilter struct {
+	Paging
+	Sender string    `json:"sender,omitempty"`
+	Target string    `json:"target,omitempty"`
+	Since  time.Time `json:"since,omitzero"`
+	Until  time.Time `json:"until,omitzero"` // exclusive
 }
 
-// recipientOf returns the mailbox in the ID of a receipt for msg, or "" for any other ID.
-func recipientOf(id, msg string) string {
-	rest, ok := strings.CutPrefix(id, "receipt:")
-	if !ok || !strings.HasPrefix(rest, msg) {
-		return ""
-	}
-	if parts := strings.Split(rest[len(msg):], ":"); len(parts) == 3 && parts[0] == "" {
-		return parts[1]
-	}
-	return ""
+// Rejection counts rejected items. Its target has the key that the sender used, which
+// may be a former one.
+type Rejection struct {
+	Route
+	Kind    string    `json:"kind"`            // one of relay.RefusedReasons
+	Reason  string    `json:"reason"`          // as the sender received it
+	Cause   *Host     `json:"cause,omitempty"` // in a trace, the other target that caused the rejection
+	Count   int64     `json:"count"`           // includes retries
+	FirstAt time.Time `json:"first_at"`
+	LastAt  time.Time `json:"last_at"`
+	LastID  string    `json:"last_id,omitempty"` // ID of the last rejected item
 }
 
-func (snap *snapshot) fillTrace(t *Trace, rejections []relay.Rejection) (err error) {
-	copies, errCopies := snap.Copies(t.ID, maxTraced+1)
-	receipts, errReceipts := snap.CopiesWithPrefix("receipt:"+t.ID+":", maxTraced+1)
-	notices, errNotices := snap.CopiesWithPrefix("expired:"+t.ID+":", maxTraced)
-	if err := cmp.Or(errCopies, errReceipts, errNotices); err != nil {
-		return err
-	}
-	t.Truncated = max(len(copies), len(receipts), len(rejections)) > maxTraced
-	copies = append(copies[:min(len(copies), maxTraced)], receipts[:min(len(receipts), maxTraced)]...)
-
-	var items []TracedItem
-	for _, c := range copies {
-		it, err := snap.tracedCopy(c, notices)
-		if err != nil {
-			return err
-		}
-		items = append(items, it)
-	}
-	for _, x := range rejections[:min(len(rejections), maxTraced)] {
-		if items, err = snap.addRejection(items, x); err != nil {
-			return err
-		}
-	}
-	if err := snap.addPositions(items); err != nil {
-		return err
-	}
-	slices.SortFunc(items, func(a, b TracedItem) int {
-		return cmp.Or(cmp.Compare(a.From(), b.From()), bytes.Compare(a.Sender.Key[:], b.Sender.Key[:]), cmp.Compare(a.To(), b.To()),
-			bytes.Compare(a.Target.Key[:], b.Target.Key[:]), a.AcceptedAt.Compare(b.AcceptedAt), cmp.Compare(a.ID, b.ID))
-	})
-	t.Targets, t.Receipts = []TracedItem{}, []TracedItem{}
-	for _, it := range items {
-		it.Detail = it.describeState(snap.now)
-		if it.ID == t.ID {
-			t.Targets = append(t.Targets, it)
-		} else if it.Recipient = recipientOf(it.ID, t.ID); it.Recipient != "" {
-			t.Receipts = append(t.Receipts, it)
-		}
-	}
-	if len(t.Targets) > 0 {
-		t.Diagnosis = t.diagnoseWorstCopy(snap.now)
-	} else {
-		t.Diagnosis, err = snap.diagnoseMissing(*t, notices)
-	}
-	return err
+// RejectionFilter selects rejections. A host matches under any of its keys.
+type RejectionFilter struct {
+	Paging
+	Sender wire.PublicKey `json:"sender,omitzero"`
+	Target wire.PublicKey `json:"target,omitzero"`
+	Kind   string         `json:"kind,omitempty"`
+	Since  time.Time      `json:"since,omitzero"` // last rejected at or after this time; Count includes earlier items
 }
 
-// tracedItem fills in the hosts of an item and the state of its target.
-func (snap *snapshot) tracedItem(id string, sender, target wire.PublicKey) (it TracedItem, err error) {
-	it.ID = id
-	if it.Sender, err = snap.currentHost(sender); err != nil || target.IsZero() {
-		return it, err
-	}
-	if it.Target, err = snap.currentHost(target); err != nil {
-		return it, err
-	}
-	it.TargetState = targetNotEnrolled
-	e, err := snap.findEnrolment(it.Target.Key)
-	if e == nil {
-		return it, err
-	}
-	host, err := snap.enrolmentView(*e)
-	it.TargetLastSeen = host.LastSeen
-	switch {
-	case !e.Live():
-		it.TargetState = StateRevoked
-	case host.Denial != nil, host.AccountBlocked:
-		it.TargetState = StateBlocked
-	case host.SessionOver:
-		it.TargetState = targetSignedOut
-	default:
-		it.TargetState = StateLive
-	}
-	return it, err
-}
-
-// Values of TargetState besides the states of enrolments.
-const (
-	targetNotEnrolled = "not enrolled"
-	targetSignedOut   = "signed out"
-)
-
-func (snap *snapshot) tracedCopy(c store.Copy, notices []store.Copy) (TracedItem, error) {
-	it, err := snap.tracedItem(c.ItemID, c.Sender, c.Target)
-	if err != nil {
-		return it, err
-	}
-	it.State, it.AcceptedAt, it.Dropped, it.DroppedAt = c.State, c.AcceptedAt, c.Dropped, c.DroppedAt
-	if c.State == store.CopyQueued || c.State == store.CopyHeld {
-		stored, err := snap.findItem(relay.ItemRef{Target: c.Target, Seq: c.Seq})
-		if err != nil {
-			return it, err
-		}
-		it.Seq, it.ExpiresAt, it.Held = c.Seq, stored.ExpiresAt, stored.Held
-	}
-	if len(notices) == 0 || c.State == store.CopyQueued || c.State == store.CopyAcked {
-		return it, nil
-	}
-	id := wire.ExpiryNotice{ItemID: c.ItemID, Target: c.Target}.ID()
-	for _, n := range notices {
-		if n.ItemID != id || n.AcceptedAt.Before(c.AcceptedAt) {
-			continue
-		}
-		notified, err := snap.currentHost(n.Target)
-		if err != nil {
-			return it, err
-		}
-		if notified == it.Sender {
-			it.Notice, it.Dropped = n.State, c.State != store.CopyHeld
-		}
-	}
-	return it, nil
-}
-
-func (snap *snapshot) tracedRejection(x relay.Rejection) (TracedItem, error) {
-	it, errItem := snap.tracedItem(x.ItemID, x.Sender, x.Target)
-	view, errView := snap.rejectionView(x)
-	it.State, it.TargetName, it.Rejection = StateRejected, x.TargetName, &view
-	return it, cmp.Or(errItem, errView)
-}
-
-// addRejection attaches a rejection to the items that it is about, or adds one.
-// Rejections must be added newest first.
-func (snap *snapshot) addRejection(items []TracedItem, x relay.Rejection) ([]TracedItem, error) {
-	it, err := snap.tracedRejection(x)
-	if err != nil {
-		return nil, err
-	}
-	attached := false
-	for i := range items {
-		if other := &items[i]; other.Sender == it.Sender && other.ID == it.ID && it.mayHaveTargetOf(other.Route) {
-			other.Rejection, attached = cmp.Or(other.Rejection, it.Rejection), true
-		}
-	}
-	if attached {
-		return items, nil
-	}
-	return append(items, it), nil
-}
-
-// mayHaveTargetOf reports whether r's target, which a rejected push may have named only in part,
-// can be that of other.
-func (r Route) mayHaveTargetOf(other Route) bool {
-	if !r.Target.Key.IsZero() {
-		return r.Target == other.Target
-	}
-	return r.TargetName == "" || strings.EqualFold(r.TargetName, other.To())
-}
-
-// addPositions divides maxPosition among the queued items.
-func (snap *snapshot) addPositions(items []TracedItem) error {
-	var queued []*TracedItem
-	for i := range items {
-		if items[i].State == store.CopyQueued {
-			queued = append(queued, &items[i])
-		}
-	}
-	for _, it := range queued {
-		limit := max(maxPosition/len(queued), 100)
-		before, err := snap.QueuedBefore(it.Target.Key, it.Seq, limit)
-		if err != nil {
-			return err
-		}
-		it.Position, it.PositionCapped = before+1, before == limit
-	}
-	return nil
+// RejectionSummary sums up the list of rejections.
+type RejectionSummary struct {
+	Count  int64     `json:"count"`
+	LastAt time.Time `json:"last_at,omitzero"`
 }

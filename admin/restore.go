@@ -2,16 +2,37 @@ package admin
 
 import (
 	"context"
-	"fmt"
-	"path/filepath"
+	"errors"
+	"io"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
+
+// RestoreReader has the reads that concern restores and uploads.
+type RestoreReader interface {
+	// RestoreState follows a restore, also after a crash. It returns ErrNotFound for a restore that the
+	// relay has forgotten, and so will never carry out.
+	RestoreState(ctx context.Context, id string) (RestoreState, error)
+}
+
+// RestoreWriter has the writes that concern restores and uploads.
+type RestoreWriter interface {
+	// BeginUpload prepares to receive a backup for a restore or a drill, or returns the state of
+	// an upload of the same file. It refuses a file that does not fit. workflow.Upload makes the
+	// calls in order.
+	BeginUpload(ctx context.Context, a UploadAction) (Upload, error)
+	// WriteUpload stores a part of an upload. It keeps what has arrived of a part that is cut short,
+	// and ignores bytes that it already has. It returns ErrNotFound if the upload must begin again.
+	WriteUpload(ctx context.Context, p UploadPart, content io.Reader) (Upload, error)
+	// PlanRestore begins to fetch and check a backup, and returns at once. The relay restarts to
+	// restore it. workflow.Restore makes the calls in order.
+	PlanRestore(ctx context.Context, a RestoreAction) (RestoreState, error)
+	// ConfirmRestore makes the relay restart and carry out a plan. Repeating it has no effect.
+	ConfirmRestore(ctx context.Context, a RestoreDecision) (RestoreState, error)
+	// CancelRestore discards a plan, unless it has been confirmed.
+	CancelRestore(ctx context.Context, a RestoreDecision) (RestoreState, error)
+}
 
 // RestoreAction selects the backup to restore, by one of Name, File and Upload.
 type RestoreAction struct {
@@ -67,143 +88,58 @@ var ErrRestoreReplicas error = &kindError{ErrRefused, "a replica cannot restore 
 // intact store nor the bucket showed that it was still valid.
 var ErrRevokedByRestore error = &kindError{ErrRefused, "this admin token is revoked since the restore: create another on the relay's machine with agentmbx relay admin tokens create NAME"}
 
-// restoreLogEntry is the relay log entry of a request to restore, or of its failure.
-type restoreLogEntry struct {
-	logHeader
+// UploadAction describes a backup on the caller's machine.
+type UploadAction struct {
+	Action
+	// Name is the file's name without its folder. The relay only displays it.
+	Name   string `json:"name"`
+	Bytes  int64  `json:"bytes"`
+	SHA256 string `json:"sha256"` // in lowercase hex
+	// Manifest is the content of the backup's manifest, or nil if it has none.
+	Manifest []byte `json:"manifest,omitzero"`
+	// DryRun says that the upload is for a dry run, so no local copy of a backup is dropped for it.
+	DryRun bool `json:"dry_run,omitempty"`
+}
+
+// Limits of an upload, in bytes.
+const (
+	MaxUploadPart     = 8 << 20
+	MaxUploadManifest = 64 << 10
+)
+
+// UploadPart says where in an upload some bytes belong.
+type UploadPart struct {
 	ID     string `json:"id"`
-	Source string `json:"source"`
-	SHA256 string `json:"sha256"`
-	Force  bool   `json:"force,omitempty"`
-	Error  string `json:"error,omitempty"`
+	Offset int64  `json:"offset"` // at most Upload.Received
+	Bytes  int64  `json:"bytes"`  // at most MaxUploadPart
 }
 
-func (l *Local) checkRestorable(a Action) error {
-	switch {
-	case l.store.IsShared():
-		return ErrRestoreReplicas
-	case l.o.Restores == nil:
-		return relay.ErrDetached
-	}
-	return a.validate(reasonOptional)
+// Upload is the state of an upload. Once it is complete, give its ID as RestoreAction.Upload or
+// DrillArgs.Upload. The relay removes the file when that restore or drill has ended.
+type Upload struct {
+	ID       string `json:"id"`
+	Received int64  `json:"received"` // the offset of the next part
 }
 
-// PlanRestore implements [API].
-func (l *Local) PlanRestore(_ context.Context, a RestoreAction) (RestoreState, error) {
-	if err := l.checkRestorable(a.Action); err != nil {
-		return RestoreState{}, err
-	}
-	if a.Upload != "" && a.Name == "" && a.File == "" {
-		return l.planUploadedRestore(a)
-	}
-	if a.Upload != "" || (a.Name == "") == (a.File == "") {
-		return RestoreState{}, fmt.Errorf("%w: give either the name or the file of a backup, or an upload", ErrBadRequest)
-	}
-	if a.File != "" && !filepath.IsAbs(a.File) && !offsite.IsURL(a.File) {
-		return RestoreState{}, fmt.Errorf("%w: the file must be an absolute path or an s3:// URL", ErrBadRequest)
-	}
-	return l.o.Restores.begin(a, l.log, func(ctx context.Context, id string, progress func(string, int64, int64)) (_ RestorePlan, err error) {
-		if a.Name != "" {
-			if a.File, err = l.findRestorable(ctx, a.Name); err != nil {
-				return nil, err
-			}
-		}
-		return l.planWithClaim(ctx, id, a, progress)
-	})
+// ErrPartTooLarge means that a proxy has refused a part of an upload because of its size.
+var ErrPartTooLarge = errors.New("a proxy in front of the relay refuses a request of this size")
+
+func (readOnly) BeginUpload(context.Context, UploadAction) (Upload, error) {
+	return Upload{}, refuseWrite("upload a backup")
 }
 
-// findRestorable returns the path or URL of a listed backup or of a rollback copy. It only
-// compares name, so that a remote caller learns nothing about other files.
-func (l *Local) findRestorable(ctx context.Context, name string) (string, error) {
-	rollbacks, err := backup.ListRollbacks(l.o.Backups.StoreDir)
-	if err != nil {
-		return "", err
-	}
-	for _, m := range rollbacks {
-		if name == m.File || name == filepath.Base(m.File) {
-			return m.File, nil
-		}
-	}
-	list, err := l.Backups(ctx)
-	if err != nil {
-		return "", err
-	}
-	found, err := FindBackup(list, name)
-	if filepath.Base(found.Path) == filepath.Base(name) {
-		return found.Path, err
-	}
-	// Only the restore can tell this relay's earlier key from another relay's.
-	for _, e := range list {
-		named := e.Path == name || filepath.Base(e.Path) == name
-		hasOtherKey := !e.Receipt.Key().IsZero() && e.Receipt.Key() != l.o.Backups.Key
-		if named && hasOtherKey {
-			return e.Path, nil
-		}
-	}
-	return found.Path, err
+func (readOnly) WriteUpload(context.Context, UploadPart, io.Reader) (Upload, error) {
+	return Upload{}, refuseWrite("upload a backup")
 }
 
-// ConfirmRestore implements [API].
-func (l *Local) ConfirmRestore(ctx context.Context, a RestoreDecision) (RestoreState, error) {
-	if err := l.checkRestorable(a.Action); err != nil {
-		return RestoreState{}, err
-	}
-	err := l.o.Restores.confirm(ctx, a, func(r *restoreRequest) {
-		if r.state.Phase == RestoreFailed {
-			l.log.Error("the requested restore failed; keeping the old store", "actor", a.Actor, "err", r.state.Error)
-			l.logRestore(context.WithoutCancel(ctx), "restore-failed", r)
-			return
-		}
-		l.log.Info("preparing to restore a backup", "actor", a.Actor, "file", r.state.Receipt.Source)
-		l.logRestore(ctx, "restore-request", r)
-	})
-	if err != nil {
-		return RestoreState{}, err
-	}
-	return l.RestoreState(ctx, a.ID)
+func (readOnly) PlanRestore(context.Context, RestoreAction) (RestoreState, error) {
+	return RestoreState{}, refuseWrite("restore the relay")
 }
 
-// logRestore does not fail, because a restore is needed most when the store is damaged.
-func (l *Local) logRestore(ctx context.Context, op string, r *restoreRequest) {
-	plan := r.state.Receipt
-	entry := restoreLogEntry{newLogHeader(op, l.now(), r.action), r.state.ID, plan.Source, plan.SHA256, r.force, r.state.Error}
-	if err := l.appendLog(ctx, op, entry); err != nil {
-		l.log.Error("cannot record the restore in the relay log", "op", op, "err", err)
-	}
+func (readOnly) ConfirmRestore(context.Context, RestoreDecision) (RestoreState, error) {
+	return RestoreState{}, refuseWrite("restore the relay")
 }
 
-// resumeRestores accepts plans again after a restart, and records a restore that has failed.
-func (l *Local) resumeRestores(ctx context.Context) {
-	if l.o.Restores != nil {
-		l.o.Restores.resume(func(r *restoreRequest) { l.logRestore(ctx, "restore-failed", r) })
-	}
-}
-
-// CancelRestore implements [API].
-func (l *Local) CancelRestore(ctx context.Context, a RestoreDecision) (RestoreState, error) {
-	if err := l.checkRestorable(a.Action); err != nil {
-		return RestoreState{}, err
-	}
-	l.o.Restores.cancel(a.ID, "the restore was cancelled")
-	return l.RestoreState(ctx, a.ID)
-}
-
-// RestoreState implements [API].
-func (l *Local) RestoreState(ctx context.Context, id string) (RestoreState, error) {
-	if l.o.Restores != nil {
-		if state, ok := l.o.Restores.stateOf(id); ok {
-			return state, nil
-		}
-	}
-	receipts, err := store.View(ctx, l.store, func(r store.Reader) ([]backup.RestoreReceipt, error) {
-		return readLogEntries[backup.RestoreReceipt](r, "restore")
-	})
-	if err != nil && !sqlite.Damaged(err) { // a damaged store is still the old one
-		return RestoreState{}, err
-	}
-	for _, r := range receipts {
-		if r.To == id {
-			return RestoreState{ID: id, Phase: RestoreDone, Receipt: &r}, nil
-		}
-	}
-	return RestoreState{}, fmt.Errorf("%w: this relay knows no restore %.100q", ErrNotFound, id)
+func (readOnly) CancelRestore(context.Context, RestoreDecision) (RestoreState, error) {
+	return RestoreState{}, refuseWrite("cancel a restore")
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/alert"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
@@ -123,7 +124,7 @@ func TestJourneyUnconfirmedAlert(t *testing.T) {
 	}))
 	t.Cleanup(hook.Close)
 	var dispatcher *alert.Dispatcher
-	r := newRealRelay(t, func(o *admin.Options) {
+	r := newRealRelay(t, func(o *service.Options) {
 		set, err := alert.ParseSettings(fmt.Appendf(nil, `{"channels":{"ops":{"type":"webhook","url":%q}}}`, hook.URL), alert.ChannelOptions{})
 		testkit.NoError(t, err)
 		dispatcher = alert.New(alert.Options{Store: o.Store.(store.Store), Settings: set, Now: o.Now})

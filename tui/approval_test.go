@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -78,7 +79,7 @@ func TestCommandLineFindsPendingHosts(t *testing.T) {
 
 func TestInviteIsALinkForJoin(t *testing.T) {
 	t.Parallel()
-	r := newRealRelayWith(t, func(o *relay.Options) { o.RequireApproval = true }, func(o *admin.Options) { o.PublicURL = "https://relay.example" })
+	r := newRealRelayWith(t, func(o *relay.Options) { o.RequireApproval = true }, func(o *service.Options) { o.PublicURL = "https://relay.example" })
 	var copied string
 	s := newDriver(t, r.local, copyTo(&copied)).command("invites").press("n").sees("default 1", "default 24h")
 	s.press("enter", "enter", "enter", "y").sees("run agentmbx join").fits().press("y")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
@@ -18,7 +19,7 @@ import (
 
 // withCondition is a relay that reports one condition.
 type withCondition struct {
-	*admin.Local
+	*service.Local
 	condition admin.Condition
 }
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -111,7 +111,7 @@ func TestHostileEvents(t *testing.T) {
 // The operator finds an event that could not be projected and queues it again.
 func TestJourneyPoisonedEvent(t *testing.T) {
 	t.Parallel()
-	r := newRealRelay(t, func(o *admin.Options) { o.Evidence = true })
+	r := newRealRelay(t, func(o *service.Options) { o.Evidence = true })
 	box := embedded.New(r.store)
 	if err := r.store.Update(t.Context(), func(tx store.Tx) error {
 		in, err := tx.Info()

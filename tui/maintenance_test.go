@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/service"
 )
 
 func TestMaintenanceScreen(t *testing.T) {
@@ -35,7 +36,7 @@ func TestMoveScreen(t *testing.T) {
 func TestConfigScreen(t *testing.T) {
 	t.Parallel()
 	reads := 0
-	r := newRealRelay(t, func(o *admin.Options) {
+	r := newRealRelay(t, func(o *service.Options) {
 		o.Diagnostics = func() (admin.Diagnostics, error) {
 			reads++
 			return showcaseDiagnostics()

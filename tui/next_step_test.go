@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/alert"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
@@ -191,7 +192,7 @@ func TestAlarmOfADamagedStoreSaysWhatARestoreNeeds(t *testing.T) {
 	enter(damagedRelay{r.local}).reads("To restore, stop the relay")
 
 	identity := testkit.AgeIdentity()
-	s = newScriptedRestore(t, func(o *admin.Options) { o.Backups.Recipients = []age.Recipient{identity.Recipient()} })
+	s = newScriptedRestore(t, func(o *service.Options) { o.Backups.Recipients = []age.Recipient{identity.Recipient()} })
 	enter(damagedRelay{s.local}).sees("The backup is encrypted").press("enter").types(identity.String()).press("enter", "y").sees("this restore is forced")
 	if a := <-s.planned; a.Name != admin.LatestBackup || !strings.Contains(a.Identity, identity.String()) {
 		t.Errorf("got a plan for %q; want one for the latest backup, with the identity", a.Name)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -25,7 +26,7 @@ func TestOverviewShowsWhetherMailMoves(t *testing.T) {
 }
 
 // withoutStats is a relay whose history cannot be read.
-type withoutStats struct{ *admin.Local }
+type withoutStats struct{ *service.Local }
 
 func (withoutStats) Stats(context.Context, admin.StatsFilter) (relay.StatsReport, error) {
 	return relay.StatsReport{}, errors.New("damaged page")
@@ -80,7 +81,7 @@ func TestOverviewShowsTheLagOfWaitingMail(t *testing.T) {
 
 func TestOverviewLeadsToTheNextStep(t *testing.T) {
 	t.Parallel()
-	r := newRealRelayWith(t, func(o *relay.Options) { o.RequireApproval = true }, func(o *admin.Options) {
+	r := newRealRelayWith(t, func(o *relay.Options) { o.RequireApproval = true }, func(o *service.Options) {
 		o.Setup = func() admin.Setup { return admin.Setup{} }
 	})
 	r.tryEnrol(seededHost("studio"))

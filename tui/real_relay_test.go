@@ -15,6 +15,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
@@ -35,18 +36,18 @@ type realRelay struct {
 	*driver
 	store *sqlite.Store
 	relay *relay.Relay
-	local *admin.Local
+	local *service.Local
 	dir   string
 	sent  int // the number of messages, which gives each its ID
 }
 
-func newRealRelay(t testing.TB, change ...func(*admin.Options)) *realRelay {
+func newRealRelay(t testing.TB, change ...func(*service.Options)) *realRelay {
 	t.Helper()
 	return newRealRelayWith(t, func(*relay.Options) {}, change...)
 }
 
 // newRealRelayWith is newRealRelay with changed relay options.
-func newRealRelayWith(t testing.TB, changeRelay func(*relay.Options), change ...func(*admin.Options)) *realRelay {
+func newRealRelayWith(t testing.TB, changeRelay func(*relay.Options), change ...func(*service.Options)) *realRelay {
 	t.Helper()
 	r := &realRelay{dir: t.TempDir()}
 	now := func() time.Time {
@@ -64,12 +65,12 @@ func newRealRelayWith(t testing.TB, changeRelay func(*relay.Options), change ...
 	changeRelay(&ro)
 	r.relay, err = relay.New(t.Context(), ro)
 	testkit.NoError(t, err)
-	o := admin.Options{Relay: r.relay, Store: r.store, Key: key, Version: "test", Now: now, FolderTimeout: time.Minute,
+	o := service.Options{Relay: r.relay, Store: r.store, Key: key, Version: "test", Now: now, FolderTimeout: time.Minute,
 		Backups: &backup.Folder{Dir: filepath.Join(r.dir, "backups"), StoreDir: r.dir, Key: key.Public(), Keep: 7, Version: "test", Log: slog.New(slog.DiscardHandler), Now: now}}
 	for _, f := range change {
 		f(&o)
 	}
-	r.local, err = admin.NewLocal(o)
+	r.local, err = service.New(o)
 	testkit.NoError(t, err)
 	t.Cleanup(func() {
 		if err := errors.Join(r.local.Close(), r.store.Check(context.Background()), r.store.Close()); err != nil {

@@ -15,6 +15,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -30,11 +31,11 @@ type scriptedRestore struct {
 	discarded chan struct{}
 }
 
-func newScriptedRestore(t *testing.T, change ...func(*admin.Options)) *scriptedRestore {
+func newScriptedRestore(t *testing.T, change ...func(*service.Options)) *scriptedRestore {
 	s := &scriptedRestore{planned: make(chan admin.RestoreAction, 9), restarted: make(chan func(backup.RestoreReceipt, error), 9), discarded: make(chan struct{}, 9)}
-	s.realRelay = newRealRelay(t, append([]func(*admin.Options){func(o *admin.Options) {
-		o.Setup, o.Restores = showcaseSetup, &admin.Restores{}
-		o.PlanRestore = func(_ context.Context, _ string, a admin.RestoreAction, _ func(string, int64, int64)) (admin.RestorePlan, error) {
+	s.realRelay = newRealRelay(t, append([]func(*service.Options){func(o *service.Options) {
+		o.Setup, o.Restores = showcaseSetup, &service.Restores{}
+		o.PlanRestore = func(_ context.Context, _ string, a admin.RestoreAction, _ func(string, int64, int64)) (service.RestorePlan, error) {
 			s.planned <- a
 			return s, s.planErr
 		}
@@ -145,7 +146,7 @@ func TestRestoreAsksForTheIdentity(t *testing.T) {
 	identity := testkit.AgeIdentity()
 	key, file := identity.String(), filepath.Join(t.TempDir(), "identity.txt")
 	testkit.NoError(t, os.WriteFile(file, []byte("\ufeff# from Notepad\r\n"+key+"\r\n"), 0o600))
-	s := newScriptedRestore(t, func(o *admin.Options) { o.Backups.Recipients = []age.Recipient{identity.Recipient()} })
+	s := newScriptedRestore(t, func(o *service.Options) { o.Backups.Recipients = []age.Recipient{identity.Recipient()} })
 	for _, tt := range []struct{ file, key, refusal string }{
 		{file: file},
 		{key: strings.ToLower(key)},
@@ -167,7 +168,7 @@ func TestRestoreAsksForTheIdentity(t *testing.T) {
 }
 
 // damagedRelay reports a damaged store, and cannot read its log.
-type damagedRelay struct{ *admin.Local }
+type damagedRelay struct{ *service.Local }
 
 func (r damagedRelay) Status(ctx context.Context) (admin.Status, error) {
 	st, err := r.Local.Status(ctx)

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay"
@@ -92,9 +92,9 @@ func TestTakingAccessAwayWarnsOfAFailingBucket(t *testing.T) {
 		s3test.Fail(w, http.StatusForbidden, "AccessDenied")
 	})
 	client := offsite.NewClient(offsite.Config{Endpoint: bucket.URL, Region: s3test.Region, AccessKeyID: s3test.AccessKeyID, SecretAccessKey: s3test.SecretAccessKey})
-	r := newRealRelay(t, func(o *admin.Options) {
+	r := newRealRelay(t, func(o *service.Options) {
 		o.AllowUnencrypted = true
-		o.Offsite = &admin.Offsite{Folder: client.Folder(offsite.Location{Bucket: s3test.Bucket, Key: "relay"}, o.Key.Public())}
+		o.Offsite = &service.Offsite{Folder: client.Folder(offsite.Location{Bucket: s3test.Bucket, Key: "relay"}, o.Key.Public())}
 	})
 	r.enrol("laptop")
 	r.showTab(atHosts).press("x").types("lost").press("enter").types("laptop").press("enter")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -113,7 +114,7 @@ func TestGroupActionsReachNothingElse(t *testing.T) {
 	hold := func(from, to *wiretest.Host, n int) {
 		r.sendMany(from, to, n)
 		action := admin.HostAction{Action: admin.Action{Actor: "ann", Reason: "why"}, Key: from.Pub()}
-		testkit.Must(admin.ChangeSenderMail(t.Context(), r.local, admin.SenderMailPlan{HostAction: action, Op: relay.MailHold}, nil))
+		testkit.Must(workflow.ChangeSenderMail(t.Context(), r.local, workflow.SenderMailPlan{HostAction: action, Op: relay.MailHold}, nil))
 	}
 	hold(other, a, 7)
 	hold(other, b, 1)

@@ -18,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
@@ -32,7 +33,7 @@ import (
 // showcase is a real relay with something on every screen, for the golden views and the docs. It
 // replaces the values that differ between runs, such as its folder and random IDs.
 type showcase struct {
-	*admin.Local
+	*service.Local
 	toStable, toReal *strings.Replacer
 	now              time.Time
 	hasBucket        bool // it reports a copy of each backup in a bucket
@@ -65,14 +66,14 @@ func newFailingShowcase(t *testing.T) showcase {
 
 // newEmptyShowcase returns a relay just after its first start.
 func newEmptyShowcase(t *testing.T) showcase {
-	return newShowcaseRelay(t, func(o *admin.Options) {
+	return newShowcaseRelay(t, func(o *service.Options) {
 		o.Setup = func() admin.Setup { return admin.Setup{Listen: "127.0.0.1:7374", RestoresByRestart: true} }
 	}).stabilise()
 }
 
 // newBusyShowcase returns a healthy relay with a week of backups and an hour of mail.
 func newBusyShowcase(t *testing.T) showcase {
-	r, ctx := newShowcaseRelay(t, func(*admin.Options) {}), t.Context()
+	r, ctx := newShowcaseRelay(t, func(*service.Options) {}), t.Context()
 	hosts := r.enrolShowcaseHosts(showcaseHosts()[:12])
 	pass := func(d time.Duration) {
 		r.now = r.now.Add(d)
@@ -110,9 +111,9 @@ func currentVersion(t *testing.T) string {
 	return string(heading[1])
 }
 
-func newShowcaseRelay(t *testing.T, change func(*admin.Options)) *realRelay {
+func newShowcaseRelay(t *testing.T, change func(*service.Options)) *realRelay {
 	version := currentVersion(t)
-	r := newRealRelayWith(t, func(o *relay.Options) { o.RequireApproval, o.Version = true, version }, func(o *admin.Options) {
+	r := newRealRelayWith(t, func(o *relay.Options) { o.RequireApproval, o.Version = true, version }, func(o *service.Options) {
 		o.Version, o.Backups.Version, o.BackupSchedule, o.DrillSchedule = version, version, "17 3 * * *", "43 4 * * 0"
 		o.Setup, o.Diagnostics = showcaseSetup, showcaseDiagnostics
 	}, change)
@@ -125,7 +126,7 @@ func newShowcaseWith(t *testing.T, change func(*realRelay)) showcase {
 	var dispatcher *alert.Dispatcher
 	hook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) }))
 	t.Cleanup(hook.Close)
-	r := newShowcaseRelay(t, func(o *admin.Options) {
+	r := newShowcaseRelay(t, func(o *service.Options) {
 		channels := testkit.Must(alert.ParseSettings(fmt.Appendf(nil, `{"channels":{"ops":{"type":"webhook","url":%q}}}`, hook.URL), alert.ChannelOptions{}))
 		dispatcher = alert.New(alert.Options{Store: o.Store.(store.Store), Settings: channels, Now: o.Now})
 		o.Courier = dispatcher

@@ -18,6 +18,10 @@ var forbiddenImports = []struct{ from, to, rule string }{
 	{from: "relay/...", to: "backup/... admin/... tui/... railway/... cmd/...", rule: "imports point from cmd towards relay"},
 	{from: "backup/...", to: "admin/... tui/... railway/... cmd/...", rule: "imports point from cmd towards relay"},
 	{from: "admin/...", to: "tui/... railway/... cmd/...", rule: "imports point from cmd towards relay"},
+	{
+		from: "admin admin/api admin/describe admin/workflow admin/health admin/jobs admin/alert tui/...", to: "admin/service/...",
+		rule: "only the wiring knows the implementation of the admin API",
+	},
 	{from: "tui/... railway/...", to: "cmd/...", rule: "imports point from cmd towards relay"},
 	{
 		from: "relay", to: "net/http database/sql relay/store/sqlite/... relay/store/postgres/...",

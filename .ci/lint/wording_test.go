@@ -27,7 +27,7 @@ var releasedNames = regexp.MustCompile(`\b(Deed|Courier|Door)\b`)
 
 // documentedPackages are the packages whose exported doc comments are checked. Package
 // comments are checked everywhere.
-var documentedPackages = []string{"relay", "relay/store", "admin", "backup"}
+var documentedPackages = []string{"relay", "relay/store", "admin", "admin/service", "backup"}
 
 func TestDocsHaveNoJargon(t *testing.T) {
 	t.Parallel()

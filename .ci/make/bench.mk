@@ -74,12 +74,12 @@ bench-bucket: build bench-release ## compare pushes and 1,000 hosts with the rel
 
 bench-admin: ## measure admin lists with a million items, holding a message to many hosts, the TUI's response to a key, and its idle traffic
 	$(GO) test -run '^$$' -bench HoldBroadcast -benchtime 1x ./relay
-	$(GO) test -run '^$$' -bench AdminLists -benchtime 100x -timeout 30m ./admin
+	$(GO) test -run '^$$' -bench AdminLists -benchtime 100x -timeout 30m ./admin/service
 	$(GO) test -run '^$$' -bench 'View|KeyPress' ./tui
 	$(GO) test -run '^$$' -bench IdleTraffic -benchtime 1x -timeout 30m ./tui
 
 bench-trace: ## measure a trace among a million dedup rows, and what tracing costs a push
-	$(GO) test -run '^$$' -bench Trace -benchtime 20x -timeout 30m ./admin
+	$(GO) test -run '^$$' -bench Trace -benchtime 20x -timeout 30m ./admin/service
 
 bench-accounts: ## measure account tokens, signed requests from an account's host, and the deny list
 	$(GO) test -run '^$$' -bench Verify ./relay/authority/jwks
@@ -95,4 +95,4 @@ bench-evidence: ## measure the cost of evidence per push, claims from a small an
 	$(GO) test -run '^$$' -bench Projection -benchtime 1x ./relay/evidence/sink
 
 bench-alerts: ## compare pushes with and without webhooks that hang
-	$(GO) test -run '^$$' -bench DeadChannels -benchtime 300x ./admin
+	$(GO) test -run '^$$' -bench DeadChannels -benchtime 300x ./admin/service

@@ -4,7 +4,7 @@
 // The API is served on a Unix socket in the store's folder and, through [TCPServer], over
 // TCP to callers with a token.
 //
-// One table of routes defines both ends of every call. A read is a GET with a
+// One route defines both ends of each call, in the files named calls. A read is a GET with a
 // strictly decoded query. A call that may change the relay is a POST of one strictly
 // decoded JSON object. Errors keep their text and their kind.
 //

@@ -47,7 +47,7 @@ type downloadWriter struct {
 	began   bool
 }
 
-// SetLength lets clients and proxies notice a response that ends early. admin.Local calls it
+// SetLength lets clients and proxies notice a response that ends early. service.Local calls it
 // before the first Write.
 func (d *downloadWriter) SetLength(n int64) { d.length = n }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -165,12 +166,12 @@ func (e emitter) emitConditions(active []admin.Condition) {
 	}
 }
 
-// conditionCache is a Source, such as admin.Local, that knows its conditions without a store.
+// conditionCache is a Source, such as service.Local, that knows its conditions without a store.
 type conditionCache interface {
 	KnownConditions() []admin.Condition
 }
 
-var _ conditionCache = (*admin.Local)(nil)
+var _ conditionCache = (*service.Local)(nil)
 
 // emitKnownConditions sends the conditions of a relay whose status cannot be read.
 func (e emitter) emitKnownConditions(source Source) {

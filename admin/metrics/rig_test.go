@@ -19,6 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/admin/metrics"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/server"
@@ -79,7 +80,7 @@ func newRig(t testing.TB, change ...func(*server.Options)) *rig {
 	r.Rig = admintest.New(t, admintest.Options{
 		Clock: clock, Key: key, Store: st,
 		Relay: func(o *relay.Options) { o.Limits.PushesPerMinute, o.Limits.EnrolPerMinute = 1e9, 1e9 },
-		Admin: []func(*admin.Options){admintest.WithSchedules, admintest.StartBucket(t).Use, func(o *admin.Options) {
+		Admin: []func(*service.Options){admintest.WithSchedules, admintest.StartBucket(t).Use, func(o *service.Options) {
 			o.Issuer, o.Ended = accounts, r.metrics.ObserveRun
 			o.Offsite.CopyMail = true
 		}},

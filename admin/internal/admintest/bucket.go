@@ -3,7 +3,7 @@ package admintest
 import (
 	"testing"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -30,7 +30,7 @@ func (b *Bucket) Folder(key wire.PublicKey) *offsite.Folder {
 }
 
 // Use makes an admin service keep unencrypted backups and its revocations in the bucket.
-func (b *Bucket) Use(o *admin.Options) {
+func (b *Bucket) Use(o *service.Options) {
 	o.AllowUnencrypted = true
-	o.Offsite = &admin.Offsite{Folder: b.Folder(o.Key.Public())}
+	o.Offsite = &service.Offsite{Folder: b.Folder(o.Key.Public())}
 }

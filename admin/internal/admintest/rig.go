@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
@@ -34,22 +34,22 @@ func NewKey() wire.PrivateKey { return testkit.Must(wire.GenerateKey()) }
 type Options struct {
 	Clock *testkit.Clock  // nil means the system's clock
 	Key   wire.PrivateKey // zero means a new key
-	Store admin.Store     // nil means a new SQLite store; any other must have Key
+	Store service.Store   // nil means a new SQLite store; any other must have Key
 	// Relay changes the options of the relay. It may be nil.
 	Relay func(*relay.Options)
 	// Admin changes the options of the admin service, in order.
-	Admin []func(*admin.Options)
+	Admin []func(*service.Options)
 }
 
 // Rig is a relay and its admin service. It runs no jobs until the test asks for them.
 type Rig struct {
 	// Local may be replaced, to restart the service. The end of the test closes the last one.
-	*admin.Local
+	*service.Local
 	T      testing.TB
 	Clock  *testkit.Clock // nil with the system's clock
 	Key    wire.PrivateKey
 	Dir    string // the store's folder, which has the backup folder in it
-	Store  admin.Store
+	Store  service.Store
 	SQLite *sqlite.Store // Store, or nil if that is of another type
 	Relay  *relay.Relay
 }
@@ -71,7 +71,7 @@ func New(t testing.TB, o Options) *Rig {
 	}
 	r.Relay = r.NewRelay(o.Relay)
 
-	options := admin.Options{
+	options := service.Options{
 		Relay: r.Relay, Store: r.Store, Key: r.Key, Version: "test", Now: r.Now,
 		FolderTimeout: time.Minute, // a busy machine must not look like a share that hangs
 		Backups: &backup.Folder{
@@ -83,14 +83,16 @@ func New(t testing.TB, o Options) *Rig {
 		change(&options)
 	}
 	var err error
-	r.Local, err = admin.NewLocal(options)
+	r.Local, err = service.New(options)
 	testkit.Succeeds(t, "create the admin service", err)
 	t.Cleanup(func() { testkit.Succeeds(t, "close the admin service", r.Close()) })
 	return r
 }
 
 // WithSchedules schedules a daily backup and a weekly drill.
-func WithSchedules(o *admin.Options) { o.BackupSchedule, o.DrillSchedule = "17 3 * * *", "43 4 * * 0" }
+func WithSchedules(o *service.Options) {
+	o.BackupSchedule, o.DrillSchedule = "17 3 * * *", "43 4 * * 0"
+}
 
 // NewRelay starts another relay on the rig's store. change may be nil.
 func (r *Rig) NewRelay(change func(*relay.Options)) *relay.Relay {
@@ -145,7 +147,7 @@ func (r *Rig) AwaitRun(run jobs.Run) jobs.Run {
 	return run
 }
 
-// RunScheduler runs [admin.Local.RunJobs] in the background, until stop is called or the test ends.
+// RunScheduler runs [service.Local.RunJobs] in the background, until stop is called or the test ends.
 func (r *Rig) RunScheduler() (stop func()) {
 	ctx, cancel := context.WithCancel(r.T.Context())
 	local, ended := r.Local, make(chan error, 1)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/util/display"
@@ -112,7 +113,7 @@ func heldDialog(forItems func(kit.Env, []admin.Item) kit.Dialog, op relay.MailOp
 		if len(senders) == 0 {
 			return forItems(e, items)
 		}
-		d := senderMailDialog(e, senders, admin.SenderMailPlan{Op: op})
+		d := senderMailDialog(e, senders, workflow.SenderMailPlan{Op: op})
 		if len(items) > 0 {
 			d.Lines = slices.Concat([]string{"and " + display.Plural(len(items), "single item") + ":"}, dialogText(items, itemLine, senderMailTexts[op].effect))
 			d.Apply = inTurn(d.Apply, changeItems(e, op, items))

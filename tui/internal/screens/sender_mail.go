@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
@@ -28,7 +29,7 @@ var senderMailTexts = map[relay.MailOp]struct{ verb, past, mail, effect, confirm
 }
 
 // senderMailDialog carries out a plan for all mail of the senders, in every queue.
-func senderMailDialog(e kit.Env, senders []admin.Host, plan admin.SenderMailPlan) kit.Dialog {
+func senderMailDialog(e kit.Env, senders []admin.Host, plan workflow.SenderMailPlan) kit.Dialog {
 	texts, count := senderMailTexts[plan.Op], display.Plural(len(senders), "sender")
 	d := kit.Dialog{Title: texts.verb + " all " + texts.mail + " from " + count + "?", Lines: []string{"", texts.effect}, ConfirmWord: texts.confirmWord, Timeout: senderMailTimeout}
 	if plan.Op != relay.MailRelease {
@@ -45,10 +46,10 @@ func senderMailDialog(e kit.Env, senders []admin.Host, plan admin.SenderMailPlan
 	if !isHeldMail {
 		d.Reason.Default = floodReason
 	}
-	dryRun := func(ctx context.Context, h admin.Host) (admin.SenderMailResult, error) {
-		trial := admin.SenderMailPlan{Op: plan.Op, Block: plan.Block}
+	dryRun := func(ctx context.Context, h admin.Host) (workflow.SenderMailResult, error) {
+		trial := workflow.SenderMailPlan{Op: plan.Op, Block: plan.Block}
 		trial.HostAction = admin.HostAction{Action: admin.Action{Actor: e.Actor, Reason: floodReason}, Key: h.Key, DryRun: true}
-		return admin.ChangeSenderMail(ctx, e.Service, trial, nil)
+		return workflow.ChangeSenderMail(ctx, e.Service, trial, nil)
 	}
 	shown := map[admin.Host]int64{} // the dialog cannot be confirmed until Plan has filled this
 	d.Plan = func(ctx context.Context) (lines []string, err error) {
@@ -84,7 +85,7 @@ func senderMailDialog(e kit.Env, senders []admin.Host, plan admin.SenderMailPlan
 		var lines []string
 		for _, h := range senders {
 			plan.HostAction = admin.HostAction{Action: a, Key: h.Key}
-			r, err := admin.ChangeSenderMail(ctx, e.Service, plan, nil)
+			r, err := workflow.ChangeSenderMail(ctx, e.Service, plan, nil)
 			if err == nil || r.Block != nil || r.Items > 0 {
 				lines = append(lines, hostName(h)+": "+texts.past+" "+r.Summary())
 			}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
@@ -43,7 +44,7 @@ func fetchSenders(svc admin.API, target admin.Host) kit.Fetch[senderRow] {
 // queue's items instead.
 func newSenders(title string, target admin.Host, toItems kit.Effect) kit.Screen {
 	senderOf := func(s senderRow) admin.Host { return s.Sender }
-	changeMail := func(plan admin.SenderMailPlan) func(kit.Env, []senderRow) kit.Dialog {
+	changeMail := func(plan workflow.SenderMailPlan) func(kit.Env, []senderRow) kit.Dialog {
 		return func(e kit.Env, rows []senderRow) kit.Dialog {
 			return senderMailDialog(e, kit.Map(rows, senderOf), plan)
 		}
@@ -60,9 +61,9 @@ func newSenders(title string, target admin.Host, toItems kit.Effect) kit.Screen 
 		Fetch: func(e kit.Env, _ kit.Query) kit.Fetch[senderRow] { return fetchSenders(e.Service, target) },
 		Open:  func(s senderRow) kit.Screen { return newItems(hostName(s.Sender), target, s.Sender) },
 		Actions: []kit.Action[senderRow]{
-			{Key: widget.Bind("block+hold", "B"), Many: true, Dialog: changeMail(admin.SenderMailPlan{Op: relay.MailHold, Block: true})},
-			{Key: widget.Bind("block+discard", "X"), Many: true, Dialog: changeMail(admin.SenderMailPlan{Op: relay.MailDiscard, Block: true})},
-			{Key: keyHold, Many: true, Dialog: changeMail(admin.SenderMailPlan{Op: relay.MailHold})},
+			{Key: widget.Bind("block+hold", "B"), Many: true, Dialog: changeMail(workflow.SenderMailPlan{Op: relay.MailHold, Block: true})},
+			{Key: widget.Bind("block+discard", "X"), Many: true, Dialog: changeMail(workflow.SenderMailPlan{Op: relay.MailDiscard, Block: true})},
+			{Key: keyHold, Many: true, Dialog: changeMail(workflow.SenderMailPlan{Op: relay.MailHold})},
 			{Key: keyBlock, Many: true, Dialog: func(e kit.Env, rows []senderRow) kit.Dialog {
 				return blockDialog(e, kit.Map(rows, func(s senderRow) admin.Enrolment { return admin.Enrolment{Host: s.Sender} }))
 			}},

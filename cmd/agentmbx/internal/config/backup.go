@@ -236,7 +236,7 @@ func (s Settings) CheckRestoreSource() error {
 }
 
 // IsRehearsal reports whether the relay may be a copy that has production's alert channels and
-// heartbeat URL, and so must not use them unless admin.Local.IsStagingCopy shows otherwise.
+// heartbeat URL, and so must not use them unless service.Local.IsStagingCopy shows otherwise.
 func (s Settings) IsRehearsal() bool { return s.S3.ReadOnly && !s.Staging }
 
 // CopiesMail reports whether a relay that writes to a bucket keeps its waiting mail there.

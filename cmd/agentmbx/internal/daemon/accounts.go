@@ -4,7 +4,7 @@ import (
 	"context"
 	"log/slog"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
@@ -14,7 +14,7 @@ import (
 
 // newAuthority returns the authority that decides who may enrol. issuer is nil unless the
 // relay is hosted.
-func newAuthority(ctx context.Context, s config.Settings, st store.Store, log *slog.Logger) (enrolment relay.EnrolmentAuthority, issuer admin.Issuer, err error) {
+func newAuthority(ctx context.Context, s config.Settings, st store.Store, log *slog.Logger) (enrolment relay.EnrolmentAuthority, issuer service.Issuer, err error) {
 	if !s.Accounts.Hosted() {
 		return authority.HostKey{}, nil, nil
 	}

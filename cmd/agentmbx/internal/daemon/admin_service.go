@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -27,14 +27,14 @@ import (
 const flushTimeout = 5 * time.Second
 
 // flushRevocations makes a last attempt before the store is closed.
-func flushRevocations(l *admin.Local) error {
+func flushRevocations(l *service.Local) error {
 	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 	defer cancel()
 	return l.FlushRevocations(ctx)
 }
 
 // flushBucket is flushRevocations for a relay that has served. Its waiting mail gets the time that is left.
-func flushBucket(l *admin.Local, log *slog.Logger) {
+func flushBucket(l *service.Local, log *slog.Logger) {
 	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 	defer cancel()
 	if err := flushRevocations(l); err != nil {
@@ -45,23 +45,23 @@ func flushBucket(l *admin.Local, log *slog.Logger) {
 	}
 }
 
-// servingOptions holds the parts of admin.Options that only a serving relay has.
+// servingOptions holds the parts of service.Options that only a serving relay has.
 type servingOptions struct {
-	issuer     admin.Issuer // nil without accounts
-	dispatcher admin.Dispatcher
-	projector  admin.Projector // nil without evidence
+	issuer     service.Issuer // nil without accounts
+	dispatcher service.Dispatcher
+	projector  service.Projector // nil without evidence
 	jobEnded   func(jobs.Run)
 	live       *liveRelay // nil in a command
 
 	certificate    *netutil.CertPair // nil without TLS
 	replicaName    string            // in the list of replicas
 	agreedSettings func() map[string]string
-	probes         admin.Probes
+	probes         service.Probes
 	faults         *fault.Hub
 }
 
 // newLocal returns the admin service for a store that this process has open.
-func newLocal(s config.Settings, st admin.Store, r *relay.Relay, pub wire.PublicKey, key wire.PrivateKey, setting embedded.Setting, serve servingOptions, log *slog.Logger) (*admin.Local, error) {
+func newLocal(s config.Settings, st service.Store, r *relay.Relay, pub wire.PublicKey, key wire.PrivateKey, setting embedded.Setting, serve servingOptions, log *slog.Logger) (*service.Local, error) {
 	folder := &backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir, Key: pub, Keep: s.BackupKeep, KeepDaily: s.BackupKeepDaily, KeepAll: s.KeepAllBackups,
 		Version: cmdutil.Version, Log: log, Now: time.Now, Config: []byte(s.File)}
 	if s.RecordedSchedule != "" {
@@ -73,7 +73,7 @@ func newLocal(s config.Settings, st admin.Store, r *relay.Relay, pub wire.Public
 			return nil, errkind.Usage(fmt.Errorf("MBX_BACKUP_AGE_RECIPIENT: %w", err))
 		}
 	}
-	o := admin.Options{Relay: r, Store: st, Backups: folder, Key: key, Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Issuer: serve.issuer, Courier: serve.dispatcher, Evidence: setting.On, Projector: serve.projector,
+	o := service.Options{Relay: r, Store: st, Backups: folder, Key: key, Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Issuer: serve.issuer, Courier: serve.dispatcher, Evidence: setting.On, Projector: serve.projector,
 		BackupSchedule: adminSchedule(s.BackupSchedule), DrillSchedule: adminSchedule(s.DrillSchedule), IdentityFile: s.AgeIdentityFile, Ended: serve.jobEnded}
 	o.EncryptionProblem = func() string { return s.EncryptionProblem }
 	if lr := serve.live; lr != nil {
@@ -111,9 +111,9 @@ func newLocal(s config.Settings, st admin.Store, r *relay.Relay, pub wire.Public
 	if bucket := s.Offsite(pub); bucket != nil && s.S3.ReadOnly {
 		o.ReadOnlyBucket = bucket.URL()
 	} else if bucket != nil {
-		o.Offsite = &admin.Offsite{Folder: bucket, Init: s.Platform.Init, WrongIdentity: s.CheckIdentity() != nil, CopyMail: s.CopiesMail()}
+		o.Offsite = &service.Offsite{Folder: bucket, Init: s.Platform.Init, WrongIdentity: s.CheckIdentity() != nil, CopyMail: s.CopiesMail()}
 	}
-	return admin.NewLocal(o)
+	return service.New(o)
 }
 
 // BackupSettings returns admin.Status.BackupSettings for s.
@@ -123,7 +123,7 @@ func BackupSettings(s config.Settings) map[string]string {
 		"backup.keep_daily": digest(s.BackupKeepDaily), "backup.age_recipient": digest(s.AgeRecipient)}
 }
 
-// adminSchedule converts a schedule for admin.Options, where "" means off.
+// adminSchedule converts a schedule for service.Options, where "" means off.
 func adminSchedule(s string) string {
 	if s == "off" {
 		return ""

@@ -71,7 +71,7 @@ func isOwnFile(path string) bool {
 	return err == nil && info.Mode().IsRegular() && int(info.Sys().(*syscall.Stat_t).Uid) == os.Geteuid()
 }
 
-// Load implements admin.AlertMemory. The last copy is the newest, because Save removes those
+// Load implements service.AlertMemory. The last copy is the newest, because Save removes those
 // that follow the one it writes.
 func (f alertFile) Load(v any) error {
 	data, err := safefile.Within(alertFileTimeout, func() ([]byte, error) {
@@ -90,7 +90,7 @@ func (f alertFile) Load(v any) error {
 	return json.Unmarshal(data, v)
 }
 
-// Save implements admin.AlertMemory. It creates no folder.
+// Save implements service.AlertMemory. It creates no folder.
 func (f alertFile) Save(v any) error {
 	data, err := json.Marshal(v)
 	if err != nil {

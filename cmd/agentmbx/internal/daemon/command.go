@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/alert"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -31,7 +32,7 @@ func WithService(ctx context.Context, e cmdutil.Streams, s config.Settings, fn f
 	if running.ServesStore {
 		return fn(running.Client)
 	}
-	return WithStore(ctx, e, s, func(local *admin.Local) error {
+	return WithStore(ctx, e, s, func(local *service.Local) error {
 		if running.IsReplicaOf(ctx, local) {
 			return fn(running.Client)
 		}
@@ -48,7 +49,7 @@ func WithService(ctx context.Context, e cmdutil.Streams, s config.Settings, fn f
 }
 
 // WithStore is like WithService, but never uses the admin socket.
-func WithStore(ctx context.Context, e cmdutil.Streams, s config.Settings, fn func(*admin.Local) error) error {
+func WithStore(ctx context.Context, e cmdutil.Streams, s config.Settings, fn func(*service.Local) error) error {
 	local, done, err := openLocal(ctx, e, s)
 	if err != nil {
 		return err
@@ -57,7 +58,7 @@ func WithStore(ctx context.Context, e cmdutil.Streams, s config.Settings, fn fun
 }
 
 // openLocal opens the store for a command. An SQLite store stays locked until close.
-func openLocal(ctx context.Context, e cmdutil.Streams, s config.Settings) (_ *admin.Local, close func() error, err error) {
+func openLocal(ctx context.Context, e cmdutil.Streams, s config.Settings) (_ *service.Local, close func() error, err error) {
 	location := storage.Locate(s)
 	st, err := location.OpenExisting(ctx)
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 )
 
-// diagnostics implements admin.Options.Diagnostics.
+// diagnostics implements service.Options.Diagnostics.
 func (lr *liveRelay) diagnostics() (admin.Diagnostics, error) {
 	lr.reloading.Lock() // a reload changes the reader
 	settings, settingsErr := json.Marshal(lr.describeSettings())

@@ -12,7 +12,7 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/evidence"
@@ -57,7 +57,7 @@ func offlineEvidence(r store.Reader, s config.Settings) (embedded.Setting, error
 
 // observers see the changes to a store, made by a relay or by a command.
 func observers(setting embedded.Setting) []relay.Observer {
-	list := []relay.Observer{admin.AlertObserver{}}
+	list := []relay.Observer{service.AlertObserver{}}
 	if setting.On {
 		list = append(list, embedded.Producer{})
 	}
@@ -86,7 +86,7 @@ func markSinkLive(s config.Settings, log *slog.Logger) (unmark func()) {
 	return live.Unmark
 }
 
-// evidenceFileProblem returns the function for admin.Options.EvidenceProblem.
+// evidenceFileProblem returns the function for service.Options.EvidenceProblem.
 func evidenceFileProblem(setting embedded.Setting, st store.Store, dir string) func(context.Context) string {
 	if !setting.File {
 		return nil

@@ -6,16 +6,16 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// mergeBucket calls [admin.MergeBucket] if there is a bucket. It must precede every read of the
+// mergeBucket calls [service.MergeBucket] if there is a bucket. It must precede every read of the
 // store's policies. began is a time before the store was opened.
-func (s *starter) mergeBucket(ctx context.Context, st admin.Store, key wire.PrivateKey, began time.Time, keySource string, log *slog.Logger) error {
+func (s *starter) mergeBucket(ctx context.Context, st service.Store, key wire.PrivateKey, began time.Time, keySource string, log *slog.Logger) error {
 	bucket := s.settings.Offsite(key.Public())
 	if bucket == nil {
 		return nil
@@ -33,6 +33,6 @@ func (s *starter) mergeBucket(ctx context.Context, st admin.Store, key wire.Priv
 	s.reportProgress("the store is being compared with the bucket")
 	created := in.CreatedAt.UnixMilli() >= began.UnixMilli()
 	r := relay.Detached(relay.Options{Store: st, Key: key, Limits: s.settings.Limits, Observers: observers(setting), Log: log})
-	return admin.MergeBucket(ctx, admin.MergeOptions{Relay: r, Store: st, Dir: s.settings.StoreDir, Key: key, Log: log, Bucket: bucket,
+	return service.MergeBucket(ctx, service.MergeOptions{Relay: r, Store: st, Dir: s.settings.StoreDir, Key: key, Log: log, Bucket: bucket,
 		Init: s.settings.Platform.Init, ReadOnly: s.settings.S3.ReadOnly, Replaced: created && !strings.HasSuffix(keySource, relay.NewKeySuffix)})
 }

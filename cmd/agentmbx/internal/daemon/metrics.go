@@ -5,10 +5,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/admin/metrics"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay"
@@ -74,7 +74,7 @@ func (h metricsHooks) responseHook() func(server.CompletedRequest) {
 	return h.metrics.ObserveRequest
 }
 
-// jobHook returns the hook for admin.Options.Ended.
+// jobHook returns the hook for service.Options.Ended.
 func (h metricsHooks) jobHook() func(jobs.Run) {
 	if h.metrics == nil {
 		return nil
@@ -83,7 +83,7 @@ func (h metricsHooks) jobHook() func(jobs.Run) {
 }
 
 // attachRelay makes scrapes include the running relay's state.
-func (h metricsHooks) attachRelay(local *admin.Local, r *relay.Relay) {
+func (h metricsHooks) attachRelay(local *service.Local, r *relay.Relay) {
 	if h.metrics != nil {
 		h.metrics.Attach(local, r.Counts)
 	}

@@ -11,13 +11,13 @@ import (
 	"net/http"
 	"net/url"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/util/netutil"
 )
 
-func (lr *liveRelay) probes() admin.Probes {
-	return admin.Probes{Listener: lr.callSelf, Log: lr.output.writer.Check, Heartbeat: lr.callHeartbeatURL}
+func (lr *liveRelay) probes() service.Probes {
+	return service.Probes{Listener: lr.callSelf, Log: lr.output.writer.Check, Heartbeat: lr.callHeartbeatURL}
 }
 
 // currentSettings returns the settings with reloads applied.

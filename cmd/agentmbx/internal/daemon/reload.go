@@ -6,7 +6,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 )
 
-// reload implements admin.Options.Reload and PlanReload. Every step that can fail comes
+// reload implements service.Options.Reload and PlanReload. Every step that can fail comes
 // before the first change.
 func (lr *liveRelay) reload(dryRun bool) (applied, needRestart []string, err error) {
 	lr.reloading.Lock()
@@ -55,7 +55,7 @@ func (lr *liveRelay) reload(dryRun bool) (applied, needRestart []string, err err
 	return applied, needRestart, nil
 }
 
-// planRetention implements admin.Options.PlanRetention.
+// planRetention implements service.Options.PlanRetention.
 func (lr *liveRelay) planRetention() (days int64, err error) {
 	lr.reloading.Lock()
 	defer lr.reloading.Unlock()

@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -19,7 +20,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
-// restorePlan implements admin.RestorePlan. The relay that follows it keeps the settings and
+// restorePlan implements service.RestorePlan. The relay that follows it keeps the settings and
 // ports of the one that made it, so that a restore never applies a half-edited file.
 type restorePlan struct {
 	relay   *liveRelay
@@ -29,10 +30,10 @@ type restorePlan struct {
 	done  func(backup.RestoreReceipt, error) // nil until then
 }
 
-var _ admin.RestorePreparer = (*restorePlan)(nil)
+var _ service.RestorePreparer = (*restorePlan)(nil)
 
-// planRestore implements admin.Options.PlanRestore.
-func (lr *liveRelay) planRestore(ctx context.Context, id string, a admin.RestoreAction, progress func(string, int64, int64)) (admin.RestorePlan, error) {
+// planRestore implements service.Options.PlanRestore.
+func (lr *liveRelay) planRestore(ctx context.Context, id string, a admin.RestoreAction, progress func(string, int64, int64)) (service.RestorePlan, error) {
 	if err := lr.checkRestart(); err != nil {
 		return nil, toAdminError(err)
 	}

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/state"
@@ -28,7 +28,7 @@ func (lr *liveRelay) recordRetention(ctx context.Context) {
 
 // adoptRelaySettings completes a command's settings with those that relays have stored.
 func adoptRelaySettings(r store.Reader, s *config.Settings) error {
-	agreed, errAgreed := admin.ReplicaSettings(r)
+	agreed, errAgreed := service.ReplicaSettings(r)
 	errAdopt := s.Adopt(agreed)
 	retention, err := store.StateJSON[config.Retention](r, state.BackupRetention)
 	if retention.Keep == 0 && agreed != nil { // replicas of an earlier release

@@ -33,7 +33,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
@@ -71,7 +71,7 @@ func Run(ctx context.Context, e cmdutil.Streams, reader *config.Reader) error {
 
 // process is what outlasts a restart for a restore.
 type process struct {
-	restores  admin.Restores
+	restores  service.Restores
 	confirmed atomic.Pointer[restorePlan] // until the next relay takes it
 }
 

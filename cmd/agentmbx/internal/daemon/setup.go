@@ -9,7 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 )
 
-// setup implements admin.Options.Setup.
+// setup implements service.Options.Setup.
 func (lr *liveRelay) setup() admin.Setup {
 	s, m := lr.currentSettings(), lr.monitors.Load()
 	_, onRailway := config.Platform()

@@ -15,9 +15,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
@@ -74,9 +74,9 @@ type starter struct {
 // liveRelay is a relay with its admin service, ready to serve.
 type liveRelay struct {
 	*starter
-	store      admin.Store
+	store      service.Store
 	relay      *relay.Relay
-	admin      *admin.Local
+	admin      *service.Local
 	dispatcher *alert.Dispatcher
 	sock       net.Listener  // nil for a replica
 	shared     *sharedSocket // nil for SQLite

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
@@ -177,7 +178,7 @@ func FindBackup(warnings io.Writer, list []backup.Entry, name string) (backup.En
 	if err != nil || !MeansLatest(name, e.Path) {
 		return e, err
 	}
-	for _, skipped := range admin.SkippedBackups(list, e) {
+	for _, skipped := range service.SkippedBackups(list, e) {
 		cmdutil.WarnEvenIfQuiet(cmdutil.Streams{Err: warnings}, describeSkipped(skipped.Path))
 	}
 	return e, nil

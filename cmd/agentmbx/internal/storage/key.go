@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -160,7 +160,7 @@ func (l folderLocation) RecordKeyMismatch(ctx context.Context, given wire.Public
 	if err != nil {
 		return err
 	}
-	return errors.Join(admin.RecordKeyMismatch(ctx, st, given, in.RelayKey, time.Now()), st.Close())
+	return errors.Join(service.RecordKeyMismatch(ctx, st, given, in.RelayKey, time.Now()), st.Close())
 }
 
 func (l databaseLocation) RecordKeyMismatch(ctx context.Context, given wire.PublicKey) error {
@@ -172,5 +172,5 @@ func (l databaseLocation) RecordKeyMismatch(ctx context.Context, given wire.Publ
 	if err != nil {
 		return err
 	}
-	return errors.Join(admin.RecordKeyMismatch(ctx, st, given, in.RelayKey, time.Now()), st.Close())
+	return errors.Join(service.RecordKeyMismatch(ctx, st, given, in.RelayKey, time.Now()), st.Close())
 }

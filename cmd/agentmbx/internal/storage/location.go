@@ -12,7 +12,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -28,10 +28,10 @@ type Location interface {
 
 	// Open restores a backup if the settings ask for it, and opens or creates the store with
 	// the relay's key. It also returns where the key was found.
-	Open(ctx context.Context, o OpenOptions) (st admin.Store, key wire.PrivateKey, keySource string, err error)
+	Open(ctx context.Context, o OpenOptions) (st service.Store, key wire.PrivateKey, keySource string, err error)
 	// OpenExisting opens the store for a command, whatever its key. The error matches
 	// sqlite.ErrNoStore if there is none.
-	OpenExisting(ctx context.Context) (admin.Store, error)
+	OpenExisting(ctx context.Context) (service.Store, error)
 	// RecordKeyMismatch stores an alert about a start with the given key, unless the store is
 	// bound to that key.
 	RecordKeyMismatch(ctx context.Context, given wire.PublicKey) error
@@ -61,7 +61,7 @@ type Location interface {
 	// FormerKeys returns the fingerprints of the relay keys that the store had before key.
 	FormerKeys(ctx context.Context, key wire.PublicKey) ([]string, error)
 	// FindTraces returns what a replica's folders show of earlier stores with key.
-	FindTraces(key wire.PublicKey, log *slog.Logger) []admin.StoreTrace
+	FindTraces(key wire.PublicKey, log *slog.Logger) []service.StoreTrace
 
 	// peekStates returns the key and the named values of a store that this process has not
 	// locked. With an error, it returns what it could read.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -115,14 +115,14 @@ func checkLostStore(ctx context.Context, s config.Settings, key wire.PublicKey) 
 }
 
 // FindTraces returns nil, because checkLostStore has searched the only relay's folders.
-func (folderLocation) FindTraces(wire.PublicKey, *slog.Logger) []admin.StoreTrace { return nil }
+func (folderLocation) FindTraces(wire.PublicKey, *slog.Logger) []service.StoreTrace { return nil }
 
 // FindTraces is needed because another replica may have created the store without seeing this
 // one's folders.
-func (l databaseLocation) FindTraces(key wire.PublicKey, log *slog.Logger) (traces []admin.StoreTrace) {
+func (l databaseLocation) FindTraces(key wire.PublicKey, log *slog.Logger) (traces []service.StoreTrace) {
 	ownBackups := filepath.Join(l.s.StoreDir, "backups")
 	for _, dir := range slices.Compact([]string{l.s.BackupDir, ownBackups, filepath.Join(l.s.StoreDir, "rollback"), l.s.StoreDir}) {
-		found, err := safefile.Within(lostStoreTimeout, func() ([]admin.StoreTrace, error) { return readTraces(dir, key) })
+		found, err := safefile.Within(lostStoreTimeout, func() ([]service.StoreTrace, error) { return readTraces(dir, key) })
 		if err != nil {
 			log.Warn("could not check a folder for backups of an earlier store", "dir", dir, "err", err)
 		}
@@ -132,7 +132,7 @@ func (l databaseLocation) FindTraces(key wire.PublicKey, log *slog.Logger) (trac
 }
 
 // readTraces describes the backups and other copies of a store in dir.
-func readTraces(dir string, key wire.PublicKey) ([]admin.StoreTrace, error) {
+func readTraces(dir string, key wire.PublicKey) ([]service.StoreTrace, error) {
 	files, err := os.ReadDir(dir)
 	if isMissing(err) {
 		return nil, nil
@@ -140,7 +140,7 @@ func readTraces(dir string, key wire.PublicKey) ([]admin.StoreTrace, error) {
 		return nil, err
 	}
 	list, err := (&backup.Folder{Dir: dir, Key: key}).List(context.Background())
-	traces := admin.BackupTraces(list)
+	traces := service.BackupTraces(list)
 	for _, file := range files {
 		path := filepath.Join(dir, file.Name())
 		isCopy := strings.HasSuffix(path, ".db") || file.Name() == migratedFile
@@ -153,7 +153,7 @@ func readTraces(dir string, key wire.PublicKey) ([]admin.StoreTrace, error) {
 			continue
 		}
 		if in := f.Info(); in.RelayKey == key {
-			traces = append(traces, admin.StoreTrace{What: "the file " + path, At: in.CreatedAt, Epoch: in.Epoch})
+			traces = append(traces, service.StoreTrace{What: "the file " + path, At: in.CreatedAt, Epoch: in.Epoch})
 		}
 		err = errors.Join(err, f.Close())
 	}

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
@@ -15,7 +15,7 @@ import (
 )
 
 // Open locks the database only to create or restore the store, and never generates a key.
-func (l databaseLocation) Open(ctx context.Context, o OpenOptions) (_ admin.Store, key wire.PrivateKey, source string, err error) {
+func (l databaseLocation) Open(ctx context.Context, o OpenOptions) (_ service.Store, key wire.PrivateKey, source string, err error) {
 	if key, source, err = ReadKey(l.s, KeyExisting); err != nil {
 		return nil, key, "", classify.Store(err)
 	}
@@ -46,7 +46,7 @@ func (l databaseLocation) Open(ctx context.Context, o OpenOptions) (_ admin.Stor
 }
 
 // OpenExisting works while replicas serve the store.
-func (l databaseLocation) OpenExisting(ctx context.Context) (admin.Store, error) {
+func (l databaseLocation) OpenExisting(ctx context.Context) (service.Store, error) {
 	st, err := postgres.Open(ctx, l.options())
 	if errors.Is(err, sqlite.ErrNoStore) {
 		err = fmt.Errorf("%w; %s", err, storeLostHint)

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay"
@@ -25,7 +25,7 @@ import (
 const lockWait = time.Minute
 
 // Open takes the store's lock, and generates the key of a new relay that has none.
-func (l folderLocation) Open(ctx context.Context, o OpenOptions) (_ admin.Store, key wire.PrivateKey, source string, err error) {
+func (l folderLocation) Open(ctx context.Context, o OpenOptions) (_ service.Store, key wire.PrivateKey, source string, err error) {
 	dir := l.s.StoreDir
 	if err := sqlite.MakeFolder(dir); err != nil {
 		return nil, key, "", err
@@ -128,10 +128,10 @@ func (l folderLocation) prepare(ctx context.Context, o OpenOptions, lock *sqlite
 }
 
 // OpenExisting waits only briefly for the lock.
-func (l folderLocation) OpenExisting(ctx context.Context) (admin.Store, error) {
+func (l folderLocation) OpenExisting(ctx context.Context) (service.Store, error) {
 	st, err := l.openFile(ctx)
 	if err != nil {
-		return nil, err // a nil *sqlite.Store would not be a nil admin.Store
+		return nil, err // a nil *sqlite.Store would not be a nil service.Store
 	}
 	return st, nil
 }

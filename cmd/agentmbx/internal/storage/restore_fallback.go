@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
@@ -35,7 +36,7 @@ func (r *restorer) restoreLatest(ctx context.Context, source string) (none backu
 		return r.restoreNamed(ctx, source)
 	}
 	for {
-		for _, e := range admin.SkippedBackups(list, latest) {
+		for _, e := range service.SkippedBackups(list, latest) {
 			r.warnOfSkipped(e.Path, errors.New(e.Problem))
 		}
 		copies := admin.OtherCopies(list, latest)

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -87,7 +87,7 @@ func readUsedValues(r store.Reader) (usedValues, error) {
 
 // recordUsedValue adds MBX_RELAY_RESTORE_FROM to the record of a store that is about to be
 // served, and so to its backups. From then on, the value would take the store back in time.
-func recordUsedValue(ctx context.Context, s config.Settings, st admin.Store) error {
+func recordUsedValue(ctx context.Context, s config.Settings, st service.Store) error {
 	if s.RestoreFrom == "" {
 		return nil
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -44,7 +45,7 @@ type RunningRelay struct {
 
 // IsReplicaOf reports whether local's store lists r among its replicas, as it does if r reaches
 // the same database through another URL.
-func (r RunningRelay) IsReplicaOf(ctx context.Context, local *admin.Local) bool {
+func (r RunningRelay) IsReplicaOf(ctx context.Context, local *service.Local) bool {
 	if r.replicaID == "" {
 		return false
 	}

@@ -124,9 +124,9 @@ partway, the exit code is 1: repeat it for the rest.` + bulkHostsHelp,
 		case changesMail && piped.hosts != nil:
 			return nil, errkind.Usage(errors.New("--hold and --discard take one HOST, not -: nothing was done"))
 		case *hold:
-			return changeSenderMail(ctx, e, svc, f, holdAction, args[0], admin.SenderMailPlan{Op: relay.MailHold, Block: true, Until: *end})
+			return changeSenderMail(ctx, e, svc, f, holdAction, args[0], workflow.SenderMailPlan{Op: relay.MailHold, Block: true, Until: *end})
 		case *discard:
-			return changeSenderMail(ctx, e, svc, f, discardAction, args[0], admin.SenderMailPlan{Op: relay.MailDiscard, Block: true, Until: *end})
+			return changeSenderMail(ctx, e, svc, f, discardAction, args[0], workflow.SenderMailPlan{Op: relay.MailDiscard, Block: true, Until: *end})
 		}
 		block := func(key wire.PublicKey) (admin.HostResult, error) {
 			return svc.Block(ctx, admin.BlockAction{HostAction: admin.HostAction{Action: f.Action(), Key: key, DryRun: f.DryRun}, Until: *end})

@@ -118,7 +118,7 @@ result in a real run.
 	})
 	run := func(ctx context.Context, svc admin.API, args []string) (_ *cmdutil.Result, err error) {
 		if len(args) == 0 {
-			return changeSenderMail(ctx, e, svc, f, action, *sender, admin.SenderMailPlan{Op: action.op})
+			return changeSenderMail(ctx, e, svc, f, action, *sender, workflow.SenderMailPlan{Op: action.op})
 		}
 		var gone []relay.Outcome
 		if args[0] != "-" {

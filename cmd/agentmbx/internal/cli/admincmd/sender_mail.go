@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
@@ -14,11 +15,11 @@ import (
 // blockMailOutput is what `hosts block --json` prints with --hold or --discard.
 type blockMailOutput struct {
 	admin.HostResult
-	Mail admin.SenderMailResult `json:"mail"`
+	Mail workflow.SenderMailResult `json:"mail"`
 }
 
 // changeSenderMail counts a sender's mail, asks once, and carries out p. action supplies the wording.
-func changeSenderMail(ctx context.Context, e cmdutil.Streams, svc admin.API, f *cmdutil.ActionFlags, action itemAction, sender string, p admin.SenderMailPlan) (*cmdutil.Result, error) {
+func changeSenderMail(ctx context.Context, e cmdutil.Streams, svc admin.API, f *cmdutil.ActionFlags, action itemAction, sender string, p workflow.SenderMailPlan) (*cmdutil.Result, error) {
 	// A revoked host may still have mail, so its name must not select a live namesake.
 	find := finder(e, svc)
 	find.Applicants, find.Revoked, find.AnyKey = true, !p.Block, true
@@ -27,10 +28,10 @@ func changeSenderMail(ctx context.Context, e cmdutil.Streams, svc admin.API, f *
 		return nil, err
 	}
 	p.HostAction = admin.HostAction{Action: f.Action(), Key: h.Key, DryRun: true}
-	run := func(title string, total int64) (admin.SenderMailResult, error) {
+	run := func(title string, total int64) (workflow.SenderMailResult, error) {
 		show, finish := cmdutil.ProgressBar(e, title)
 		defer finish()
-		return admin.ChangeSenderMail(ctx, svc, p, func(done int64) { show("items", done, max(done, total)) })
+		return workflow.ChangeSenderMail(ctx, svc, p, func(done int64) { show("items", done, max(done, total)) })
 	}
 	r, err := run("count", h.HistoryOrZero().SentItems)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
@@ -40,7 +41,7 @@ func (t *Target) followLog(ctx context.Context, e cmdutil.Streams, f admin.LogFi
 		return pollLog(ctx, e, Relay{Service: api.At(s.StoreDir), Where: s.StoreDir}, f, asJSON)
 	}
 	// The database outlives any replica.
-	return daemon.WithStore(ctx, e, s, func(local *admin.Local) error { return pollLog(ctx, e, Relay{Service: local}, f, asJSON) })
+	return daemon.WithStore(ctx, e, s, func(local *service.Local) error { return pollLog(ctx, e, Relay{Service: local}, f, asJSON) })
 }
 
 func pollLog(ctx context.Context, e cmdutil.Streams, r Relay, f admin.LogFilter, asJSON bool) error {

@@ -1,0 +1,58 @@
+package api
+
+import (
+	"context"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay"
+)
+
+// The routes that concern the relay's state.
+var (
+	status      = readRoute("Status", "/v1/status", withoutArgs(admin.APIReader.Status))
+	overview    = readRoute("Overview", "/v1/overview", withoutArgs(admin.APIReader.Overview))
+	stats       = readRoute("Stats", "/v1/stats", admin.APIReader.Stats)
+	replicas    = readRoute("Replicas", "/v1/replicas", withoutArgs(admin.APIReader.Replicas))
+	diagnostics = writeRoute("Diagnostics", "/v1/diagnostics", admin.APIWriter.Diagnostics).withSecret()
+)
+
+func (c *Client) Status(ctx context.Context) (admin.Status, error) {
+	return invoke(ctx, c, status, noArgs{})
+}
+
+func (c *Client) Overview(ctx context.Context) (admin.Overview, error) {
+	return invoke(ctx, c, overview, noArgs{})
+}
+
+func (c *Client) Stats(ctx context.Context, f admin.StatsFilter) (relay.StatsReport, error) {
+	return invoke(ctx, c, stats, f)
+}
+
+func (c *Client) Replicas(ctx context.Context) ([]admin.Replica, error) {
+	return invoke(ctx, c, replicas, noArgs{})
+}
+
+func (c *Client) Diagnostics(ctx context.Context, a admin.Action) (admin.Diagnostics, error) {
+	return invoke(ctx, c, diagnostics, a)
+}
+
+// The routes that concern conditions.
+var (
+	conditions  = readRoute("Conditions", "/v1/conditions", withoutArgs(admin.APIReader.Conditions))
+	acknowledge = writeRoute("Acknowledge", "/v1/conditions/acknowledge", admin.APIWriter.Acknowledge)
+)
+
+func (c *Client) Conditions(ctx context.Context) ([]admin.Condition, error) {
+	return invoke(ctx, c, conditions, noArgs{})
+}
+
+func (c *Client) Acknowledge(ctx context.Context, a admin.AcknowledgeAction) (admin.AcknowledgeResult, error) {
+	return invoke(ctx, c, acknowledge, a)
+}
+
+// The routes that concern the relay log.
+var log = readRoute("Log", "/v1/log", admin.APIReader.Log)
+
+func (c *Client) Log(ctx context.Context, f admin.LogFilter) ([]admin.LogEntry, error) {
+	return invoke(ctx, c, log, f)
+}

@@ -1,0 +1,7 @@
+package service
+
+// Arguments of Action.validate.
+const (
+	reasonOptional = false
+	reasonRequired = true
+)

@@ -1,0 +1,20 @@
+package service
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/agentmbx/agentmbx/admin"
+)
+
+// Diagnostics implements [admin.API]. It does not use the store, which may be what hangs.
+func (l *Local) Diagnostics(_ context.Context, a admin.Action) (admin.Diagnostics, error) {
+	if err := a.Validate(reasonOptional); err != nil {
+		return admin.Diagnostics{}, err
+	}
+	if l.o.Diagnostics == nil {
+		return admin.Diagnostics{}, fmt.Errorf("%w: no relay is running here", admin.ErrNotFound)
+	}
+	l.log.Info("diagnostics requested", "actor", a.Actor)
+	return l.o.Diagnostics()
+}

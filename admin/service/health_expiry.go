@@ -1,0 +1,205 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/health"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
+	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// This file finds the hosts whose mail will soon expire.
+
+const (
+	// expiryNotice is how long before its expiry a message is urgent; see store.ExpiryQuery.
+	expiryNotice = 3 * day
+	// expiryStepItems is how many items one survey examines.
+	expiryStepItems = 10_000
+	// expiryRescan is how long a finished pass is reused while the store's counters stay the same.
+	expiryRescan = 5 * time.Minute
+	// maxExpiringNames is how many hosts the notice names.
+	maxExpiringNames = 5
+)
+
+// expiryScan reads the queued items in the order of their expiry, in passes. Each survey takes one
+// step, so any number of receipts can delay a finding but not prevent it. A pass ends once it has
+// seen the first waiting message and all that can be urgent. Most take one step.
+//
+// Surveys share an expiryScan, so it is never modified.
+type expiryScan struct {
+	last    expiryPass // the last that finished
+	current expiryPass // zero between passes
+}
+
+type expiryPass struct {
+	began  time.Time
+	queues queueState // at that time
+	cursor time.Time
+	first  time.Time // the earliest expiry
+	hosts  expiringHosts
+}
+
+// queueState changes with almost every change of the queues, and a survey has already read it.
+type queueState struct {
+	epoch  string
+	totals store.Totals
+	oldest int64
+}
+
+type expiringHosts map[wire.PublicKey]store.ExpiringHost
+
+// with returns a copy of m that includes list, and has each host's earliest times.
+func (m expiringHosts) with(list []store.ExpiringHost) expiringHosts {
+	all := expiringHosts{}
+	maps.Copy(all, m)
+	for _, h := range list {
+		old := all[h.Key]
+		h.UrgentAt, h.ExpiresAt = earliest(old.UrgentAt, h.UrgentAt), earliest(old.ExpiresAt, h.ExpiresAt)
+		all[h.Key] = h
+	}
+	return all
+}
+
+// earliest ignores a zero time.
+func earliest(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}
+
+// advanceExpiryScan takes the next step, unless the last pass is still valid.
+func (s *survey) advanceExpiryScan(ctx context.Context, now time.Time) (*expiryScan, error) {
+	queues := queueState{s.Epoch, s.Totals, s.Oldest.UnixMilli()}
+	old := s.l.expiry.Load()
+	next := *cmp.Or(old, &expiryScan{})
+	switch {
+	case s.Oldest.IsZero(): // nothing is queued
+		next = expiryScan{last: expiryPass{began: now, queues: queues}}
+	case next.current.began.IsZero() && next.last.queues == queues && now.Sub(next.last.began).Abs() < expiryRescan:
+		return old, nil
+	default:
+		pass := next.current
+		if pass.began.IsZero() {
+			pass = expiryPass{began: now, queues: queues}
+		}
+		q := store.ExpiryQuery{After: pass.cursor, Until: now.Add(expiryNotice + expiryRescan), ListFrom: s.inherited.At, Notice: expiryNotice, Limit: expiryStepItems}
+		step, err := store.View(ctx, s.l.store, func(r store.Reader) (store.ExpiryStep, error) {
+			in, err := r.Info()
+			if err != nil {
+				return store.ExpiryStep{}, err
+			}
+			q.From = in.ExpiryFrom
+			return r.ScanExpiry(q)
+		})
+		if err != nil {
+			return nil, fmt.Errorf("check when queued mail expires: %w", err)
+		}
+		pass.cursor, pass.first, pass.hosts = step.End, earliest(pass.first, step.First), pass.hosts.with(step.Hosts)
+		next.current = pass
+		if step.End.IsZero() || !pass.first.IsZero() && step.End.After(q.Until) {
+			next = expiryScan{last: pass}
+		}
+	}
+	s.l.expiry.CompareAndSwap(old, &next) // a concurrent survey may have taken the same step
+	return &next, nil
+}
+
+// listUrgent returns the hosts that have urgent mail, in the order of its expiry.
+func (e *expiryScan) listUrgent(now time.Time) []store.ExpiringHost {
+	all := e.last.hosts.with(slices.Collect(maps.Values(e.current.hosts)))
+	list := slices.DeleteFunc(slices.Collect(maps.Values(all)), func(h store.ExpiringHost) bool { return h.UrgentAt.After(now) })
+	slices.SortFunc(list, func(a, b store.ExpiringHost) int {
+		return cmp.Or(a.ExpiresAt.Compare(b.ExpiresAt), strings.Compare(a.Name, b.Name), slices.Compare(a.Key[:], b.Key[:]))
+	})
+	return list
+}
+
+// checkExpiry sets NextExpiry, and finds the condition MailExpiring.
+func (s *survey) checkExpiry(ctx context.Context) error {
+	if !s.thorough {
+		return nil
+	}
+	now := s.l.now()
+	scan, err := s.advanceExpiryScan(ctx, now)
+	if err != nil {
+		return err
+	}
+	s.NextExpiry = earliest(scan.last.first, scan.current.first)
+	if scan.last.began.IsZero() || s.Clock != nil {
+		s.unsettled = append(s.unsettled, health.MailExpiring)
+	}
+	hosts := scan.listUrgent(now)
+	// After a clock jump, all mail may seem old, and none expires until the clock is trusted.
+	if len(hosts) == 0 || s.Clock != nil && !s.ledger.IsOpen(health.MailExpiring.If(true)) {
+		return nil
+	}
+	acknowledged, err := store.View(ctx, s.l.store, func(r store.Reader) (time.Time, error) {
+		return store.StateJSON[time.Time](r, state.ExpirySeen)
+	})
+	if err != nil {
+		return fmt.Errorf("read the acknowledgement of %s: %w", health.MailExpiring.ID, err)
+	}
+	if !acknowledged.After(now) { // otherwise the clock was ahead
+		hosts = slices.DeleteFunc(hosts, func(h store.ExpiringHost) bool { return !h.UrgentAt.After(acknowledged) })
+	}
+	s.add(describeExpiringMail(hosts))
+	s.expiryCovered = earliest(now, scan.last.began.Add(expiryRescan)) // how far ahead that pass has read
+	for _, h := range hosts {
+		if h.UrgentAt.After(s.expiryCovered) {
+			s.expiryCovered = h.UrgentAt
+		}
+	}
+	return nil
+}
+
+// describeExpiringMail returns one condition for all hosts, so that they share an alert.
+func describeExpiringMail(hosts []store.ExpiringHost) health.Condition {
+	if len(hosts) == 0 {
+		return health.MailExpiring.If(false)
+	}
+	var names []string
+	for _, h := range hosts[:min(len(hosts), maxExpiringNames)] {
+		names = append(names, fmt.Sprintf("%s (%s)", display.Line(h.Name), h.Key.Fingerprint()))
+	}
+	list := strings.Join(names, ", ")
+	if more := len(hosts) - len(names); more > 0 {
+		list += " and " + display.Plural(more, "more host")
+	}
+	return health.MailExpiring.Because("", fmt.Sprintf("it waits for %s, and the first message is due to expire at %s", list, display.Time(hosts[0].ExpiresAt)))
+}
+
+// acknowledgeExpiry ends the condition MailExpiring. It stores only a time. That covers each
+// reported host for as long as it has a message that was urgent by then, and no host whose mail
+// becomes urgent later.
+func (l *Local) acknowledgeExpiry(ctx context.Context, a admin.AcknowledgeAction) (admin.AcknowledgeResult, error) {
+	s, err := l.runSurvey(ctx, true, checkedJobs...)
+	if err != nil {
+		return admin.AcknowledgeResult{}, err
+	}
+	at := slices.IndexFunc(s.found, func(c health.Condition) bool { return c.Kind == health.MailExpiring })
+	if at < 0 {
+		return admin.AcknowledgeResult{}, fmt.Errorf("%w: the relay does not report that mail is close to its expiry", admin.ErrNotFound)
+	}
+	err = l.applyLogged(ctx, opAcknowledge, a.Action, a.DryRun, func(tx store.Tx, _ time.Time, h logHeader) (any, error) {
+		epochs, err := acknowledgedEpochs(tx) // repeated, because only the latest entries are read
+		if err != nil {
+			return nil, err
+		}
+		return acknowledgeLogEntry{h, a.ID, epochs}, store.SetStateJSON(tx, state.ExpirySeen, s.expiryCovered)
+	})
+	if err != nil {
+		return admin.AcknowledgeResult{}, err
+	}
+	l.monitor.Wake()
+	return admin.AcknowledgeResult{Condition: l.exportCondition(s.found[at]), DryRun: a.DryRun}, nil
+}

@@ -1,0 +1,291 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"filippo.io/age"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/health"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/admin/service/internal/backupjobs"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/fault"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Store is the store access that [Local] requires for jobs, backups and maintenance.
+type Store interface {
+	store.Store
+	backupjobs.Source
+	Maintain(ctx context.Context) error
+}
+
+// Options configures a [Local].
+type Options struct {
+	Relay   *relay.Relay
+	Store   Store
+	Backups *backup.Folder
+	// Key is the relay's private key, for drills and uploads. It is zero if unknown.
+	Key wire.PrivateKey
+	// IdentityFile decrypts backups for drills and verifications that name no identity.
+	IdentityFile string
+	// Identities are used if IdentityFile is empty.
+	Identities []age.Identity
+	// MixedAgeKeys is set if the recipients were derived from the post-quantum identities,
+	// and leave out classic ones. It raises a notice.
+	MixedAgeKeys bool
+	// AllowUnencrypted permits backups without recipients in a bucket, or of a store
+	// whose backups were encrypted.
+	AllowUnencrypted bool
+	// EncryptionProblem says why there are no recipients although the settings ask for encryption,
+	// or returns "". Backups are then refused. It may be nil.
+	EncryptionProblem func() string
+	// AmbiguousAges names the settings that delete nothing because their unit is ambiguous, or
+	// returns "". It may be nil.
+	AmbiguousAges func() string
+	// Offsite is nil if backups are only local.
+	Offsite *Offsite
+	// ReadOnlyBucket is the URL of a bucket that is only restored from. Offsite is then nil.
+	ReadOnlyBucket string
+	// IsCopy is set if the relay runs as a rehearsal or a staging copy. ReadOnlyBucket implies it.
+	IsCopy bool
+	// RestoreIfEmpty is set if the relay is meant to restore itself from a bucket.
+	RestoreIfEmpty bool
+	// Rehearsal is set if the caller has turned the alerts and the heartbeat off, because the
+	// relay may be a copy with production's settings. Setup.Rehearsal has the same effect.
+	Rehearsal bool
+	// Monitors returns a short hash of the address of each alert channel and of the heartbeat
+	// URL, for the bucket; see [Local.IsStagingCopy]. It is nil if the process does not serve.
+	Monitors func() []string
+	// StoreTraces is what this replica's files show of stores with the relay's key. If one is
+	// older than a shared store, the relay refuses hosts until the operator decides.
+	StoreTraces []StoreTrace
+	// NewStore says that the operator chose to leave earlier stores behind.
+	NewStore bool
+	// FolderTimeout is how long Status waits for the backup folder; zero means a second.
+	// Lists and jobs wait a multiple of it.
+	FolderTimeout time.Duration
+	// BackupSchedule and DrillSchedule have the format of jobs.CheckSchedule. An empty
+	// schedule disables the job's automatic runs.
+	BackupSchedule, DrillSchedule string
+	// PublicURL is where hosts reach the relay, without a trailing slash, or "" if unknown.
+	PublicURL string
+	// CheckPublicURL makes RunJobs request PublicURL regularly, and report if it stops working.
+	// It also makes SetMove request the new URL.
+	CheckPublicURL bool
+	// InviteLinks makes the CLI print an invite as a link even when its output is not a terminal.
+	InviteLinks bool
+	// Hosted is set if hosts enrol with account tokens, so that their sessions end.
+	Hosted bool
+	// Issuer is nil unless this process serves a hosted relay.
+	Issuer  Issuer
+	Version string
+	// ReplicaName names this process in the list of replicas. It need not be unique, and
+	// defaults to the host name.
+	ReplicaName string
+	// DatabaseDigest supplies Replica.Database.
+	DatabaseDigest string
+	// LeaseTime is how long a replica of a shared store, its lease and its runs outlive its
+	// last renewal. It renews four times as often. Zero means jobs.DefaultLeaseTime.
+	LeaseTime time.Duration
+	// Courier is the dispatcher that sends alerts. It is nil unless this process serves
+	// the relay; alerts then stay in the store.
+	Courier Dispatcher
+	// Evidence enables evidence events for backups and drills.
+	Evidence bool
+	// Projector writes all evidence to its sink. It is nil unless this process serves
+	// the relay.
+	Projector Projector
+	// EvidenceProblem describes what is wrong with the evidence sink, or returns "". It may be nil.
+	EvidenceProblem func(ctx context.Context) string
+	// RestoreFromProblem says why the start did not restore MBX_RELAY_RESTORE_FROM, or is "".
+	RestoreFromProblem string
+	// Ended, if not nil, is called after each run of a job. It must not block.
+	Ended func(jobs.Run)
+	// Reload applies the current configuration, or nothing on error, and returns the keys
+	// of changed settings. It may be called concurrently. Nil unless the relay is serving.
+	Reload func() (applied, needRestart []string, err error)
+	// PlanReload is like Reload, but applies nothing.
+	PlanReload func() (applied, needRestart []string, err error)
+	// PlanRetention, if not nil, returns the retention in days that Reload would apply.
+	PlanRetention func() (days int64, err error)
+	// PlanRestore checks the restore of a.File into a store with the epoch id. Restores keeps the
+	// plans. Both are nil unless this process serves the relay and can restart it.
+	PlanRestore func(ctx context.Context, id string, a admin.RestoreAction, progress func(stage string, done, total int64)) (RestorePlan, error)
+	Restores    *Restores
+	// Diagnostics describes this process. It is nil if the process does not serve.
+	Diagnostics func() (admin.Diagnostics, error)
+	// Setup supplies Status.Setup. It is nil if the process does not serve.
+	Setup func() admin.Setup
+	// BackupSettings supplies Status.BackupSettings. It may be nil.
+	BackupSettings func() map[string]string
+	// CertificateProblem describes what is wrong with the TLS certificate of the mail port,
+	// or returns "". It is nil without TLS.
+	CertificateProblem func() string
+	// CertificateInvalid reports whether that problem keeps hosts from connecting. It may be nil.
+	CertificateInvalid func() bool
+	// EnrolmentProblem describes a problem with the enrolment settings, or returns "".
+	// Public health checks never show it. It is nil unless this process serves the relay.
+	EnrolmentProblem func() string
+	// Misspelt names the variables that were probably meant to protect the relay, but are ignored.
+	Misspelt error
+	// Probes are run by RunJobs, along with its own check of the store.
+	Probes Probes
+	// AlertMemory records the alerts that were sent without the store, so that the next process
+	// does not repeat them, and resolves them. It may be nil.
+	AlertMemory AlertMemory
+	// AgreedSettings returns the settings that all replicas must agree on, by name. The
+	// values are stored and shown, so they must not be secret. It may be nil.
+	AgreedSettings func() map[string]string
+	// Faults, if not nil, is the hub of the loggers that the relay's other parts use. Their
+	// failures then become conditions.
+	Faults *fault.Hub
+	// Log receives the log of the admin service and its jobs. Nil means Backups.Log.
+	Log   *slog.Logger
+	Now   func() time.Time     // nil means time.Now
+	Since func() time.Duration // reads the monotonic clock; nil means the system's
+}
+
+// Local implements [admin.API] in the process that has the store open. It validates
+// requests and hands them to the relay or to one of its components.
+type Local struct {
+	o        Options
+	log      *slog.Logger
+	store    store.Store // o.Store, for transactions
+	started  time.Time
+	serving  atomic.Bool // false in a command that has opened a stopped relay's store
+	jobs     *jobs.Runner
+	backups  *backupjobs.Manager
+	replicas *replicaSet
+	uploads  *uploadSet
+	issuer   *issuerSync
+	monitor  *health.Monitor
+	origin   originCheck
+	growth   growthCache
+	expiry   atomic.Pointer[expiryScan]
+
+	statusCall fault.Single[admin.Status] // shared by concurrent calls of Conditions
+
+	backupWarning atomic.Value // a string
+	commandUpload commandUpload
+	reachesURL    atomic.Bool           // see replicaReport
+	unreachedURL  atomic.Pointer[error] // see Setup.PublicURLUnreached
+}
+
+// New returns a [Local] for a store that this process has open. Scheduled jobs do
+// not run until [Local.RunJobs] is called.
+func New(o Options) (l *Local, err error) {
+	o.setDefaults()
+	registry := health.NewRegistry(o.Log, o.Now)
+	o.Log = o.Faults.Logger(o.Log)
+	o.Faults.SetObserver(registry.Observe)
+	l = &Local{o: o, log: o.Log, store: o.Store, started: o.Now()}
+	l.monitor = l.newMonitor(registry)
+	l.replicas = newReplicaSet(o, l.store, l.started, &l.serving)
+	bucket := cmp.Or(o.Offsite, &Offsite{})
+	l.backups = backupjobs.New(backupjobs.Options{
+		Relay: o.Relay, Key: o.Key, IdentityFile: o.IdentityFile, Identities: o.Identities, AllowUnencrypted: o.AllowUnencrypted,
+		EncryptionProblem: o.EncryptionProblem, Evidence: o.Evidence, FolderTimeout: o.FolderTimeout, BackupSchedule: o.BackupSchedule, DrillSchedule: o.DrillSchedule,
+		Version: o.Version, Log: o.Log, Now: o.Now, Store: l.store, Source: o.Store, Folder: o.Backups,
+		Bucket: bucket.Folder, NewStore: bucket.Init, WrongIdentity: bucket.WrongIdentity, CopyMail: bucket.CopyMail, NeedsIdentity: o.RestoreIfEmpty, Changed: registry.Wake,
+		Leader: l.replicas.elector, Started: l.started, Serving: &l.serving, RecoveryDegraded: isRecoveryDegraded, Monitors: l.listMonitors,
+		BackupState: func(ctx context.Context) (*jobs.State, error) {
+			states, err := l.jobs.StatesOf(ctx, admin.JobBackup)
+			return admin.Status{Jobs: states}.Job(admin.JobBackup), err
+		},
+	})
+	l.uploads = newUploadSet(o.Backups, o.Log, l.backups.CompetesForSpace)
+	l.issuer = &issuerSync{o: o, store: l.store, started: l.started}
+	l.jobs, err = jobs.New(jobs.Options{
+		Store: o.Store, Code: admin.Kind, Asked: logJobRequest, Ended: l.reportRun, Now: o.Now, Since: o.Since, Log: o.Log, LeaseTime: o.LeaseTime,
+		Refused:  concernsOnlyRequest,
+		Recorded: func(tx store.Tx, run jobs.Run, _ error) error { return l.backups.RecordRun(tx, run) },
+		Jumped: func(ctx context.Context, by time.Duration) {
+			// SuspectClock logs its own failure, and the next jump or start detects the gap again.
+			_ = o.Relay.SuspectClock(ctx, fmt.Sprintf("the clock jumped by %s while the relay was running", by.Round(time.Second)))
+		},
+		Jobs: l.jobList(), Idle: l.awaitsNoRetry,
+	})
+	return l, err
+}
+
+func (o *Options) setDefaults() {
+	if o.Now == nil {
+		o.Now = time.Now
+	}
+	if o.ReplicaName == "" {
+		o.ReplicaName, _ = os.Hostname() // the ID identifies a replica without a name
+	}
+	for _, describe := range []*func() string{&o.CertificateProblem, &o.EnrolmentProblem, &o.EncryptionProblem, &o.AmbiguousAges} {
+		if *describe == nil {
+			*describe = func() string { return "" }
+		}
+	}
+	o.Log = cmp.Or(o.Log, o.Backups.Log, slog.New(slog.DiscardHandler))
+	o.Faults = cmp.Or(o.Faults, new(fault.Hub))
+	o.FolderTimeout = cmp.Or(o.FolderTimeout, time.Second)
+	o.LeaseTime = cmp.Or(o.LeaseTime, jobs.DefaultLeaseTime)
+}
+
+// now reads this process's clock, not the database's, at the precision of stored times.
+func (l *Local) now() time.Time { return store.Time(l.o.Now()) }
+
+var _ admin.API = (*Local)(nil)
+
+// RunJobs runs the scheduled jobs, the health checks and the other background work until
+// ctx is done. In a shared store, most of it runs only while this replica is the leader.
+func (l *Local) RunJobs(ctx context.Context) error {
+	l.serving.Store(true)
+	ctx, stop := context.WithCancel(ctx)
+	var group sync.WaitGroup
+	group.Go(func() { l.backups.Run(ctx) })
+	group.Go(func() { l.monitor.Run(ctx) })
+	group.Go(func() { l.followOrigin(ctx) })
+	group.Go(func() { l.followPublicURL(ctx) })
+	group.Go(func() { l.followAuthority(ctx) })
+	group.Go(func() { l.backfillApprovals(ctx) })
+	if elector := l.replicas.elector; elector != nil {
+		group.Go(func() { elector.Run(ctx, l.runAsLeader) })
+	} else {
+		group.Go(func() { l.followUpDeliveries(ctx) })
+	}
+	defer group.Wait()
+	defer stop()
+	if err := l.postponeAfterRestore(ctx); err != nil && ctx.Err() == nil {
+		l.log.Warn("cannot check whether backups should wait for hosts to reconnect; they will not wait", "err", err)
+	}
+	return l.jobs.Run(ctx)
+}
+
+// runAsLeader does the work that only one replica may do, until ctx ends.
+func (l *Local) runAsLeader(ctx context.Context) {
+	var group sync.WaitGroup
+	l.backups.BeginTerm()
+	l.monitor.Wake()
+	defer l.monitor.EndAll(health.JobFailing, health.SweepFailed, health.SchedulerFailing, health.TaskFailing) // the next leader retries them
+	group.Go(func() { l.backups.Lead(ctx) })
+	group.Go(func() { l.followUpDeliveries(ctx) })
+	l.jobs.Lead(ctx, func() bool { return l.replicas.elector.Steady(ctx) })
+	group.Wait()
+}
+
+// Close stops any unfinished runs, and removes unused uploads.
+func (l *Local) Close() error {
+	err := l.jobs.Close()
+	if l.replicas.elector != nil {
+		l.replicas.elector.Stop()
+	}
+	l.uploads.close()
+	l.backups.Close()
+	return err
+}
