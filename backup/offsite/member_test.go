@@ -282,5 +282,6 @@ func TestReadOnlyClientSendsNoWrite(t *testing.T) {
 }
 
 func damageReport(b Backup) backup.Report {
-	return failedDownload(b, "its SHA-256 differs from its manifest")
+	r, _ := FailedDownload(b, &badObjectError{reason: "its SHA-256 differs from its manifest"})
+	return r
 }

@@ -77,7 +77,7 @@ func (m *Manager) drillOffsite(ctx context.Context, source string, o drill.Optio
 		m.markOffsite(ctx, b, r, err)
 		return nil
 	}
-	r, err := m.Bucket.Drill(ctx, b, o)
+	r, err := drill.RunOffsite(ctx, m.Bucket, b, o)
 	if err == nil && r.Passed && m.copiesMail() {
 		err = m.bucketWorker.drillMail(ctx, &r, b, o)
 	}

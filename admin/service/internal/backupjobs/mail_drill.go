@@ -25,7 +25,7 @@ func (b *bucket) drillMail(ctx context.Context, r *drill.Receipt, of offsite.Bac
 	}
 	inBucket := map[[32]byte]bool{}
 	reading := time.Now()
-	check, problem := b.Bucket.DrillMail(ctx, of, o, func(it store.Item) { inBucket[it.Hash] = true })
+	check, problem := drill.CheckOffsiteMail(ctx, b.Bucket, of, o, func(it store.Item) { inBucket[it.Hash] = true })
 	r.AddRestoreTime(time.Since(reading))
 	lacked, err := store.View(ctx, b.Store, func(v store.Reader) (lackedMail, error) {
 		return findLacked(v, inBucket, r.TakenAt, began.Add(-maxLag))

@@ -97,13 +97,13 @@ func drillRemote(ctx context.Context, e cmdutil.Streams, s config.Settings, o dr
 		space.FreeForCopies(ctx, o.Scratch, 2, b.Receipt)
 	}
 	o.Record = func(r backup.Report, err error) error { b.recordVerification(ctx, e, r, err); return nil }
-	r, err := b.folder.Drill(ctx, b.Backup, o)
+	r, err := drill.RunOffsite(ctx, b.folder, b.Backup, o)
 	if err != nil || !r.Passed || r.Source == drill.FromOffsiteHash {
 		return r, err
 	}
 	// Without the store, nothing shows how far that mail lags, so the RPO stays the backup's age.
 	reading := time.Now()
-	check, _ := b.folder.DrillMail(ctx, b.Backup, o, func(store.Item) {}) // the check describes the problem
+	check, _ := drill.CheckOffsiteMail(ctx, b.folder, b.Backup, o, func(store.Item) {}) // the check describes the problem
 	r.AddRestoreTime(time.Since(reading))
 	r.Checks, r.Passed = append(r.Checks, check), check.OK
 	return r, ctx.Err()
