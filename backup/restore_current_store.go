@@ -131,7 +131,7 @@ func (job *restoreJob) salvageCurrent(ctx context.Context, path string) (err err
 	if err != nil {
 		return job.attributeToStore(err, path)
 	}
-	in := job.current.salvage.Info()
+	in := job.current.salvage.Info
 	job.receipt.From = cmp.Or(job.receipt.From, in.Epoch)
 	return job.checkCurrentKey(ctx, in.RelayKey)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/merge"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -23,7 +24,7 @@ func (s *Store) PreviewRestore(ctx context.Context, path string, o RestoreOption
 	err = s.readAll(ctx, func(c *conn) error {
 		in, err := reader{Conn: c}.Info()
 		if err == nil {
-			result, mergeErr = o.run(ctx, path, "", &dbfile.File{Path: s.path, Conn: c, Info: in})
+			result, mergeErr = merge.Run(ctx, path, "", &dbfile.File{Path: s.path, Conn: c, Info: in}, o)
 		}
 		return err
 	})

@@ -92,7 +92,7 @@ func TestSalvageFallsBackToAccess(t *testing.T) {
 	t.Parallel()
 	copied, current := backupAndStore(t, enrolThreeHosts, inSequence(revokeHost("gamma", late), putSenderList("alpha", late, "beta")))
 	damaged := mustSalvage(t, current)
-	damaged.db.Conn.Fault = func(query string, _ bool) error {
+	damaged.Conn.Fault = func(query string, _ bool) error {
 		if strings.Contains(query, "FROM sender_lists") {
 			return ErrDamaged
 		}
@@ -125,7 +125,7 @@ func TestSalvageReadsTheWAL(t *testing.T) {
 		clear(db[:100])
 		writeFile(t, path, db)
 		writeFile(t, path+"-wal", wal)
-		if a, err := revocation.Read(reader{Conn: mustSalvage(t, path).db.Conn}); err != nil || len(a.Revoked) != want {
+		if a, err := revocation.Read(reader{Conn: mustSalvage(t, path).Conn}); err != nil || len(a.Revoked) != want {
 			t.Errorf("got %d revocations, %v; want %d", len(a.Revoked), err, want)
 		}
 	}

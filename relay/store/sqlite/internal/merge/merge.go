@@ -19,34 +19,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/salvage"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-// Options configures [Run]. sqlite.RestoreOptions documents the fields of the same names.
-type Options struct {
-	Epoch      string
-	At         time.Time
-	Now        func() time.Time
-	Consume    string
-	Records    []revocation.Record
-	Salvage    *salvage.DB
-	Key        wire.PrivateKey
-	Disposable bool
-
-	VerifiedSchema int
-	MaxMailBytes   int64
-	WithoutMail    bool
-	OffsiteMail    OffsiteMail
-
-	KeepsInvites func(Result) bool
-
-	// Snapshot, if set, is the current store in a read transaction, which the caller ends.
-	Snapshot *dbfile.File
-	// Report records the restore in the merged store, after all tables are merged.
-	Report func(*tables.Tx, Result) error
-}
 
 // Result counts what a restore merged from the replaced store.
 type Result struct {
@@ -94,8 +69,12 @@ var ErrReplaced = errors.New("error in the replaced store")
 var errBackup = errors.New("error in the backup")
 
 // Run merges the store in the file current into the backup at path, as sqlite.PrepareRestore describes.
-func Run(ctx context.Context, path, current string, o Options) (result Result, err error) {
-	from := o.Snapshot
+// snapshot, if not nil, takes the place of that file. It is in a read transaction, which the caller ends.
+func Run(ctx context.Context, path, current string, snapshot *dbfile.File, o Options) (result Result, err error) {
+	if err := revocation.ValidateAll(o.Access); err != nil {
+		return result, err
+	}
+	from := snapshot
 	if o.Salvage != nil {
 		from = &o.Salvage.File
 	} else if current != "" {
@@ -276,7 +255,7 @@ func (m *merger) readReplacedRecord() (err error) {
 
 // recordOptions returns the options for merging the revocation records.
 func (m *merger) recordOptions() revocation.Options {
-	o := revocation.Options{Tx: m.tx, At: m.opts.At, Records: m.opts.Records, Warn: m.addWarning,
+	o := revocation.Options{Tx: m.tx, At: m.opts.At, Records: m.opts.Access, Warn: m.addWarning,
 		IsRestore: true, Epoch: m.opts.Epoch, BackupKey: m.backupKey}
 	if m.replacedRecord != nil {
 		o.Replaced = &revocation.ReplacedStore{
@@ -368,7 +347,7 @@ func (m *merger) reportRestore() (err error) {
 	if m.result.After, err = m.tx.Totals(); err != nil {
 		return err
 	}
-	return m.opts.Report(m.tx, m.result)
+	return m.opts.recordRestore(m.tx, m.result)
 }
 
 // raiseSeqFloors keeps new sequence numbers above any that either store assigned.

@@ -22,7 +22,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// DB holds the readable rows of a damaged store. Closing its Conn deletes it.
+// DB holds the readable rows of a damaged store. Fields of its Info that could not be read are
+// zero, except Schema, which is then the newest.
 type DB struct {
 	dbfile.File // the temporary database, with the Path and Info of the damaged store
 
@@ -31,6 +32,9 @@ type DB struct {
 	rowCount int
 	err      error // the first error of the temporary database
 }
+
+// Close deletes the temporary database.
+func (s *DB) Close() error { return s.Conn.Close() }
 
 // tableLoss is what could not be read of one table.
 type tableLoss struct {
@@ -101,7 +105,10 @@ func Open(ctx context.Context, path string, now time.Time, verify func(dbfile.Si
 	s.exec(`INSERT OR REPLACE INTO totals SELECT ?1, max(n) FROM (SELECT 0 n UNION ALL SELECT value FROM totals WHERE name = ?1
 		UNION ALL SELECT id FROM evidence_new UNION ALL SELECT id FROM evidence_outbox)`, tables.TotalEvidenceIDs)
 	s.exec("COMMIT")
-	return s, s.err
+	if s.err != nil {
+		return nil, s.err
+	}
+	return s, nil
 }
 
 func (s *DB) exec(query string, args ...any) {
