@@ -6,6 +6,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // offsiteMail keeps the waiting mail in the bucket from failing a restore that would succeed without it.
@@ -39,7 +40,7 @@ func (job *restoreJob) offsiteMailReader(ctx context.Context) func(map[string]in
 		case errors.Is(m.failure, store.ErrFull):
 			return []string{"there is too little disk space for the waiting mail in the bucket: enlarge the volume, and the relay merges it"}, nil
 		case m.failure != nil:
-			return []string{"the waiting mail in the bucket was not merged: " + firstLine(m.failure)}, nil
+			return []string{"the waiting mail in the bucket was not merged: " + display.FirstLine(m.failure)}, nil
 		}
 		in := job.report.Info
 		in.Heartbeat = job.report.TakenAt()

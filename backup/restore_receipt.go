@@ -87,11 +87,11 @@ func (job *restoreJob) finishReceipt(c sqlite.MergeResult) ([]byte, error) {
 	switch {
 	case job.current.previewErr != nil:
 		job.addWarning("the current store is damaged (%s): the restore merges its readable rows, but these figures omit them, because it could not be copied: %s",
-			firstLine(job.current.damage), firstLine(job.current.previewErr))
+			display.FirstLine(job.current.damage), display.FirstLine(job.current.previewErr))
 	case job.current.salvage != nil && job.current.damage != nil && job.dryRun:
-		job.addWarning("the current store is damaged (%s): the restore merges its readable rows", firstLine(job.current.damage))
+		job.addWarning("the current store is damaged (%s): the restore merges its readable rows", display.FirstLine(job.current.damage))
 	case job.current.salvage != nil && job.current.damage != nil:
-		job.addWarning("the replaced store is damaged (%s): its readable rows were merged", firstLine(job.current.damage))
+		job.addWarning("the replaced store is damaged (%s): its readable rows were merged", display.FirstLine(job.current.damage))
 	case !job.current.isIntact() && len(job.accessRecords) > 0:
 		job.addWarning("%s: any revocations, denials, rotations and holds newer than the backup were merged from the revocation record; sender lists are those of the backup", why)
 	case !job.current.isIntact():
@@ -128,7 +128,7 @@ func (job *restoreJob) finishReceipt(c sqlite.MergeResult) ([]byte, error) {
 
 func (job *restoreJob) whyNoCurrentStore() string {
 	if job.current.damage != nil {
-		return fmt.Sprintf("nothing could be merged from the current store (%s)", firstLine(job.current.damage))
+		return fmt.Sprintf("nothing could be merged from the current store (%s)", display.FirstLine(job.current.damage))
 	}
 	return "there was no current store to merge from"
 }

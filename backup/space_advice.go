@@ -52,7 +52,7 @@ func (r *Reclaimer) adviceFor(short shortage) string {
 		advice += "; keep " + joinNames(r.onlyGood, " and ") + ", because the copy in the bucket is damaged"
 	}
 	if r.bucketErr != nil {
-		advice = fmt.Sprintf("; local backups were kept because the bucket cannot be read (%s)%s", firstLine(r.bucketErr), advice)
+		advice = fmt.Sprintf("; local backups were kept because the bucket cannot be read (%s)%s", display.FirstLine(r.bucketErr), advice)
 	}
 	if short.dir != r.Folder.StoreDir && !sameDevice(short.dir, r.Folder.StoreDir) {
 		return advice

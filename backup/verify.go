@@ -310,7 +310,7 @@ func (v *verification) openStore(ctx context.Context, plain string, opened func(
 // reportOpenError records a failed check if err shows why the file is not a usable store,
 // and otherwise returns err. It drops the file's path from package sqlite's message.
 func (v *verification) reportOpenError(err error, plain string) error {
-	text := strings.ReplaceAll(firstLine(err), plain+": ", "")
+	text := strings.ReplaceAll(display.FirstLine(err), plain+": ", "")
 	text = strings.Replace(text, sqlite.ErrDamaged.Error(), "it is damaged", 1)
 	if v.encrypted {
 		text = "after decryption: " + strings.ReplaceAll(text, plain, "it")

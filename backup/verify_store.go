@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -138,20 +137,11 @@ func (v *verification) failIfDamaged(ctx context.Context, check string, err erro
 	}
 	switch {
 	case sqlite.Damaged(err):
-		return v.failCheck(check, "%s", firstLine(err))
+		return v.failCheck(check, "%s", display.FirstLine(err))
 	case errors.Is(err, store.ErrFull): // checks write only temporary files
 		return fmt.Errorf("%w for the %s of temporary files that sorting it needs", ErrNoSpace, mebibytes(max(sortSpace(v.result.Rows), 1)))
 	}
 	return err
-}
-
-// firstLine returns the first line of err, truncated, and the number of further lines.
-func firstLine(err error) string {
-	text, more, cut := strings.Cut(err.Error(), "\n")
-	if cut {
-		return fmt.Sprintf("%.500s; and %d more", text, strings.Count(more, "\n")+1)
-	}
-	return fmt.Sprintf("%.500s", text)
 }
 
 // checkFacts reads the store's totals and compares them with the manifest.

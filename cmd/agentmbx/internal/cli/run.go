@@ -18,6 +18,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/suggest"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/fault"
 	"github.com/agentmbx/agentmbx/tui"
 )
@@ -78,7 +79,7 @@ func printError(w io.Writer, text string, timeout time.Duration) {
 
 // errorLine formats err as one line for stderr.
 func errorLine(e cmdutil.Streams, err error, asJSON bool) string {
-	text := e.Suggest(cmdutil.OneLine(err))
+	text := e.Suggest(display.OneLine(err))
 	if asJSON {
 		doc, bad := json.Marshal(errorOutput{text, cmdutil.ExitCode(err)})
 		if bad == nil {

@@ -3,8 +3,6 @@ package cmdutil
 import (
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"syscall"
 
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
@@ -41,15 +39,6 @@ func ExitCode(err error) int {
 		return CodeTimeout
 	}
 	return CodeFailed
-}
-
-// OneLine returns the text of err on one line. Joined errors and some of cobra's span several.
-func OneLine(err error) string {
-	lines := strings.FieldsFunc(err.Error(), func(r rune) bool { return r == '\n' || r == '\r' })
-	for i, l := range lines {
-		lines[i] = strings.TrimSpace(l)
-	}
-	return strings.Join(slices.Compact(lines), "; ") // a call and the Close after it may report the same failure
 }
 
 // AddressError adds the next step to an error from listening on an address.

@@ -81,9 +81,3 @@ func TestExitCode(t *testing.T) {
 		})
 	}
 }
-
-func TestOneLine(t *testing.T) {
-	if got, want := OneLine(errors.New("a\n\n\tb\r\nc")), "a; b; c"; got != want {
-		t.Errorf("got %q; want %q", got, want)
-	}
-}

@@ -14,8 +14,8 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/input"
 	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
@@ -125,7 +125,7 @@ func (r *Reader) deriveRecipient(s *Settings) {
 	} else if len(ids) == 0 && onlySeparators {
 		s.EncryptionProblem = "MBX_BACKUP_AGE_RECIPIENT names no recipient: correct it, and restart any running relay"
 	} else if err := s.checkSpellingOf(ageRecipient, ageIdentity); err != nil && len(ids) == 0 {
-		s.EncryptionProblem = cmdutil.OneLine(err) + ", and restart any running relay"
+		s.EncryptionProblem = display.OneLine(err) + ", and restart any running relay"
 	}
 	var classic, postQuantum []string
 	for _, id := range ids {

@@ -9,12 +9,12 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/authority/jwks"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -89,7 +89,7 @@ func ProbeServices(ctx context.Context, s config.Settings) (probes []ServiceProb
 	for i, p := range probes {
 		running.Go(func() {
 			if err := p.run(ctx); err != nil {
-				probes[i].Error, failures[i] = cmdutil.OneLine(err), fmt.Errorf("%s: %w", p.Service, err)
+				probes[i].Error, failures[i] = display.OneLine(err), fmt.Errorf("%s: %w", p.Service, err)
 			}
 		})
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/util/backoff"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // restartDelay is the wait before a relay restarts itself, like the unit's RestartSec.
@@ -22,7 +23,7 @@ const restartDelay = 5 * time.Second
 func restartProcess(ctx context.Context, e cmdutil.Streams, reader *config.Reader, environment []string, failure error) error {
 	s, _ := reader.ReadAll() // only for the log's format; the next process reports any error
 	output := newProcessLog(e, s)
-	output.Error("the relay has failed and will restart", "err", cmdutil.OneLine(failure), "in", restartDelay.String())
+	output.Error("the relay has failed and will restart", "err", display.OneLine(failure), "in", restartDelay.String())
 	output.writer.Flush()
 	if backoff.Sleep(ctx, restartDelay) != nil {
 		return failure

@@ -11,12 +11,12 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
@@ -52,7 +52,7 @@ func toAdminError(err error) error {
 	}
 	kinds := map[errkind.Kind]error{errkind.KindUsage: admin.ErrBadRequest, errkind.KindRefused: admin.ErrRefused,
 		errkind.KindNotFound: admin.ErrNotFound, errkind.KindUnhealthy: admin.ErrUnhealthy}
-	converted := admin.ErrorOfKind(admin.Kind(kinds[errkind.Of(err)]), cmdutil.OneLine(err))
+	converted := admin.ErrorOfKind(admin.Kind(kinds[errkind.Of(err)]), display.OneLine(err))
 	if errors.Is(err, backup.ErrNoSpace) || errors.Is(err, syscall.ENOSPC) {
 		return noSpaceError{converted, err}
 	}
@@ -153,12 +153,12 @@ func (s *starter) restoreAsPlanned(ctx context.Context) error {
 	s.reportProgress("a backup is being restored")
 	receipt, err := p.restore.Finish(ctx)
 	if err != nil && !errors.Is(err, backup.ErrRestored) {
-		s.log.Error("the requested restore failed; keeping the old store", "actor", p.actor, "err", cmdutil.OneLine(err))
+		s.log.Error("the requested restore failed; keeping the old store", "actor", p.actor, "err", display.OneLine(err))
 		p.done(receipt, toAdminError(err))
 		return ctx.Err()
 	}
 	if err != nil {
-		receipt.Warnings = append(receipt.Warnings, cmdutil.OneLine(err))
+		receipt.Warnings = append(receipt.Warnings, display.OneLine(err))
 	}
 	for _, warning := range receipt.Warnings {
 		s.log.Warn(warning)

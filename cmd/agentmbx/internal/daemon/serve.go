@@ -39,6 +39,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
@@ -101,7 +102,7 @@ func (p *process) run(ctx context.Context, e cmdutil.Streams, reader *config.Rea
 		log.Warn(warning)
 	}
 	if err := s.CheckSpelling(); err != nil { // it may explain why the start fails
-		log.Error("a setting is misspelt", "err", cmdutil.OneLine(err))
+		log.Error("a setting is misspelt", "err", display.OneLine(err))
 	}
 	alerts, err := alertSettings(s)
 	if err != nil {

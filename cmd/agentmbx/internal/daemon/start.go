@@ -30,6 +30,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/netutil"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -127,7 +128,7 @@ func (s *starter) startWithRetries(ctx context.Context) (*liveRelay, error) {
 			return nil, nil
 		}
 		err = backup.ExplainSpace(storage.ExplainStart(ctx, s.settings, err), s.settings.StoreDir)
-		text := cmdutil.OneLine(err)
+		text := display.OneLine(err)
 		isNew := withoutDigits(text) != lastError
 		if isNew && errors.Is(err, sqlite.ErrOtherKey) {
 			s.reportKeyMismatch(ctx)

@@ -10,10 +10,10 @@ import (
 	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -44,7 +44,7 @@ func mergeOldRecord(ctx context.Context, s config.Settings, old wire.PublicKey, 
 	}
 	if err != nil {
 		return []string{fmt.Sprintf("cannot read the revocations in the bucket: %s; if this store is a copy or a snapshot, hosts revoked since then are admitted again: "+
-			"revoke them again, or fix that error and run agentmbx relay restore %s before you start the relay", cmdutil.OneLine(err), folder.URL())}
+			"revoke them again, or fix that error and run agentmbx relay restore %s before you start the relay", display.OneLine(err), folder.URL())}
 	}
 	return warnings
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -131,7 +132,7 @@ func (r *restorer) readLineage(ctx context.Context) {
 	var err error
 	r.lineage, err = r.target.readState(ctx, offsite.StateName)
 	if sqlite.Unwritable(err) { // warn now, as the restore may not hit this error
-		r.warnings.addLosses("the replaced store could not be read at first, so any bucket was read as after a lost volume: " + cmdutil.OneLine(err))
+		r.warnings.addLosses("the replaced store could not be read at first, so any bucket was read as after a lost volume: " + display.OneLine(err))
 	} else if err != nil && !errors.Is(err, store.ErrNotFound) { // the restore reports what is wrong with the store
 		r.o.Log.Warn("cannot read which relay this store is; reading the bucket as after a lost volume", "err", err)
 	}

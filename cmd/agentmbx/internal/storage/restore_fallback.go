@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -56,7 +56,7 @@ func (r *restorer) restoreLatest(ctx context.Context, source string) (none backu
 		// Do not rely on the marks, which a failing volume may not have stored.
 		for i, e := range list {
 			if e.Receipt.SHA256 == latest.Receipt.SHA256 {
-				list[i].Verified, list[i].Problem = false, cmdutil.OneLine(err)
+				list[i].Verified, list[i].Problem = false, display.OneLine(err)
 			}
 		}
 		var findErr error

@@ -17,10 +17,10 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -68,7 +68,7 @@ func (f *restoreFrom) run(ctx context.Context) (restored bool, err error) {
 		return false, errors.Join(err, checkErr)
 	}
 	f.history.Used.add(f.settings.RestoreFrom)
-	why := cmdutil.OneLine(backup.ExplainSpace(err, f.settings.StoreDir)) + "; to try this backup again, set " + f.history.Used.nextSetting(f.settings.RestoreSource())
+	why := display.OneLine(backup.ExplainSpace(err, f.settings.StoreDir)) + "; to try this backup again, set " + f.history.Used.nextSetting(f.settings.RestoreSource())
 	f.history.Failures[f.settings.RestoreFrom] = why
 	if saveErr := f.history.markUsed(f.settings); saveErr != nil {
 		return false, errors.Join(err, saveErr)

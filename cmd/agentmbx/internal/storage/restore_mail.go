@@ -10,8 +10,8 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // maxMailLosses bounds the size of a receipt in the relay log.
@@ -48,7 +48,7 @@ func (r *restorer) readMail(ctx context.Context, in store.Info, has map[string]i
 			lost = append(lost, err)
 		}
 		for _, err := range lost[:min(len(lost), maxMailLosses)] {
-			losses = append(losses, "some waiting mail in the bucket was not merged: "+cmdutil.OneLine(err))
+			losses = append(losses, "some waiting mail in the bucket was not merged: "+display.OneLine(err))
 		}
 	}
 	r.mailThrough = reader.Through

@@ -5,7 +5,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
@@ -54,6 +54,6 @@ func (r *restorer) markObject(ctx context.Context, report backup.Report, verifyE
 func (r *restorer) warnIfUnrecorded(source string, err error) {
 	if err != nil {
 		r.o.Log.Warn("cannot record the result of the check; the list of backups will not show it", "backup", source, "err", err)
-		r.warnings.addAdvice("the list of backups will not show the result of checking " + source + ": " + cmdutil.OneLine(err))
+		r.warnings.addAdvice("the list of backups will not show the result of checking " + source + ": " + display.OneLine(err))
 	}
 }

@@ -52,7 +52,7 @@ func (f *copyFolder) review(ctx context.Context, e cmdutil.Streams, svc admin.AP
 	f.older, f.listErr = f.listOlder(ctx, svc, latest)
 	if f.listErr != nil {
 		if f.keep == 0 { // otherwise the command fails with it
-			cmdutil.WarnEvenIfQuiet(e, "the folder's older copies were not checked: "+cmdutil.OneLine(f.listErr))
+			cmdutil.WarnEvenIfQuiet(e, "the folder's older copies were not checked: "+display.OneLine(f.listErr))
 		}
 		return
 	}

@@ -28,7 +28,7 @@ func pruneNamed(ctx context.Context, e cmdutil.Streams, target *connect.Target, 
 	if opened || target.Remote() || storage.Locate(s).Shared() || ctx.Err() != nil {
 		return done, err
 	}
-	fmt.Fprintln(e.Err, "note: the relay log will not show this, because the store cannot be opened: "+cmdutil.OneLine(err))
+	fmt.Fprintln(e.Err, "note: the relay log will not show this, because the store cannot be opened: "+display.OneLine(err))
 	done, err = confirmAndRemove(e, flags, func(dryRun bool) ([]backup.Decision, error) {
 		return storage.RemoveBackups(ctx, s, names, dryRun)
 	})

@@ -63,7 +63,7 @@ func hasLeftOutMail(s backup.ReplacedStore) bool { return s.LeftOutMail > 0 }
 func noteReplaced(ctx context.Context, e cmdutil.Streams, target *connect.Target, s config.Settings) error {
 	list, err := listReplaced(ctx, e, target, s)
 	if err != nil {
-		return cmdutil.PrintLines(e.Err, "note: "+e.Suggest(cmdutil.OneLine(err)))
+		return cmdutil.PrintLines(e.Err, "note: "+e.Suggest(display.OneLine(err)))
 	}
 	if len(list) == 0 {
 		return nil

@@ -7,6 +7,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // restoreAdvice says how to restore a new backup. It is only for text: the command in a manifest
@@ -17,7 +18,7 @@ type restoreAdvice struct{ command, step string }
 func adviseRestore(ctx context.Context, svc admin.API, m backup.Manifest, path, selection string) (a restoreAdvice) {
 	status, err := svc.Status(ctx)
 	if err != nil {
-		return restoreAdvice{m.Restore, "see agentmbx relay restore -h; the relay's status is unknown: " + cmdutil.OneLine(err)}
+		return restoreAdvice{m.Restore, "see agentmbx relay restore -h; the relay's status is unknown: " + display.OneLine(err)}
 	}
 	if status.Setup == nil { // no relay is running
 		return restoreAdvice{command: m.Restore}

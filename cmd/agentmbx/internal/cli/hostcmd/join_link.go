@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/util/backoff"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -70,7 +71,7 @@ func joinLink(ctx context.Context, e cmdutil.Streams, h *host.Host, dir string, 
 	self := initOutput{Host: h.Name(), Fingerprint: h.Key().Fingerprint(), Key: h.Key(), Home: dir}
 	confirmed, err := joinWhenAdmitted(ctx, e, h, link, joinWait{timeout: timeout})
 	if errors.Is(err, host.ErrUnchecked) { // a container must start during an outage too
-		e.Advise("warning: " + cmdutil.OneLine(err))
+		e.Advise("warning: " + display.OneLine(err))
 		confirmed, err = true, nil
 	}
 	if errors.Is(err, host.ErrAccountRefused) {
@@ -133,7 +134,7 @@ func joinWhenAdmitted(ctx context.Context, e cmdutil.Streams, h *host.Host, link
 			notice = cmp.Or(shown, "the relay is limiting requests from this address; waiting, usually for up to a minute")
 			pause += mathrand.N(approvalPoll) // spreads out machines that started together
 		case errors.Is(err, host.ErrRelayDown) && wait.forRelay:
-			notice = cmp.Or(shown, cmdutil.Printable(cmdutil.OneLine(noteSandbox(err)))+"; will retry")
+			notice = cmp.Or(shown, cmdutil.Printable(display.OneLine(noteSandbox(err)))+"; will retry")
 			pause += mathrand.N(approvalPoll)
 		case errors.Is(err, host.ErrRelayUnusable) && shown != "" && !wait.forRelay: // the relay may restart during a long wait
 		default:

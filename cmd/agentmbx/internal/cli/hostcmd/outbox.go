@@ -260,7 +260,7 @@ func (c outboxCommand) describeStops(ctx context.Context, h *host.Host, verb str
 func warnOfUnsentStops(ctx context.Context, e cmdutil.Streams, h *host.Host) {
 	switch daemon, err := h.DaemonStatus(ctx); {
 	case err != nil:
-		e.Advise("warning: cannot check the daemon: " + cmdutil.OneLine(err))
+		e.Advise("warning: cannot check the daemon: " + display.OneLine(err))
 	case !daemon.Runs:
 		e.Advise("warning: " + daemonStopped + ", so no task is stopped yet: run agentmbx daemon")
 	}

@@ -161,7 +161,7 @@ func (c *pairCommand) run(ctx context.Context, h *host.Host, _ []string) (*cmdut
 	}
 	if wantLink {
 		if err := c.createLink(ctx, h, optionalLinkTimeout); err != nil {
-			c.Advise("warning: no link for pairing through the relay: " + cmdutil.OneLine(err))
+			c.Advise("warning: no link for pairing through the relay: " + display.OneLine(err))
 		}
 	}
 	switch {

@@ -142,7 +142,7 @@ Anyone who has a link can then join again, so do not use it for a stolen host.`,
 			ctx, cancel := context.WithTimeout(ctx, groupListTimeout)
 			defer cancel()
 			if out.NotNotified, err = h.SendGroupList(ctx); err != nil {
-				e.Advise("warning: " + cmdutil.OneLine(err))
+				e.Advise("warning: " + display.OneLine(err))
 			}
 		}
 		return cmdutil.Advice(out, out.describe()...), nil

@@ -16,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/host"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -98,7 +99,7 @@ func (j *job) runInTemporaryHome(ctx context.Context, args []string) error {
 	}
 	defer func() {
 		if err := os.RemoveAll(dir); err != nil {
-			j.Advise("warning: cannot delete the temporary home: " + cmdutil.OneLine(err))
+			j.Advise("warning: cannot delete the temporary home: " + display.OneLine(err))
 		}
 	}()
 	j.home.dir, j.home.isSet, j.home.temporary = dir, true, true

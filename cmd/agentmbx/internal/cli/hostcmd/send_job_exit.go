@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/util/backoff"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 const (
@@ -42,7 +43,7 @@ func (x jobExit) stopTask(ctx, exitCtx context.Context, id string) {
 		}
 	}
 	if err := view.QueueStop(exitCtx, []string{id}); err != nil {
-		x.Advise("warning: cannot stop the task: " + cmdutil.OneLine(err))
+		x.Advise("warning: cannot stop the task: " + display.OneLine(err))
 		return
 	}
 	fmt.Fprintln(x.Err, "stopping the task")
@@ -73,7 +74,7 @@ func (x jobExit) leave(ctx context.Context, jobErr error) {
 		if x.hasTask {
 			problem += ", and its task may still run"
 		}
-		fmt.Fprintf(x.Err, "warning: %s %s: %s\n", name, problem, cmdutil.Printable(cmdutil.OneLine(err)))
+		fmt.Fprintf(x.Err, "warning: %s %s: %s\n", name, problem, cmdutil.Printable(display.OneLine(err)))
 		fmt.Fprintln(x.Err, "to remove it, "+remove)
 	case err != nil, isEnrolled:
 		fmt.Fprintf(x.Err, "warning: %s may still be enrolled: the relay's operator can run agentmbx relay admin hosts revoke %s --reason left\n",

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/host"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/fault"
 )
 
@@ -161,7 +162,7 @@ func (w sentWait) sendReceipts(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, receiptTimeout)
 	defer cancel()
 	if err := w.host.SyncWithoutDaemon(ctx); err != nil {
-		w.streams.Advise("warning: the receipt for the reply stays queued: " + cmdutil.OneLine(err))
+		w.streams.Advise("warning: the receipt for the reply stays queued: " + display.OneLine(err))
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/host"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // daemonStopped is the cause for which all queued mail waits while no daemon runs.
@@ -18,7 +19,7 @@ const daemonStopped = "the daemon is not running"
 func warnOfDelay(ctx context.Context, e cmdutil.Streams, h *host.Host) {
 	daemon, err := h.DaemonStatus(ctx)
 	if err != nil {
-		e.Advise("warning: cannot check the daemon: " + cmdutil.OneLine(err))
+		e.Advise("warning: cannot check the daemon: " + display.OneLine(err))
 		return
 	}
 	if refusal := cmp.Or(daemon.Cloudflare, daemon.Account); refusal != "" {

@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/input"
 )
@@ -197,7 +198,7 @@ func (r *contextRow) checkHealth(ctx context.Context) {
 	}
 	r.Healthy = &f.Healthy
 	if err != nil {
-		r.Problem = cmdutil.OneLine(err)
+		r.Problem = display.OneLine(err)
 	}
 }
 

@@ -22,6 +22,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/input"
 	"github.com/agentmbx/agentmbx/relay/util/netutil"
@@ -177,7 +178,7 @@ func initRelay(ctx context.Context, r *config.Reader, dryRun bool) (*cmdutil.Res
 	}
 	out.Next = nextCommands(r, s)
 	if err := checkAsService(r, s); err != nil {
-		out.Warning = "the service cannot start until you fix this for the user " + cmdutil.ServiceUser + ": " + cmdutil.OneLine(err)
+		out.Warning = "the service cannot start until you fix this for the user " + cmdutil.ServiceUser + ": " + display.OneLine(err)
 	}
 	return cmdutil.Advice(out, out.lines(s)...), nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -258,7 +259,7 @@ func (o *railwayResult) checkSettings(service railwaysetup.Service, changes map[
 	if _, before := service.Settings(nil); before == nil {
 		return s, err
 	}
-	o.Notes = append(o.Notes, "WARNING: unless a sealed variable or the volume supplies it, fix this before you deploy: "+cmdutil.OneLine(err))
+	o.Notes = append(o.Notes, "WARNING: unless a sealed variable or the volume supplies it, fix this before you deploy: "+display.OneLine(err))
 	return s, nil
 }
 
