@@ -91,7 +91,7 @@ type EnrolmentFilter struct {
 	Account string `json:"account,omitempty"`
 	State   string `json:"state,omitempty"` // "" means all
 	// NotSeenSince, if set, selects hosts that were neither seen nor enrolled since then.
-	// They are live ones unless State is StateRevoked. See [relay.Relay.AbsenceCutoff].
+	// They are live ones unless State is StateRevoked. See [relay.Control.AbsenceCutoff].
 	NotSeenSince time.Time `json:"not_seen_since,omitzero"`
 	// NotMoved selects the live hosts that have not been seen at the announced URL. Without
 	// an announcement, it causes ErrNotFound.

@@ -17,7 +17,7 @@ type MaintenanceWriter interface {
 	Reload(ctx context.Context, a Action) (ReloadResult, error)
 	// PlanReload is the dry run of Reload.
 	PlanReload(ctx context.Context, a Action) (ReloadResult, error)
-	// RotateEpoch gives the store a new epoch; see relay.Relay.RotateEpoch.
+	// RotateEpoch gives the store a new epoch; see relay.Control.RotateEpoch.
 	RotateEpoch(ctx context.Context, a Action) (epoch string, err error)
 	// PlanEpoch is the dry run of RotateEpoch.
 	PlanEpoch(ctx context.Context, a Action) (Plan, error)

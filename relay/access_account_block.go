@@ -142,7 +142,7 @@ func checkAccounts(v store.Reader, key wire.PublicKey, account string, kind Kind
 
 // BlockAccount refuses every request and enrolment of an account's hosts, and ends
 // their long polls. Their mail stays queued. The account need not have a host yet.
-func (r *Relay) BlockAccount(ctx context.Context, account string, act Action) (changed bool, err error) {
+func (r *Control) BlockAccount(ctx context.Context, account string, act Action) (changed bool, err error) {
 	return r.changeAccount(ctx, "block-account", account, act, func(tx *txn, s *AccountState, entry *actionEntry) (bool, error) {
 		if s.Block != nil && s.Block.Reason == act.Reason {
 			return false, nil
@@ -153,7 +153,7 @@ func (r *Relay) BlockAccount(ctx context.Context, account string, act Action) (c
 }
 
 // UnblockAccount ends a block. The keys of a purged account stay revoked.
-func (r *Relay) UnblockAccount(ctx context.Context, account string, act Action) (changed bool, err error) {
+func (r *Control) UnblockAccount(ctx context.Context, account string, act Action) (changed bool, err error) {
 	return r.changeAccount(ctx, "unblock-account", account, act, func(_ *txn, s *AccountState, _ *actionEntry) (bool, error) {
 		if s.Purge != nil && s.Purge.FinishedAt.IsZero() {
 			return false, newError(Conflict, "PURGING", "the account is being purged: unblock it when the purge has finished")
@@ -166,7 +166,7 @@ func (r *Relay) UnblockAccount(ctx context.Context, account string, act Action) 
 
 // changeAccount runs an admin action that applies edit to an account's state and stores the
 // result if edit reports a change.
-func (r *Relay) changeAccount(ctx context.Context, op, account string, act Action, edit func(*txn, *AccountState, *actionEntry) (bool, error)) (changed bool, err error) {
+func (r *Control) changeAccount(ctx context.Context, op, account string, act Action, edit func(*txn, *AccountState, *actionEntry) (bool, error)) (changed bool, err error) {
 	if err := CheckAccount(account); err != nil {
 		return false, err
 	}

@@ -78,7 +78,7 @@ type DenialSpec struct {
 
 // Block denies a host until the given time, or until it is unblocked if that is zero,
 // and ends its long polls. changed is false if the same block already exists.
-func (r *Relay) Block(ctx context.Context, key wire.PublicKey, until time.Time, act Action) (changed bool, err error) {
+func (r *Control) Block(ctx context.Context, key wire.PublicKey, until time.Time, act Action) (changed bool, err error) {
 	if key.IsZero() {
 		return false, fmt.Errorf("%w: a host key is required", ErrBadAction)
 	}
@@ -88,7 +88,7 @@ func (r *Relay) Block(ctx context.Context, key wire.PublicKey, until time.Time, 
 
 // AddDenial denies the hosts that match s and ends their long polls. changed is false
 // if the same denial already exists.
-func (r *Relay) AddDenial(ctx context.Context, s DenialSpec, act Action) (added store.Denial, changed bool, err error) {
+func (r *Control) AddDenial(ctx context.Context, s DenialSpec, act Action) (added store.Denial, changed bool, err error) {
 	if s.HostFP == "" && s.ClientID == "" {
 		return added, false, fmt.Errorf("%w: a host fingerprint or a client ID is required", ErrBadAction)
 	}
@@ -107,7 +107,7 @@ func (r *Relay) AddDenial(ctx context.Context, s DenialSpec, act Action) (added 
 // host and credential, so that one Unblock lifts it. If the host has rotated, its new key
 // gets a separate denial. Denied hosts are sent act.Reason. key is the host's key, or zero if
 // it is unknown.
-func (r *Relay) denyHosts(ctx context.Context, op string, s DenialSpec, key wire.PublicKey, act Action) (put store.Denial, changed bool, err error) {
+func (r *Control) denyHosts(ctx context.Context, op string, s DenialSpec, key wire.PublicKey, act Action) (put store.Denial, changed bool, err error) {
 	if !s.Until.IsZero() {
 		s.Until = store.Time(s.Until)
 		if !s.Until.After(r.now()) {
@@ -225,7 +225,7 @@ func (ref DenialRef) matches(d store.Denial) bool {
 
 // Unblock removes a denial and returns it. It returns [store.ErrNotFound] if no denial
 // matches ref.
-func (r *Relay) Unblock(ctx context.Context, ref DenialRef, act Action) (was store.Denial, err error) {
+func (r *Control) Unblock(ctx context.Context, ref DenialRef, act Action) (was store.Denial, err error) {
 	id := ref.ID
 	if id <= 0 || id == math.MaxInt64 {
 		return was, fmt.Errorf("denial %d: %w", id, store.ErrNotFound)
@@ -341,7 +341,7 @@ var errDenialsNotSaved = errors.New("the expired denials are not saved yet")
 // deny lists that are too old to be applied again. It removes nothing after a clock jump,
 // so that a denial applies again once the clock is corrected. After 20 seconds it leaves the
 // rest to the next call, so that a backlog does not delay the next deny list.
-func (r *Relay) PruneDenials(ctx context.Context) (pruned int64, err error) {
+func (r *Control) PruneDenials(ctx context.Context) (pruned int64, err error) {
 	const timeLimit = 20 * time.Second
 	began := r.now()
 	now, err := r.sweepTime(ctx)

@@ -171,7 +171,7 @@ func readmittedAfter(v store.Reader, entry DenyEntry) (bool, error) {
 
 // saveExpiredDenials copies the issuer's denials that ended before the given time into the
 // histories of the hosts that have not enrolled since.
-func (r *Relay) saveExpiredDenials(ctx context.Context, ended time.Time) error {
+func (r *Control) saveExpiredDenials(ctx context.Context, ended time.Time) error {
 	var keys []wire.PublicKey
 	if err := r.view(ctx, func(v store.Reader) (err error) {
 		keys, err = keysWithExpiredDenials(v, ended)

@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// MaxForget is the maximum number of hosts in one call of [Relay.ForgetHosts].
+// MaxForget is the maximum number of hosts in one call of [Control.ForgetHosts].
 const MaxForget = 100
 
 // forgottenHost is the value of store.PolicyForgotten. It keeps the key subject to
@@ -46,9 +46,9 @@ type HostOutcome struct {
 // ForgetHosts removes live enrolments with empty queues in one transaction. Their keys
 // may enrol again and then continue with their sequence numbers, dedup rows and denials.
 // Unless idleSince is zero, it skips the hosts that were seen since its
-// [Relay.AbsenceCutoff]. A former key selects its host.
+// [Control.AbsenceCutoff]. A former key selects its host.
 // For a host that has left, it removes what [Relay.Leave] kept.
-func (r *Relay) ForgetHosts(ctx context.Context, keys []wire.PublicKey, idleSince time.Time, act Action) (list []HostOutcome, err error) {
+func (r *Control) ForgetHosts(ctx context.Context, keys []wire.PublicKey, idleSince time.Time, act Action) (list []HostOutcome, err error) {
 	if len(keys) == 0 || len(keys) > MaxForget {
 		return nil, fmt.Errorf("%w: specify 1 to %d hosts per request, got %d", ErrBadAction, MaxForget, len(keys))
 	}
@@ -59,7 +59,7 @@ func (r *Relay) ForgetHosts(ctx context.Context, keys []wire.PublicKey, idleSinc
 }
 
 // forgetChosen forgets the hosts that choose returns, in the same transaction.
-func (r *Relay) forgetChosen(ctx context.Context, act Action, bySweep bool, choose func(*txn) (keys []wire.PublicKey, idleSince time.Time, err error)) (list []HostOutcome, err error) {
+func (r *Control) forgetChosen(ctx context.Context, act Action, bySweep bool, choose func(*txn) (keys []wire.PublicKey, idleSince time.Time, err error)) (list []HostOutcome, err error) {
 	err = r.runAdminAction(ctx, "forget", act, func(tx *txn, entry *actionEntry) (bool, error) {
 		keys, idleSince, err := choose(tx)
 		if err != nil {

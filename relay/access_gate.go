@@ -82,7 +82,7 @@ func (g *accessGate) recordAwaitedMerge(v store.Reader) error {
 // isOpen reports whether the relay is not suspended, and awaited no merge at the last Status.
 func (g *accessGate) isOpen() bool { return !g.isSuspended() && !g.awaitsMerge.Load() }
 
-// storePin is the last call of [Relay.PinStore].
+// storePin is the last call of [Control.PinStore].
 type storePin struct {
 	created   time.Time
 	suspended bool
@@ -93,14 +93,14 @@ var errStoreReplaced = newError(Unavailable, "BUSY", "the relay's store may have
 // PinStore makes a replica enrol hosts only in the store that was created at the given time,
 // because a database can be emptied and get a new store while the replica runs. If suspended
 // is set, the relay refuses all hosts. Each call replaces the last.
-func (r *Relay) PinStore(created time.Time, suspended bool) {
+func (r *Control) PinStore(created time.Time, suspended bool) {
 	r.gate.pin.Store(&storePin{created, suspended})
 	if suspended {
 		r.polls.WakeAll()
 	}
 }
 
-// Suspended reports whether [Relay.PinStore] has made the relay refuse all hosts.
+// Suspended reports whether [Control.PinStore] has made the relay refuse all hosts.
 func (r *Relay) Suspended() bool { return r.gate.isSuspended() }
 
 func (g *accessGate) isSuspended() bool {

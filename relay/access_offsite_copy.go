@@ -65,7 +65,7 @@ func PendingAccessSubjects(r store.Reader) (subjects []string, complete bool, er
 
 // AccessCopied records that the changes counted in copied are now off-site. at is when
 // copied was read. Later changes stay pending.
-func (r *Relay) AccessCopied(ctx context.Context, copied AccessChange, at time.Time) error {
+func (r *Control) AccessCopied(ctx context.Context, copied AccessChange, at time.Time) error {
 	return r.store.Update(ctx, func(tx store.Tx) error {
 		a, err := readPendingAccess(tx)
 		if err != nil {

@@ -99,7 +99,7 @@ func purgePending(v store.Reader, account string) (pending, unfinished bool, err
 }
 
 // ReadPurgeProgress returns the progress of an account's purge, or nil if
-// [Relay.ContinuePurge] has no work for it.
+// [Control.ContinuePurge] has no work for it.
 func ReadPurgeProgress(v store.Reader, account string) (*PurgeProgress, error) {
 	if pending, _, err := purgePending(v, account); err != nil || !pending {
 		return nil, err
@@ -108,7 +108,7 @@ func ReadPurgeProgress(v store.Reader, account string) (*PurgeProgress, error) {
 	return &PurgeProgress{purgeStages[cur.Stage].name, cur.Stage, len(purgeStages), cur.Counts}, err
 }
 
-// NextPurge returns an account for which [Relay.ContinuePurge] has work. The account
+// NextPurge returns an account for which [Control.ContinuePurge] has work. The account
 // may be empty even if ok is true; see [store.AccountReader].
 func NextPurge(v store.Reader) (account string, ok bool, err error) {
 	err = listPolicies(v, state.PolicyPurging, "", func(subject string, _ struct{}) bool {
@@ -172,7 +172,7 @@ func accountKeys(v store.Reader, account string) (map[wire.PublicKey]bool, error
 // StartPurge blocks an account and records that it is to be purged; ContinuePurge does
 // the work. It reports false if that purge has already started. It returns ErrDetached
 // without the relay's key, which signs the notices.
-func (r *Relay) StartPurge(ctx context.Context, account string, act Action) (started bool, err error) {
+func (r *Control) StartPurge(ctx context.Context, account string, act Action) (started bool, err error) {
 	if r.lacksKey() {
 		return false, fmt.Errorf("purge: %w", ErrDetached)
 	}
@@ -194,7 +194,7 @@ func (r *Relay) StartPurge(ctx context.Context, account string, act Action) (sta
 
 // ContinuePurge runs a few short transactions of an account's purge and reports whether
 // the purge is finished. Calls may overlap.
-func (r *Relay) ContinuePurge(ctx context.Context, account string) (finished bool, err error) {
+func (r *Control) ContinuePurge(ctx context.Context, account string) (finished bool, err error) {
 	if r.lacksKey() {
 		return false, fmt.Errorf("purge: %w", ErrDetached)
 	}

@@ -15,7 +15,7 @@ import (
 // and reports whether one of them was not revoked yet. It returns [store.ErrNotFound] if
 // none of them is enrolled, approved, revoked or forgotten, or has a sign-in or mail. It also revokes a host
 // that uses a sign-in which this one has left behind.
-func (r *Relay) RevokeHost(ctx context.Context, key wire.PublicKey, act Action) (was bool, err error) {
+func (r *Control) RevokeHost(ctx context.Context, key wire.PublicKey, act Action) (was bool, err error) {
 	err = r.runAdminAction(ctx, "revoke", act, func(tx *txn, entry *actionEntry) (_ bool, err error) {
 		_, was, err = tx.revokeWithHeirs(key, entry)
 		return was, err
@@ -40,12 +40,12 @@ type theftEntry struct {
 	Invites []string `json:"invites,omitempty"` // their IDs
 }
 
-// RevokeStolen is like [Relay.RevokeHost], even for a host that was already revoked. The same transaction
+// RevokeStolen is like [Control.RevokeHost], even for a host that was already revoked. The same transaction
 // revokes the open invites that admitted any of its keys, and holds every queued item that it has sent.
 // [Relay.LookUpPeers] then reports the theft.
 // If the disk is too full for the mail, or a record of its invites is unreadable, it does the rest, and
 // returns that result with an error that says what is left.
-func (r *Relay) RevokeStolen(ctx context.Context, key wire.PublicKey, act Action) (StolenHost, error) {
+func (r *Control) RevokeStolen(ctx context.Context, key wire.PublicKey, act Action) (StolenHost, error) {
 	result, err := r.revokeStolen(ctx, key, true, act)
 	if isStoreFull(err) && !act.Dry {
 		if result, err = r.revokeStolen(ctx, key, false, act); err == nil {
@@ -55,7 +55,7 @@ func (r *Relay) RevokeStolen(ctx context.Context, key wire.PublicKey, act Action
 	return result, err
 }
 
-func (r *Relay) revokeStolen(ctx context.Context, key wire.PublicKey, holdMail bool, act Action) (result StolenHost, _ error) {
+func (r *Control) revokeStolen(ctx context.Context, key wire.PublicKey, holdMail bool, act Action) (result StolenHost, _ error) {
 	var searchErr error // must not keep the host in
 	err := r.runAdminAction(ctx, "revoke", act, func(tx *txn, entry *actionEntry) (bool, error) {
 		keys, changed, err := tx.revokeWithHeirs(key, entry)

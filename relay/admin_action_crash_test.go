@@ -50,7 +50,7 @@ func openCrashed(dir string) (*sqlite.Store, error) {
 // discarded. It prints each action after it succeeds, and each pulled item before it is
 // acked.
 type crashWorker struct {
-	*relay.Relay
+	*relay.Control
 	beta *wiretest.Host
 	mu   sync.Mutex
 }
@@ -75,7 +75,7 @@ func runCrashWorker(dir string) error {
 	if err != nil {
 		return err
 	}
-	d := &crashWorker{Relay: r, beta: wiretest.NewHost(crashTarget)}
+	d := &crashWorker{Control: r, beta: wiretest.NewHost(crashTarget)}
 	d.beta.Key = crashKey(dir, crashTarget)
 	// List these before the senders start, which release the items that they hold.
 	var left []relay.ItemRef
@@ -168,7 +168,7 @@ func (d *crashWorker) moderateHeld(left []relay.ItemRef) (err error) {
 
 func (d *crashWorker) pullAndAck() error {
 	for after := int64(0); ; {
-		p, err := d.Pull(context.Background(), relaytest.Caller(d.beta), relay.PullQuery{After: after, Limit: 8, Wait: time.Second})
+		p, err := relaytest.Pull(context.Background(), d.Control, relaytest.Caller(d.beta), relay.PullQuery{After: after, Limit: 8, Wait: time.Second})
 		if err != nil {
 			return err
 		}

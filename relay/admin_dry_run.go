@@ -26,8 +26,8 @@ func (r *Relay) dryRun(ctx context.Context, fn func(tx *txn) error) error {
 	return err
 }
 
-// PlanEpoch runs [Relay.RotateEpoch] and rolls it back. It returns the current epoch.
-func (r *Relay) PlanEpoch(ctx context.Context, actor, reason string) (epoch string, err error) {
+// PlanEpoch runs [Control.RotateEpoch] and rolls it back. It returns the current epoch.
+func (r *Control) PlanEpoch(ctx context.Context, actor, reason string) (epoch string, err error) {
 	err = r.dryRun(ctx, func(tx *txn) error {
 		in, err := tx.Info()
 		if err != nil {
@@ -43,9 +43,9 @@ func (r *Relay) PlanEpoch(ctx context.Context, actor, reason string) (epoch stri
 	return epoch, nil
 }
 
-// PlanSweep counts the items that [Relay.Sweep], or [Relay.SweepConfirmed] if confirmed is
+// PlanSweep counts the items that [Control.Sweep], or [Control.SweepConfirmed] if confirmed is
 // set, would remove. It returns the same refusals.
-func (r *Relay) PlanSweep(ctx context.Context, confirmed bool) (expire int64, err error) {
+func (r *Control) PlanSweep(ctx context.Context, confirmed bool) (expire int64, err error) {
 	if r.detached {
 		return 0, fmt.Errorf("sweep: %w", ErrDetached)
 	}

@@ -72,7 +72,7 @@ type tokenRevocationEntry struct {
 // RevokeAdminToken revokes every token that has the name, because a merge can leave several, and an expired
 // one would work again if the clock went back. name may also be the ID of one token. The same transaction
 // revokes the access that scope selects, even if the token was already revoked.
-func (r *Relay) RevokeAdminToken(ctx context.Context, name string, scope TokenScope, act Action) (result RevokedToken, err error) {
+func (r *Control) RevokeAdminToken(ctx context.Context, name string, scope TokenScope, act Action) (result RevokedToken, err error) {
 	err = r.runAdminAction(ctx, "token-revoke", act, func(tx *txn, entry *actionEntry) (bool, error) {
 		v := tokenRevocation{tx: tx, scope: scope, mark: store.TokenRevocation{Actor: act.Actor, At: entry.at}}
 		if err := v.run(name); err != nil {
@@ -99,7 +99,7 @@ type tokenRevocation struct {
 }
 
 func (v *tokenRevocation) run(name string) error {
-	list, err := v.tx.r.AdminTokens(v.tx)
+	list, err := v.tx.r.listAdminTokens(v.tx)
 	if err != nil {
 		return err
 	}
@@ -241,7 +241,7 @@ func (tx *txn) checkCreator(actor string) ([]AdminToken, error) {
 	if !ok {
 		return nil, nil
 	}
-	list, err := tx.r.AdminTokens(tx)
+	list, err := tx.r.listAdminTokens(tx)
 	history := newTokenHistory(list)
 	named, active := history[name], history.activeFor(actor)
 	if err != nil || len(named) == 0 || len(active) > 0 {
@@ -252,7 +252,7 @@ func (tx *txn) checkCreator(actor string) ([]AdminToken, error) {
 
 // HostsAdmittedBy lists the hosts that a revoked token or its descendants have approved, or that have
 // used one of their invites. It omits the hosts that are revoked, rejected or forgotten by now.
-func (r *Relay) HostsAdmittedBy(v store.Reader, t RevokedToken) (list []JoinRequest, _ error) {
+func (r *Control) HostsAdmittedBy(v store.Reader, t RevokedToken) (list []JoinRequest, _ error) {
 	invites, invited, err := r.findInviteUses(v, t)
 	if err != nil {
 		return nil, err
@@ -275,7 +275,7 @@ func (r *Relay) HostsAdmittedBy(v store.Reader, t RevokedToken) (list []JoinRequ
 
 // findInviteUses returns the invites of t's family, each as the actor of its uses, and the keys that have
 // used them. It also reads the log, because an invite is removed in time, and an approval replaces its use.
-func (r *Relay) findInviteUses(v store.Reader, t RevokedToken) (invites map[string]bool, keys map[wire.PublicKey]bool, _ error) {
+func (r *Control) findInviteUses(v store.Reader, t RevokedToken) (invites map[string]bool, keys map[wire.PublicKey]bool, _ error) {
 	stored, err := r.Invites(v)
 	if err != nil {
 		return nil, nil, err

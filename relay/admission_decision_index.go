@@ -77,7 +77,7 @@ func (tx *txn) setIndexed(key wire.PublicKey, indexed bool) error {
 
 // FindDecisions is like [Relay.Decisions] for the decisions whose state or fingerprint is one of
 // terms, which must be distinct. The order is defined only for a single term.
-func (r *Relay) FindDecisions(v store.Reader, terms []string, after wire.PublicKey, each func(JoinRequest) bool) error {
+func (r *Control) FindDecisions(v store.Reader, terms []string, after wire.PublicKey, each func(JoinRequest) bool) error {
 	matches := func(j JoinRequest) bool {
 		return slices.ContainsFunc(j.searchTerms(), func(term string) bool { return slices.Contains(terms, term) })
 	}
@@ -188,7 +188,7 @@ func (r *Relay) rebuildDecisionIndex(ctx context.Context) (more bool, err error)
 }
 
 // Applicants returns the pending keys with a name, and the approved ones that have neither enrolled nor left.
-func (r *Relay) Applicants(v store.Reader, name string) ([]JoinRequest, error) {
+func (r *Control) Applicants(v store.Reader, name string) ([]JoinRequest, error) {
 	list, err := r.Pending(v)
 	if err != nil {
 		return nil, err

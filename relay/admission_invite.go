@@ -54,7 +54,9 @@ func (tx *txn) putInvite(id string, i store.Invite, entry *actionEntry) error {
 }
 
 // Invites lists the stored invites in the order of their IDs.
-func (r *Relay) Invites(v store.Reader) (list []Invite, err error) {
+func (r *Control) Invites(v store.Reader) ([]Invite, error) { return r.listInvites(v) }
+
+func (r *Relay) listInvites(v store.Reader) (list []Invite, err error) {
 	now := r.now()
 	err = listPolicies(v, store.PolicyInvite, "", func(id string, i store.Invite) bool {
 		list = append(list, describeInvite(id, i, now))
@@ -148,7 +150,7 @@ func readInviteLog(v store.Reader, op string) ([]loggedInvite, error) {
 
 // CreateInvite creates an invite for the given number of hosts. The token cannot be
 // retrieved later. A dry run returns neither a token nor an ID.
-func (r *Relay) CreateInvite(ctx context.Context, uses int, life time.Duration, act Action) (created Invite, token string, err error) {
+func (r *Control) CreateInvite(ctx context.Context, uses int, life time.Duration, act Action) (created Invite, token string, err error) {
 	switch {
 	case uses < 1 || uses > MaxInviteUses:
 		return created, "", fmt.Errorf("%w: an invite must have 1 to %d uses", ErrBadAction, MaxInviteUses)
@@ -180,7 +182,7 @@ func (tx *txn) pruneInvites() error {
 	if err != nil {
 		return err
 	}
-	list, err := tx.r.Invites(tx)
+	list, err := tx.r.listInvites(tx)
 	if err != nil {
 		return err
 	}
@@ -206,7 +208,7 @@ func (tx *txn) pruneInvites() error {
 
 // RevokeInvite prevents further uses of an invite. Hosts that used it stay enrolled.
 // It returns store.ErrNotFound for an unknown ID.
-func (r *Relay) RevokeInvite(ctx context.Context, id string, act Action) (revoked Invite, changed bool, err error) {
+func (r *Control) RevokeInvite(ctx context.Context, id string, act Action) (revoked Invite, changed bool, err error) {
 	err = r.runAdminAction(ctx, "invite-revoke", act, func(tx *txn, entry *actionEntry) (bool, error) {
 		i, ok, err := readPolicy[store.Invite](tx, store.PolicyInvite, id)
 		if err != nil {

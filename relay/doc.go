@@ -3,7 +3,8 @@
 // SQL. Package relay/server provides the transport, and a [store.Store] holds the data.
 //
 // [New] returns a running relay. [Detached] returns one for admin commands on a store
-// that is not being served.
+// that is not being served. [Relay] has what hosts reach, and [Control] adds what only the
+// operator does.
 //
 // A method that writes returns success only after its commit. A refused request
 // returns an [*Error] with a stable code. If the result of a commit is unknown, the
@@ -40,7 +41,7 @@
 //	approved   "admission"                 enrolled: it asks; rejected, revoked: the operator
 //	rejected   "admission"                 approved: the operator
 //	enrolled   a live enrolment            left: [Relay.Leave]
-//	                                       forgotten: [Relay.ForgetHosts], or the sweep
+//	                                       forgotten: [Control.ForgetHosts], or the sweep
 //	                                       revoked: the operator, a purge, a replacement, or a
 //	                                       rotation, which passes the state to the new key
 //	left       "left" and "forgotten";     enrolled: it returns; rejected: the operator
@@ -83,7 +84,7 @@
 // which every restore merges.
 //
 // A purge blocks an account, revokes and marks its keys, and then removes their data
-// in batches; see [Relay.StartPurge]. A restore marks the keys again and removes the
+// in batches; see [Control.StartPurge]. A restore marks the keys again and removes the
 // mail they sent, so the same steps clean a restored store.
 //
 // An [Observer] sees each change inside its transaction. Alerts and evidence are
@@ -101,6 +102,6 @@
 //
 // Several relays may share a store on PostgreSQL. Challenges are then derived, and each commit
 // wakes the long polls of all replicas. Each replica keeps only its additions to the
-// state above, and [Relay.WriteHeartbeat] merges them into the store. Heartbeats and expiry use
+// state above, and [Control.WriteHeartbeat] merges them into the store. Heartbeats and expiry use
 // the database's clock. Rate limits, long-poll limits and [Counts] are per replica.
 package relay

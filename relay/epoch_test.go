@@ -103,7 +103,7 @@ func TestRotateEpoch(t *testing.T) {
 	if now == was || now != r.Epoch() {
 		t.Errorf("epoch: got %s after %s, stored %s; want a new one, stored", now, was, r.Epoch())
 	}
-	_, err = r.Relay.Pull(t.Context(), r.caller(beta), relay.PullQuery{Epoch: was})
+	_, err = relaytest.Pull(t.Context(), r.Relay, r.caller(beta), relay.PullQuery{Epoch: was})
 	testkit.Equal(t, "position", *refused(t, "pull in the old epoch", err, relay.Conflict, "EPOCH").At, relay.Position{Epoch: now, Head: 1})
 	_, err = r.Relay.Ack(t.Context(), r.caller(beta), was, 1)
 	refused(t, "ack in the old epoch", err, relay.Conflict, "EPOCH")

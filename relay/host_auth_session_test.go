@@ -77,7 +77,7 @@ func TestSessionEnds(t *testing.T) {
 	_, err := r.authenticate(beta)
 	over("signed request", err)
 	// A caller that was verified earlier is refused too.
-	_, err = r.Relay.Pull(t.Context(), caller, relay.PullQuery{})
+	_, err = relaytest.Pull(t.Context(), r.Relay, caller, relay.PullQuery{})
 	over("pull", err)
 	_, err = r.pullV1(caller, 0)
 	over("v1 pull", err)

@@ -128,7 +128,7 @@ func hasSentMail(v store.Reader, key wire.PublicKey) (bool, error) {
 
 // pruneDepartures deletes the routine removals before the latest store.KeepDepartures, unless they
 // still matter. It finds them in a read transaction, so that the search does not block writes.
-func (r *Relay) pruneDepartures(ctx context.Context) error {
+func (r *Control) pruneDepartures(ctx context.Context) error {
 	keys, err := store.View(ctx, r.store, prunableDepartures)
 	for batch := range slices.Chunk(keys, r.batchSize(MaxForget)) {
 		if err == nil {

@@ -371,7 +371,7 @@ func TestDeniedHost(t *testing.T) {
 	}))
 	_, err := r.authenticate(alpha)
 	testkit.Equal(t, "reason", refused(t, "signed request", err, relay.Unauthorized, "DENIED").Text, "laptop stolen")
-	_, err = r.Relay.Pull(t.Context(), caller, relay.PullQuery{})
+	_, err = relaytest.Pull(t.Context(), r.Relay, caller, relay.PullQuery{})
 	refused(t, "pull", err, relay.Unauthorized, "DENIED")
 	_, err = r.Relay.Ack(t.Context(), caller, r.Epoch(), 0)
 	refused(t, "ack", err, relay.Unauthorized, "DENIED")

@@ -52,7 +52,7 @@ func (r *Relay) parseLeaveChallenge(text string) (string, error) {
 	return challenge, nil
 }
 
-// Leave ends the caller's enrolment, unless its queue has mail. Unlike [Relay.ForgetHosts], it keeps
+// Leave ends the caller's enrolment, unless its queue has mail. Unlike [Control.ForgetHosts], it keeps
 // the operator's decisions about the host. It uses up the challenge, which is from
 // [Relay.LeaveChallenge], so that the request cannot be replayed.
 func (r *Relay) Leave(ctx context.Context, caller Caller, challenge string) error {

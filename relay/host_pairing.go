@@ -176,7 +176,7 @@ func (tx *txn) saveSlots(name string, slots []wire.PairSlot) error {
 }
 
 // pruneSlots removes the pairing slots that have ended, also those of hosts that never return.
-func (r *Relay) pruneSlots(ctx context.Context, now time.Time) error {
+func (r *Control) pruneSlots(ctx context.Context, now time.Time) error {
 	for after := state.Pairing; ; {
 		names, err := store.View(ctx, r.store, func(v store.Reader) ([]string, error) {
 			return v.StateNames(state.Pairing, after, lowSpaceBatch)

@@ -32,7 +32,8 @@ func (r *rig) publishChain(keys ...*wiretest.Host) {
 // wantChain checks that a lookup from the first key leads through exactly the others.
 func (r *rig) wantChain(keys ...*wiretest.Host) {
 	r.t.Helper()
-	got, more, err := r.Relay.Rotations(r.t.Context(), []wire.PublicKey{keys[0].Pub(), keys[0].Pub()})
+	found, err := r.Relay.LookUpPeers(r.t.Context(), []wire.PublicKey{keys[0].Pub(), keys[0].Pub()}, nil)
+	got, more := found.Records, found.More
 	if want := chain(keys...); err != nil || more || !slices.EqualFunc(got, want, bytes.Equal) {
 		r.t.Errorf("lookup: got %s, %v, %v; want %s", got, more, err, want)
 	}

@@ -23,7 +23,7 @@ func (r *Relay) Damaged() bool { return r.store.Damage() != nil }
 
 // QuarantineDamaged checks every queued and held item against its hash and
 // quarantines those that differ. It reads all mail, without delaying other calls.
-func (r *Relay) QuarantineDamaged(ctx context.Context) error {
+func (r *Control) QuarantineDamaged(ctx context.Context) error {
 	return r.store.ScanItems(ctx, func(it store.Item) error { return r.quarantineItems(ctx, []store.Item{it}) })
 }
 

@@ -45,16 +45,16 @@ const (
 	ProblemLater      = "left for another call: this one moves 8 MiB at most" // not attempted; see MaxActionBytes
 )
 
-// MaxActionBytes limits the mail that one call of [Relay.Hold] or [Relay.Release] moves,
+// MaxActionBytes limits the mail that one call of [Control.Hold] or [Control.Release] moves,
 // because other writes wait meanwhile. The first item is moved whatever its size. The
 // item that would exceed the limit and all later ones get [ProblemLater].
-// [Relay.Discard] moves no data and is not limited.
+// [Control.Discard] moves no data and is not limited.
 const MaxActionBytes = 8 << 20
 
 // Hold moves queued items into quarantine, where pulls and acks ignore them. Held items
 // keep their dedup rows and sequence numbers. They still count against quotas and still
 // expire.
-func (r *Relay) Hold(ctx context.Context, refs []ItemRef, act Action) ([]Outcome, error) {
+func (r *Control) Hold(ctx context.Context, refs []ItemRef, act Action) ([]Outcome, error) {
 	return r.applyToItems(ctx, refs, act, itemAction{"hold", true, (*txn).findQueuedItem, act.holdItem})
 }
 
@@ -69,7 +69,7 @@ func (act Action) holdItem(tx *txn, now time.Time, _ *Outcome, it store.Item) er
 // Release moves held items to the end of their queues. Each gets a new seq, because its
 // host may have acknowledged the old one. An item that has expired is removed by the
 // next sweep. A damaged item stays held.
-func (r *Relay) Release(ctx context.Context, refs []ItemRef, act Action) ([]Outcome, error) {
+func (r *Control) Release(ctx context.Context, refs []ItemRef, act Action) ([]Outcome, error) {
 	return r.applyToItems(ctx, refs, act, itemAction{"release", true, (*txn).findHeldItem, (*txn).releaseItem})
 }
 
@@ -96,7 +96,7 @@ func (tx *txn) releaseItem(now time.Time, o *Outcome, it store.Item) error {
 // current time as expired_at. An item stays held if its sender's queue is too full for
 // the notice. Dedup rows are kept, so a retry is a duplicate. Discard returns
 // [ErrDetached] if the relay has no key.
-func (r *Relay) Discard(ctx context.Context, refs []ItemRef, act Action) ([]Outcome, error) {
+func (r *Control) Discard(ctx context.Context, refs []ItemRef, act Action) ([]Outcome, error) {
 	if r.lacksKey() { // the notices must be signed
 		return nil, fmt.Errorf("discard: %w", ErrDetached)
 	}
@@ -137,7 +137,7 @@ type itemAction struct {
 // applyToItems applies an action to the items in one transaction. It works in order of
 // target and seq, so that mail keeps its order whatever the order of refs. The outcomes are
 // in the order of refs.
-func (r *Relay) applyToItems(ctx context.Context, refs []ItemRef, act Action, action itemAction) ([]Outcome, error) {
+func (r *Control) applyToItems(ctx context.Context, refs []ItemRef, act Action, action itemAction) ([]Outcome, error) {
 	if err := checkRefs(refs); err != nil {
 		return nil, err
 	}

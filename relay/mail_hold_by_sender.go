@@ -24,7 +24,7 @@ const (
 
 func (op MailOp) selects(it store.Item) bool { return op == MailDiscard || it.Held == (op != MailHold) }
 
-// MailBatch is the result of one call of [Relay.ChangeSenderMail].
+// MailBatch is the result of one call of [Control.ChangeSenderMail].
 type MailBatch struct {
 	Items   int64            `json:"items"`
 	Bytes   int64            `json:"bytes"`
@@ -44,9 +44,9 @@ const (
 // its keys. A batch is one transaction within [MaxItems] and [MaxActionBytes]. It may be empty
 // without being the last. A dry run only counts items, so that it delays no write.
 //
-// Unlike [Relay.Discard], it queues notices beyond the sender's quota. A blocked sender cannot
+// Unlike [Control.Discard], it queues notices beyond the sender's quota. A blocked sender cannot
 // pull them, so the quota would keep a large flood from being discarded.
-func (r *Relay) ChangeSenderMail(ctx context.Context, sender wire.PublicKey, op MailOp, after ItemRef, act Action) (MailBatch, error) {
+func (r *Control) ChangeSenderMail(ctx context.Context, sender wire.PublicKey, op MailOp, after ItemRef, act Action) (MailBatch, error) {
 	action, err := r.senderAction(op, act)
 	if err != nil {
 		return MailBatch{}, err
@@ -92,7 +92,7 @@ func (r *Relay) ChangeSenderMail(ctx context.Context, sender wire.PublicKey, op 
 	return b, nil
 }
 
-func (r *Relay) senderAction(op MailOp, act Action) (itemAction, error) {
+func (r *Control) senderAction(op MailOp, act Action) (itemAction, error) {
 	discard := itemAction{"discard", false, (*txn).findHeldItem, discardItem(true)}
 	switch op {
 	case MailHold:
@@ -177,7 +177,7 @@ func nextQueue(v store.Reader, senders []wire.PublicKey, after wire.PublicKey) (
 	return next, nil
 }
 
-// holdSentMail holds the queued items of the senders. It logs them as [Relay.Hold] does,
+// holdSentMail holds the queued items of the senders. It logs them as [Control.Hold] does,
 // but MaxActionBytes does not apply.
 func (tx *txn) holdSentMail(senders []wire.PublicKey, act Action) (held int, err error) {
 	targets := map[wire.PublicKey]bool{}

@@ -52,7 +52,7 @@ func (tx *txn) recordWithheld(e Effect) error {
 
 // RecordEarlierHolds stores the holds and discards in the relay log as store.PolicyWithheld, which
 // earlier releases did not. It does so once for a store.
-func (r *Relay) RecordEarlierHolds(ctx context.Context) error {
+func (r *Control) RecordEarlierHolds(ctx context.Context) error {
 	var actions []holdlog.Action
 	var done []byte
 	err := r.store.View(ctx, func(v store.Reader) (err error) {

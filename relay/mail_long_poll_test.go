@@ -42,7 +42,7 @@ func (r *rig) poll(ctx context.Context, h *wiretest.Host, q relay.PullQuery) *po
 	caller := r.caller(h)
 	q.Wait = wait
 	go func() {
-		p.page, p.err = r.Relay.Pull(ctx, caller, q)
+		p.page, p.err = relaytest.Pull(ctx, r.Relay, caller, q)
 		p.took = time.Since(p.began)
 		close(p.done)
 	}()
@@ -260,7 +260,7 @@ func TestLongPollTimesOut(t *testing.T) {
 		start := time.Now()
 		testkit.Equal(t, "mail is there", page(r.pull(beta, relay.PullQuery{Wait: wait})), "1:"+it.ID+" last 1 more false head 1")
 		testkit.Equal(t, "no wait asked", page(r.pull(beta, relay.PullQuery{After: 1})), " last 1 more false head 1")
-		_, err := r.Relay.Pull(t.Context(), r.caller(beta), relay.PullQuery{After: 1, Epoch: "another", Wait: wait})
+		_, err := relaytest.Pull(t.Context(), r.Relay, r.caller(beta), relay.PullQuery{After: 1, Epoch: "another", Wait: wait})
 		refused(t, "stale epoch", err, relay.Conflict, "EPOCH")
 		testkit.Equal(t, "time it took", time.Since(start), 0)
 	})
@@ -348,7 +348,7 @@ func TestLongPollLosesNoWakeUp(t *testing.T) {
 			all.Go(func() {
 				seen, after := map[string]bool{}, int64(0)
 				for len(seen) < senders*each {
-					p, err := r.Relay.Pull(t.Context(), caller, relay.PullQuery{After: after, Limit: 3, Wait: wait})
+					p, err := relaytest.Pull(t.Context(), r.Relay, caller, relay.PullQuery{After: after, Limit: 3, Wait: wait})
 					if err != nil || len(p.Items) == 0 || time.Since(start) > wait/2 { // a group commit may wait briefly
 						t.Errorf("poll after %d: got %s, %v, after %s; want mail well before the end of the wait", after, page(p), err, time.Since(start))
 						return

@@ -10,7 +10,7 @@ import (
 // MergeMail runs merge, which queues waiting mail from the bucket and returns the items that the
 // store lacked. If there are any, the store has gone back in time. It then gets a new epoch in the
 // same transaction, unless rotate is false because an earlier call has given it one.
-func (r *Relay) MergeMail(ctx context.Context, rotate bool, merge func(store.Tx) ([]store.Item, error)) (added int, err error) {
+func (r *Control) MergeMail(ctx context.Context, rotate bool, merge func(store.Tx) ([]store.Item, error)) (added int, err error) {
 	const reason = "the store had gone back in time, and waiting mail from the bucket had to be merged"
 	var items []store.Item
 	var epoch string

@@ -19,7 +19,7 @@ import (
 )
 
 // firstRead returns what a poll that has just begun finds.
-func firstRead(t *testing.T, r *relay.Relay, caller relay.Caller, q relay.PullQuery) (relay.Page, error) {
+func firstRead(t *testing.T, r *relay.Control, caller relay.Caller, q relay.PullQuery) (relay.Page, error) {
 	poll := r.StartPoll(caller, q)
 	defer poll.Close()
 	page, _, err := poll.Read(t.Context(), func(int64) bool { return true })

@@ -39,7 +39,7 @@ func TestPullAndAck(t *testing.T) {
 	testkit.Equal(t, "a larger limit", page(r.pull(beta, relay.PullQuery{Limit: 500})), "1:"+a.ID+" 2:"+b.ID+" last 2 more true head 3")
 	testkit.Equal(t, "the last two", page(r.pull(beta, relay.PullQuery{After: 1})), "2:"+b.ID+" 3:"+c.ID+" last 3 more false head 3")
 
-	_, err := r.Relay.Pull(t.Context(), caller, relay.PullQuery{Epoch: "another"})
+	_, err := relaytest.Pull(t.Context(), r.Relay, caller, relay.PullQuery{Epoch: "another"})
 	e := refused(t, "pull with a stale epoch", err, relay.Conflict, "EPOCH")
 	testkit.Equal(t, "position", *e.At, relay.Position{Epoch: epoch, Head: 3})
 
@@ -108,7 +108,7 @@ func TestPullWithARevokedKey(t *testing.T) {
 	caller := r.caller(beta)
 	r.pushed(alpha, relaytest.Mail(alpha, beta), "accepted")
 	r.revoke(beta)
-	_, err := r.Relay.Pull(t.Context(), caller, relay.PullQuery{})
+	_, err := relaytest.Pull(t.Context(), r.Relay, caller, relay.PullQuery{})
 	refused(t, "pull", err, relay.Unauthorized, "")
 	_, err = r.Relay.Ack(t.Context(), caller, r.Epoch(), 1)
 	refused(t, "ack", err, relay.Unauthorized, "")
@@ -128,7 +128,7 @@ func TestPullOfAFailingStore(t *testing.T) {
 	caller := r.caller(beta)
 	testkit.Must(r.Relay.RevokeHost(t.Context(), r.Enrol("other").Pub(), operator)) // outdates the cached caller
 	failing.err = broken
-	_, err := r.Relay.Pull(t.Context(), caller, relay.PullQuery{})
+	_, err := relaytest.Pull(t.Context(), r.Relay, caller, relay.PullQuery{})
 	var e *relay.Error
 	if errors.As(err, &e) || !errors.Is(err, broken) {
 		t.Errorf("pull: got %v; want the store's own error", err)
@@ -154,26 +154,24 @@ func TestInfo(t *testing.T) {
 	}
 }
 
-// byteBudget is a PageBudget with a fixed number of bytes.
-type byteBudget int64
-
-func (b *byteBudget) Reserve(n int64) bool { *b -= byteBudget(n); return *b >= 0 }
-func (b *byteBudget) Idle()                {}
-
-func TestPullWithinReturnsTheWholePageOrNothing(t *testing.T) {
+func TestAPageEndsWhereItsMemoryDoes(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha, beta := r.Enrol("alpha"), r.Enrol("beta")
 	r.push(alpha, relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta), relaytest.Mail(alpha, beta))
 	queue, q := r.queue(beta), relay.PullQuery{Limit: 2}
-	exact := byteBudget(queue[0].Size + queue[1].Size)
-	short := exact - 1
-	p, err := r.Relay.PullWithin(t.Context(), r.caller(beta), q, &exact)
-	if err != nil || len(p.Items) != 2 || !p.More || exact != 0 {
-		t.Errorf("got %d items, more %v, %d bytes left, %v; want 2, true, 0, nil", len(p.Items), p.More, exact, err)
+	read := func(budget int64) (page relay.Page, left int64) {
+		poll := r.Relay.StartPoll(r.caller(beta), q)
+		defer poll.Close()
+		page, _, err := poll.Read(t.Context(), func(n int64) bool { budget -= n; return budget >= 0 })
+		testkit.NoError(t, err)
+		return page, budget
 	}
-	p, err = r.Relay.PullWithin(t.Context(), r.caller(beta), q, &short)
-	if !errors.Is(err, relay.ErrPageBudget) || len(p.Items) != 0 {
-		t.Errorf("one byte short: got %d items, %v; want none, ErrPageBudget", len(p.Items), err)
+	exact := queue[0].Size + queue[1].Size
+	if p, left := read(exact); len(p.Items) != 2 || !p.More || left != 0 {
+		t.Errorf("got %d items, more %v, %d bytes left; want 2, true, 0", len(p.Items), p.More, left)
+	}
+	if p, _ := read(exact - 1); len(p.Items) != 1 || !p.More {
+		t.Errorf("one byte short: got %d items, more %v; want 1, true", len(p.Items), p.More)
 	}
 }

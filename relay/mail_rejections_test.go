@@ -19,7 +19,7 @@ import (
 )
 
 // rejectionTotals sums the totals of a sender, and counts the items that can be traced.
-func rejectionTotals(rl *relay.Relay, sender *wiretest.Host) (sum int64, items int) {
+func rejectionTotals(rl *relay.Control, sender *wiretest.Host) (sum int64, items int) {
 	for _, x := range testkit.Must(rl.Rejections(context.Background())) {
 		if x.Sender == sender.Pub() {
 			sum += x.Count

@@ -351,6 +351,6 @@ func TestV1TargetRotatedInBetween(t *testing.T) {
 
 // pullV1 returns the page that the v1 route sends.
 func (r *rig) pullV1(caller relay.Caller, after int64) (relay.V1Page, error) {
-	p, err := r.Relay.Pull(r.t.Context(), caller, relay.PullQuery{After: after, MaxBytes: relay.DefaultPageBytes})
+	p, err := relaytest.Pull(r.t.Context(), r.Relay, caller, relay.PullQuery{After: after, MaxBytes: relay.DefaultPageBytes})
 	return p.V1(), err
 }

@@ -50,7 +50,7 @@ func checkNotInMaintenance(v store.Reader) error {
 
 // SetMaintenance turns maintenance mode on or off. It returns the resulting state,
 // nil for off, and whether it changed. No push is accepted after it is turned on.
-func (r *Relay) SetMaintenance(ctx context.Context, on bool, act Action) (m *Maintenance, changed bool, err error) {
+func (r *Control) SetMaintenance(ctx context.Context, on bool, act Action) (m *Maintenance, changed bool, err error) {
 	err = r.runAdminAction(ctx, "maintenance", act, func(tx *txn, entry *actionEntry) (bool, error) {
 		if m, err = ReadMaintenance(tx); err != nil {
 			return false, err

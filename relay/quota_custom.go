@@ -45,7 +45,7 @@ func customQuotas(v store.Reader) (hosts, accounts []QuotaSubject, err error) {
 // SetQuota sets the non-zero fields of q for a host or an account, and keeps the others. Unless maxHosts is 0,
 // it also sets an account's limit of hosts. It applies from the next push, and removes no mail and no host. It
 // returns store.ErrNotFound for a host that is not enrolled, and ErrBadAction for invalid input.
-func (r *Relay) SetQuota(ctx context.Context, s QuotaSubject, q Quota, maxHosts int64, act Action) (u QuotaUsage, changed bool, err error) {
+func (r *Control) SetQuota(ctx context.Context, s QuotaSubject, q Quota, maxHosts int64, act Action) (u QuotaUsage, changed bool, err error) {
 	if maxHosts != 0 && s.Account == "" {
 		return u, false, fmt.Errorf("%w: only an account can have a limit of hosts", ErrBadAction)
 	}
@@ -77,12 +77,12 @@ func (r *Relay) SetQuota(ctx context.Context, s QuotaSubject, q Quota, maxHosts 
 }
 
 // UnsetQuota returns a host or an account to the default limits.
-func (r *Relay) UnsetQuota(ctx context.Context, s QuotaSubject, act Action) (u QuotaUsage, changed bool, err error) {
+func (r *Control) UnsetQuota(ctx context.Context, s QuotaSubject, act Action) (u QuotaUsage, changed bool, err error) {
 	return r.changeQuota(ctx, "unset-quota", s, act, func(*txn, QuotaUsage) (customQuota, error) { return customQuota{}, nil })
 }
 
 // changeQuota replaces the custom quota of s with what next returns.
-func (r *Relay) changeQuota(ctx context.Context, op string, s QuotaSubject, act Action, next func(*txn, QuotaUsage) (customQuota, error)) (u QuotaUsage, changed bool, err error) {
+func (r *Control) changeQuota(ctx context.Context, op string, s QuotaSubject, act Action, next func(*txn, QuotaUsage) (customQuota, error)) (u QuotaUsage, changed bool, err error) {
 	if err := s.Check(); err != nil {
 		return u, false, err
 	}

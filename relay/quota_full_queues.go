@@ -127,7 +127,7 @@ func (f *fullQueues) requestScan() {
 // have reached 70% of their limit, the fullest first. Its cost does not depend on the
 // number of queues. After a restart, an account or a share that is spread over small
 // queues or many senders may be missing until it receives a push.
-func (r *Relay) FullQueues(v store.Reader) ([]QuotaUsage, error) {
+func (r *Control) FullQueues(v store.Reader) ([]QuotaUsage, error) {
 	if err := r.fullQueues.readHints(v); err != nil {
 		return nil, err
 	}
@@ -192,7 +192,7 @@ func (r *Relay) FullQueues(v store.Reader) ([]QuotaUsage, error) {
 
 // checkWatched returns the usage of id if FullQueues should list it. The operator need not act
 // on the queue of a host that the issuer has denied, or on an unpaired sender's share.
-func (r *Relay) checkWatched(v store.Reader, id queueID) (u QuotaUsage, listed bool, err error) {
+func (r *Control) checkWatched(v store.Reader, id queueID) (u QuotaUsage, listed bool, err error) {
 	if u, err = r.storedUsage(v, id); err != nil || !u.hasReached(drainedPercent) {
 		return u, false, err
 	}

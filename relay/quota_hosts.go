@@ -20,7 +20,7 @@ type HostLimit struct {
 }
 
 // hostLimit returns the effective limit of an account's hosts, and how many count against it.
-func (r *Relay) hostLimit(v store.Reader, account string) (HostLimit, error) {
+func (r *Control) hostLimit(v store.Reader, account string) (HostLimit, error) {
 	l, err := r.readHostLimit(v, account)
 	if err != nil || l.Limit == 0 {
 		return l, err

@@ -116,7 +116,7 @@ func quotaHost(v store.Reader, key wire.PublicKey) (h QuotaHost, account string,
 
 // QuotaUsage returns the effective limit and the usage of a host or an account in v. A
 // former key selects its host.
-func (r *Relay) QuotaUsage(v store.Reader, s QuotaSubject) (u QuotaUsage, err error) {
+func (r *Control) QuotaUsage(v store.Reader, s QuotaSubject) (u QuotaUsage, err error) {
 	if err := r.fullQueues.readHints(v); err != nil {
 		return u, err
 	}
@@ -132,14 +132,14 @@ func (r *Relay) QuotaUsage(v store.Reader, s QuotaSubject) (u QuotaUsage, err er
 }
 
 // withHostLimit sets u.Hosts for an account. usageOf omits it, because the scan for full queues does not need it.
-func (r *Relay) withHostLimit(v store.Reader, u QuotaUsage) (_ QuotaUsage, err error) {
+func (r *Control) withHostLimit(v store.Reader, u QuotaUsage) (_ QuotaUsage, err error) {
 	if u.Kind == QuotaOfAccount {
 		u.Hosts, err = r.hostLimit(v, u.Account)
 	}
 	return u, err
 }
 
-func (r *Relay) usageOf(v store.Reader, id queueID) (QuotaUsage, error) {
+func (r *Control) usageOf(v store.Reader, id queueID) (QuotaUsage, error) {
 	u, err := r.storedUsage(v, id)
 	if err != nil {
 		return u, err
@@ -148,7 +148,7 @@ func (r *Relay) usageOf(v store.Reader, id queueID) (QuotaUsage, error) {
 }
 
 // applyAllowances reduces an account's stored usage to what counts against its quota.
-func (r *Relay) applyAllowances(v store.Reader, u QuotaUsage) (QuotaUsage, error) {
+func (r *Control) applyAllowances(v store.Reader, u QuotaUsage) (QuotaUsage, error) {
 	if u.Kind != QuotaOfAccount || u.Items == 0 {
 		return u, nil
 	}
@@ -163,14 +163,14 @@ func (r *Relay) applyAllowances(v store.Reader, u QuotaUsage) (QuotaUsage, error
 	return u, nil
 }
 
-func (r *Relay) setUsed(u *QuotaUsage, used store.Usage) {
+func (r *Control) setUsed(u *QuotaUsage, used store.Usage) {
 	rejected := r.fullQueues.lastRejected(queueID{u.Subject(), u.Sender.Key}, r.now())
 	u.Items, u.Bytes, u.Percent = used.Items, used.Bytes, u.Limit.percentUsed(used)
 	u.Full = u.Percent >= 100 || !u.Limit.allows(addUsage(used, rejected))
 }
 
 // storedUsage returns the usage of id by the store's counters alone.
-func (r *Relay) storedUsage(v store.Reader, id queueID) (u QuotaUsage, err error) {
+func (r *Control) storedUsage(v store.Reader, id queueID) (u QuotaUsage, err error) {
 	d := r.QuotaDefaults()
 	if u.Limit, u.Custom, err = d.effectiveLimit(v, id.QuotaSubject); err != nil {
 		return u, err
@@ -203,8 +203,8 @@ func (r *Relay) storedUsage(v store.Reader, id queueID) (u QuotaUsage, err error
 }
 
 // Quotas returns the hosts and accounts that have a custom quota, and the nearly full
-// entries of [Relay.FullQueues], fullest first.
-func (r *Relay) Quotas(v store.Reader) ([]QuotaUsage, error) {
+// entries of [Control.FullQueues], fullest first.
+func (r *Control) Quotas(v store.Reader) ([]QuotaUsage, error) {
 	list, err := r.FullQueues(v)
 	if err != nil {
 		return nil, err

@@ -34,7 +34,7 @@ func ReadMove(v store.Reader) (*Move, error) {
 //
 // Announcing the same URL again renews its time. A restore can bring back an announcement
 // that hosts refuse, because they have followed a newer one.
-func (r *Relay) SetMove(ctx context.Context, url string, act Action) (m *Move, changed bool, err error) {
+func (r *Control) SetMove(ctx context.Context, url string, act Action) (m *Move, changed bool, err error) {
 	err = r.runAdminAction(ctx, "move", act, func(tx *txn, entry *actionEntry) (bool, error) {
 		m, err = ReadMove(tx)
 		changed = m != nil || url != ""

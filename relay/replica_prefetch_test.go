@@ -28,7 +28,7 @@ func TestRoundTripsDoNotGrowWithItems(t *testing.T) {
 	for i := range hosts {
 		hosts[i] = running.Enrol(fmt.Sprint("host", i), fmt.Sprint("account", i))
 	}
-	roundTrips := func(request func(*relay.Relay) error) int64 {
+	roundTrips := func(request func(*relay.Control) error) int64 {
 		o := running.Options
 		st := pgtest.OpenCounting(t, postgres.Options{URL: c.url, Key: c.key.Public(), SeqNow: running.SeqNow})
 		o.Store = st
@@ -40,7 +40,7 @@ func TestRoundTripsDoNotGrowWithItems(t *testing.T) {
 		items = append(items, relaytest.Mail(hosts[0], hosts[1+i%20]))
 	}
 	const limit = 10 // up to three are for the maintenance check and the last read
-	if n := roundTrips(func(r *relay.Relay) error { _, err := r.Push(t.Context(), sender, items); return err }); n > limit {
+	if n := roundTrips(func(r *relay.Control) error { _, err := r.Push(t.Context(), sender, items); return err }); n > limit {
 		t.Errorf("a push of 100 items to 20 hosts took %d round trips; want at most %d", n, limit)
 	}
 	for _, h := range hosts[2:] {
@@ -48,14 +48,14 @@ func TestRoundTripsDoNotGrowWithItems(t *testing.T) {
 	}
 	var page relay.Page
 	receiver := running.caller(hosts[1])
-	pull := func(r *relay.Relay) (err error) {
-		page, err = r.Pull(t.Context(), receiver, relay.PullQuery{})
+	pull := func(r *relay.Control) (err error) {
+		page, err = relaytest.Pull(t.Context(), r, receiver, relay.PullQuery{})
 		return err
 	}
 	if n := roundTrips(pull); n > 1 || len(page.Items) != 24 {
 		t.Errorf("a pull of %d items took %d round trips; want 24 items and one round trip", len(page.Items), n)
 	}
-	if n := roundTrips(func(r *relay.Relay) error {
+	if n := roundTrips(func(r *relay.Control) error {
 		_, err := r.Ack(t.Context(), receiver, page.Epoch, float64(page.LastSeq))
 		return err
 	}); n > 8 {
@@ -67,7 +67,7 @@ func TestRoundTripsDoNotGrowWithItems(t *testing.T) {
 		for range n {
 			former = append(former, wiretest.NewHost("unknown").Pub())
 		}
-		return roundTrips(func(r *relay.Relay) error {
+		return roundTrips(func(r *relay.Control) error {
 			lookup, err := r.WatchPeers(t.Context(), sender, nil, former)
 			testkit.Equal(t, "the lookup has a tag", lookup.PeersTag != "", true)
 			return err
@@ -85,7 +85,7 @@ func TestRoundTripsDoNotGrowWithItems(t *testing.T) {
 	pushV1 := func(size int) int64 {
 		_, w := hosts[0].Envelope(hosts[1], "hello", "hello")
 		w = regexp.MustCompile(`"to":\[.*?\]`).ReplaceAll(w, []byte(`"to":["`+strings.Join(to, `","`)+`"]`+strings.Repeat(" ", size)))
-		return roundTrips(func(r *relay.Relay) error {
+		return roundTrips(func(r *relay.Control) error {
 			res, err := r.PushV1(t.Context(), sender, [][]byte{w})
 			if res.Stored != 1 {
 				t.Errorf("v1 push: got %+v; want one stored", res)

@@ -102,12 +102,6 @@ func (r *rig) ageHeartbeat(age time.Duration) {
 	testkit.Succeeds(r.t, "set the heartbeat", r.shared.Update(r.t.Context(), func(tx store.Tx) error { return tx.SetHeartbeat(time.Now().Add(-age)) }))
 }
 
-// idleSignal is a page budget that reports when its pull starts to wait.
-type idleSignal func()
-
-func (idleSignal) Reserve(int64) bool { return true }
-func (f idleSignal) Idle()            { f() }
-
 // startPoll starts a long poll of h and returns once it is waiting. The returned function
 // waits for the poll to end, and fails the test if nothing woke it.
 func (r *rig) startPoll(h *wiretest.Host) (result func() (relay.Page, error)) {
@@ -119,7 +113,7 @@ func (r *rig) startPoll(h *wiretest.Host) (result func() (relay.Page, error)) {
 	go func() {
 		defer close(done)
 		defer cancel()
-		page, err = r.Relay.PullWithin(ctx, caller, relay.PullQuery{Wait: time.Hour}, idleSignal(sync.OnceFunc(func() { close(idle) })))
+		page, err = relaytest.PullAndReport(ctx, r.Relay, caller, relay.PullQuery{Wait: time.Hour}, sync.OnceFunc(func() { close(idle) }))
 	}()
 	select {
 	case <-idle:

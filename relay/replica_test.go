@@ -62,7 +62,7 @@ func TestReplicasRefuseARevokedCaller(t *testing.T) {
 	a.revoke(alpha)
 	_, signed := b.authenticate(alpha)
 	_, push := b.Relay.Push(t.Context(), caller, []wire.PushItem{relaytest.Mail(alpha, beta)})
-	_, pull := b.Relay.Pull(t.Context(), caller, relay.PullQuery{})
+	_, pull := relaytest.Pull(t.Context(), b.Relay, caller, relay.PullQuery{})
 	_, ack := b.Relay.Ack(t.Context(), caller, epoch, 0)
 	for name, err := range map[string]error{"signed request": signed, "push": push, "pull": pull, "ack": ack} {
 		if e, ok := errors.AsType[*relay.Error](err); !ok || e.Kind != relay.Unauthorized {
@@ -82,7 +82,7 @@ func TestReplicasFollowAClosedChainGap(t *testing.T) {
 	a.publishChain(early, retired, current)
 	b.wantChain(early, retired, current)
 	testkit.Equal(t, "items for the current key", len(testkit.Must(result()).Items), 1)
-	_, err := b.Relay.Pull(t.Context(), stale, relay.PullQuery{})
+	_, err := relaytest.Pull(t.Context(), b.Relay, stale, relay.PullQuery{})
 	if e, ok := errors.AsType[*relay.Error](err); !ok || e.Kind != relay.Unauthorized {
 		t.Errorf("pull with the early key: got %v; want Unauthorized", err)
 	}

@@ -159,7 +159,7 @@ func (r *rig) pushV1(from *wiretest.Host, wires ...[]byte) relay.V1Result {
 
 func (r *rig) pull(h *wiretest.Host, q relay.PullQuery) relay.Page {
 	r.t.Helper()
-	p, err := r.Relay.Pull(context.Background(), r.caller(h), q)
+	p, err := relaytest.Pull(context.Background(), r.Relay, r.caller(h), q)
 	if err != nil {
 		r.t.Fatalf("pull of %s: %v", h.Name, err)
 	}

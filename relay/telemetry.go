@@ -131,14 +131,14 @@ func (c *counters) rollups(ctx context.Context, samples []telemetry.Sample, step
 }
 
 // Counts returns the traffic counters. It does not read the store.
-func (r *Relay) Counts() Counts { return r.counters.traffic.Counts() }
+func (r *Control) Counts() Counts { return r.counters.traffic.Counts() }
 
 // Activity returns the recent traffic of this process. It does not read the store.
-func (r *Relay) Activity() Activity { return r.counters.traffic.Activity(r.clock()) }
+func (r *Control) Activity() Activity { return r.counters.traffic.Activity(r.clock()) }
 
-// TotalActivity is [Relay.Activity] for all replicas of a shared store. It includes the
+// TotalActivity is [Control.Activity] for all replicas of a shared store. It includes the
 // traffic of each other replica up to its last heartbeat, until 10 minutes after that.
-func (r *Relay) TotalActivity(v store.Reader) (Activity, error) {
+func (r *Control) TotalActivity(v store.Reader) (Activity, error) {
 	if !r.Shared() {
 		return r.Activity(), nil
 	}

@@ -21,7 +21,7 @@ func (r *rig) recordStats() {
 }
 
 // history summarises a report as accepted/acked/rejected/expired/depth, with "-" for a gap.
-func history(t testing.TB, rl *relay.Relay, since time.Time, step time.Duration) string {
+func history(t testing.TB, rl *relay.Control, since time.Time, step time.Duration) string {
 	t.Helper()
 	report, err := rl.Stats(t.Context(), since, step)
 	testkit.Succeeds(t, "stats", err)

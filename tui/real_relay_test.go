@@ -19,6 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
+	"github.com/agentmbx/agentmbx/relay/server/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
@@ -35,7 +36,7 @@ func init() { kit.ReadTimeout, kit.WriteTimeout = testkit.Timeout, testkit.Timeo
 type realRelay struct {
 	*driver
 	store *sqlite.Store
-	relay *relay.Relay
+	relay *relay.Control
 	local *service.Local
 	dir   string
 	sent  int // the number of messages, which gives each its ID
@@ -157,7 +158,7 @@ func (r *realRelay) pull(h *wiretest.Host, after int64) (ids []string, last int6
 	r.t.Helper()
 	caller, err := r.authenticate(h)
 	testkit.NoError(r.t, err)
-	p, err := r.relay.Pull(r.t.Context(), caller, relay.PullQuery{After: after})
+	p, err := relaytest.Pull(r.t.Context(), r.relay, caller, relay.PullQuery{After: after})
 	testkit.NoError(r.t, err)
 	for _, it := range p.Items {
 		ids = append(ids, it.ID)

@@ -46,7 +46,7 @@ type TCPServer struct {
 	reloadedTokens atomic.Value       // the tokens from SetTokens
 }
 
-// TokenVerifier looks up a named token, as [relay.Relay.VerifyAdminToken] does.
+// TokenVerifier looks up a named token, as [relay.Control.VerifyAdminToken] does.
 type TokenVerifier func(ctx context.Context, token string) (relay.AdminToken, error)
 
 type tokenHashes struct{ full, readOnly TokenHash }

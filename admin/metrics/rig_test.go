@@ -86,7 +86,7 @@ func newRig(t testing.TB, change ...func(*server.Options)) *rig {
 		}},
 	})
 	r.metrics.Attach(r.Local, r.Relay.Counts)
-	o := server.Options{Relay: r.Relay, Metrics: r.metrics, Answered: r.metrics.ObserveRequest}
+	o := server.Options{Relay: r.Relay.Relay, Metrics: r.metrics, Answered: r.metrics.ObserveRequest}
 	for _, f := range change {
 		f(&o)
 	}

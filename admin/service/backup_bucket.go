@@ -28,7 +28,7 @@ type Offsite struct {
 
 // MergeOptions configures [MergeBucket].
 type MergeOptions struct {
-	Relay          *relay.Relay // from relay.Detached
+	Relay          *relay.Control // from relay.Detached
 	Store          Store
 	Dir            string // the store's folder
 	Key            wire.PrivateKey

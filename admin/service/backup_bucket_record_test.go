@@ -66,7 +66,7 @@ func (r *recordRig) flush() int64 {
 
 // mergeInto merges the bucket's record into st, as a start does. A start goes on without the
 // record if the listing times out, so a merge that took that long is repeated.
-func (r *recordRig) mergeInto(merging *relay.Relay, st service.Store) {
+func (r *recordRig) mergeInto(merging *relay.Control, st service.Store) {
 	r.T.Helper()
 	const listTimeout = 3 * time.Second
 	o := service.MergeOptions{Relay: merging, Store: st, Dir: r.T.TempDir(), Key: r.Key, Bucket: r.folder(), Log: slog.New(slog.DiscardHandler)}
@@ -244,7 +244,7 @@ func TestMergeRevokesKeysRotatedMeanwhile(t *testing.T) {
 		bystander := admintest.NewKey()
 		r.AddHosts(hostsOf(first.Public(), bystander.Public())...)
 		admintest.AddHosts(t, older, r.Now(), hostsOf(first.Public(), bystander.Public())...)
-		rotate := func(on *relay.Relay, key wire.PrivateKey, times int) wire.PublicKey {
+		rotate := func(on *relay.Control, key wire.PrivateKey, times int) wire.PublicKey {
 			for range times {
 				next := admintest.NewKey()
 				_, err := on.Rotate(t.Context(), wire.MakeRotation(key, next, "host", wire.EncPublicKey{1}, time.Now()))

@@ -32,7 +32,7 @@ type Store interface {
 
 // Options configures a [Local].
 type Options struct {
-	Relay   *relay.Relay
+	Relay   *relay.Control
 	Store   Store
 	Backups *backup.Folder
 	// Key is the relay's private key, for drills and uploads. It is zero if unknown.

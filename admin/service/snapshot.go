@@ -13,7 +13,7 @@ import (
 // snapshot is a read transaction with a cache of enrolments.
 type snapshot struct {
 	store.Reader
-	relay  *relay.Relay
+	relay  *relay.Control
 	now    time.Time
 	hosted bool                                // a hosted relay, where sessions expire
 	hosts  map[wire.PublicKey]*store.Enrolment // nil for a key that is not enrolled

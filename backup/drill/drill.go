@@ -92,7 +92,7 @@ type drill struct {
 
 	lock      *sqlite.Lock // nil once the open store owns it
 	st        *sqlite.Store
-	relay     *relay.Relay
+	relay     *relay.Control
 	client    *client.Client
 	stopRelay func() error // stops the server and waits for it
 

@@ -32,7 +32,7 @@ func (d *drill) startRelay(ctx context.Context) (err error) {
 	// The test hosts do not retry, so closing their connection during a slow check would fail the drill.
 	patient := server.Timeouts{Header: time.Hour, Body: time.Hour, Idle: time.Hour}
 	go func() {
-		ended <- server.New(server.Options{Relay: d.relay, Now: d.Now, Times: patient}).Serve(serving, l)
+		ended <- server.New(server.Options{Relay: d.relay.Relay, Now: d.Now, Times: patient}).Serve(serving, l)
 	}()
 	d.stopRelay = func() error { stop(); return <-ended }
 	if d.client, err = client.New("http://"+l.Addr().String(), client.Options{Now: d.Now, Timeout: time.Minute}); err != nil {

@@ -53,9 +53,9 @@ func TestRotationShrinksAnOversizedKeyFile(t *testing.T) {
 
 	testkit.Equal(t, "state", h.tick().Relay.State, "ok")
 	oldest := testkit.Must(wire.ParseRotation(h.records()[hostdir.MaxRotations-1000]))
-	published, _, err := w.relay.Relay.Rotations(t.Context(), []wire.PublicKey{oldest.OldPub})
+	published, err := w.relay.Relay.LookUpPeers(t.Context(), []wire.PublicKey{oldest.OldPub}, nil)
 	testkit.NoError(t, err)
-	testkit.Equal(t, "the newest 1,000 records are published", len(published) > 0, true)
+	testkit.Equal(t, "the newest 1,000 records are published", len(published.Records) > 0, true)
 }
 
 func TestOpenDetectsDamagedHistory(t *testing.T) {

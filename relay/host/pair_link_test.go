@@ -207,12 +207,12 @@ func TestLinkAdmitsNobodyToAPrivateRelay(t *testing.T) {
 
 func TestRevokedHostCompletesNoPairing(t *testing.T) {
 	action := relay.Action{Actor: "ann", Reason: "stolen"}
-	for name, lockOut := range map[string]func(*relay.Relay, wire.PublicKey) error{
-		"revoked": func(r *relay.Relay, key wire.PublicKey) error {
+	for name, lockOut := range map[string]func(*relay.Control, wire.PublicKey) error{
+		"revoked": func(r *relay.Control, key wire.PublicKey) error {
 			_, err := r.RevokeHost(t.Context(), key, action)
 			return err
 		},
-		"blocked": func(r *relay.Relay, key wire.PublicKey) error {
+		"blocked": func(r *relay.Control, key wire.PublicKey) error {
 			_, _, err := r.AddDenial(t.Context(), relay.DenialSpec{HostFP: key.Fingerprint()}, action)
 			return err
 		},

@@ -125,7 +125,7 @@ func (r *testRelay) Start() {
 		r.Authority = r.authority()
 	}
 	r.StartRelay()
-	s := server.New(server.Options{Relay: r.Relay, PublicURL: r.publicURL})
+	s := server.New(server.Options{Relay: r.Relay.Relay, PublicURL: r.publicURL})
 	r.mu.Lock()
 	r.handler = s.Handler()
 	r.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 func TestBudgetFollowsSetLimits(t *testing.T) {
 	l := relay.DefaultLimits()
 	r := relay.Detached(relay.Options{Store: new(sqlite.Store), Limits: l}) // the budget uses no store
-	s := New(Options{Relay: r})
+	s := New(Options{Relay: r.Relay})
 	first := s.currentBudget()
 	l.MaxBatch++
 	r.SetLimits(l)

@@ -48,7 +48,7 @@ func TestReadyzOnSlowDatabase(t *testing.T) {
 	r.StartRelay()
 	var jobs gate
 	r.server = server.New(server.Options{
-		Relay:    r.Relay,
+		Relay:    r.Relay.Relay,
 		Problems: func(context.Context) []string { jobs.pass(); return nil },
 		Times:    server.Timeouts{Ready: 100 * time.Millisecond},
 	})

@@ -29,7 +29,7 @@ type site struct {
 	*rig
 	database string // empty for SQLite
 	stores   []store.Store
-	relays   []*relay.Relay
+	relays   []*relay.Control
 	handlers atomic.Pointer[[]http.Handler]
 }
 
@@ -79,7 +79,7 @@ func (s *site) start() {
 		s.Options.Store = st
 		s.StartRelay()
 		s.relays = append(s.relays, s.Relay)
-		handlers = append(handlers, server.New(server.Options{Relay: s.Relay}).Handler())
+		handlers = append(handlers, server.New(server.Options{Relay: s.Relay.Relay}).Handler())
 	}
 	s.handlers.Store(&handlers)
 }

@@ -91,7 +91,7 @@ func startRig(t testing.TB, change ...func(*setup)) *rig {
 		f(&s)
 	}
 	r.Start()
-	s.Server.Relay = r.Relay
+	s.Server.Relay = r.Relay.Relay
 	r.server = server.New(s.Server)
 	r.serving = relaytest.Serve(t, relaytest.AnyPort, func(ctx context.Context, l net.Listener) error {
 		if s.Listener != nil {
@@ -123,7 +123,7 @@ func (r *rig) startOn(st store.Store) {
 	r.t.Helper()
 	r.Options.Store = st
 	r.StartRelay()
-	r.server = server.New(server.Options{Relay: r.Relay, Log: slog.New(r.logs), Now: r.Clock.Now})
+	r.server = server.New(server.Options{Relay: r.Relay.Relay, Log: slog.New(r.logs), Now: r.Clock.Now})
 }
 
 // reply is a response whose body has been read.

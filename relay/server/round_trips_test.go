@@ -210,7 +210,7 @@ func (g *agedGroup) roundTrips(c tripCase) int64 {
 		return g.Clock.Now().Add(time.Duration(tick.Add(1)-1) * time.Millisecond)
 	}
 	patient := server.Timeouts{Ready: testkit.Timeout} // a check that timed out would count for the next case
-	cold := &rig{t: g.t, direct: true, server: server.New(server.Options{Relay: relay.Detached(o), Now: g.Clock.Now, Times: patient})}
+	cold := &rig{t: g.t, direct: true, server: server.New(server.Options{Relay: relay.Detached(o).Relay, Now: g.Clock.Now, Times: patient})}
 	var p *reply
 	n := g.counted.RoundTrips(func() { p = cold.do(q) })
 	switch {

@@ -51,7 +51,7 @@ type Rig struct {
 	Dir    string // the store's folder, which has the backup folder in it
 	Store  service.Store
 	SQLite *sqlite.Store // Store, or nil if that is of another type
-	Relay  *relay.Relay
+	Relay  *relay.Control
 }
 
 // New returns a rig that ends with the test.
@@ -95,7 +95,7 @@ func WithSchedules(o *service.Options) {
 }
 
 // NewRelay starts another relay on the rig's store. change may be nil.
-func (r *Rig) NewRelay(change func(*relay.Options)) *relay.Relay {
+func (r *Rig) NewRelay(change func(*relay.Options)) *relay.Control {
 	r.T.Helper()
 	o := relay.Options{Store: r.Store, Key: r.Key, Version: "test", Limits: relay.DefaultLimits(), Authority: authority.HostKey{}, Now: r.Now}
 	if change != nil {

@@ -62,7 +62,7 @@ func TestEffects(t *testing.T) {
 		},
 			[]string{"relay.accepted BOB BOB \"sender_host\":\"ann\"", "relay.accepted BOB BOB \"kind\":\"envelope\"", "relay.accepted EVE EVE \"wire_hash\":"}},
 		{"ack", func() error {
-			page, err := r.Relay.Pull(t.Context(), relaytest.Caller(bob), relay.PullQuery{})
+			page, err := relaytest.Pull(t.Context(), r.Relay, relaytest.Caller(bob), relay.PullQuery{})
 			if err != nil {
 				return err
 			}

@@ -40,7 +40,7 @@ type Rig struct {
 	Config
 	Clock *testkit.Clock
 	Store *sqlite.Store // nil if the test supplies Options.Store
-	Relay *relay.Relay
+	Relay *relay.Control
 
 	t      testing.TB
 	isOpen bool

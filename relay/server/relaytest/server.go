@@ -25,7 +25,7 @@ type Server struct {
 // Serve serves the started relay on addr, with the server's default options.
 func (r *Rig) Serve(addr string) *Server {
 	r.t.Helper()
-	return Serve(r.t, addr, server.New(server.Options{Relay: r.Relay}).Serve)
+	return Serve(r.t, addr, server.New(server.Options{Relay: r.Relay.Relay}).Serve)
 }
 
 // Serve listens on addr and runs serve in the background. An error from serve

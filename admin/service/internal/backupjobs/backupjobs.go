@@ -32,7 +32,7 @@ import (
 
 // Options configures a [Manager]. Fields without a comment are those of service.Options.
 type Options struct {
-	Relay                         *relay.Relay
+	Relay                         *relay.Control
 	Key                           wire.PrivateKey
 	IdentityFile                  string
 	Identities                    []age.Identity

@@ -61,7 +61,7 @@ type servingOptions struct {
 }
 
 // newLocal returns the admin service for a store that this process has open.
-func newLocal(s config.Settings, st service.Store, r *relay.Relay, pub wire.PublicKey, key wire.PrivateKey, setting embedded.Setting, serve servingOptions, log *slog.Logger) (*service.Local, error) {
+func newLocal(s config.Settings, st service.Store, r *relay.Control, pub wire.PublicKey, key wire.PrivateKey, setting embedded.Setting, serve servingOptions, log *slog.Logger) (*service.Local, error) {
 	folder := &backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir, Key: pub, Keep: s.BackupKeep, KeepDaily: s.BackupKeepDaily, KeepAll: s.KeepAllBackups,
 		Version: cmdutil.Version, Log: log, Now: time.Now, Config: []byte(s.File)}
 	if s.RecordedSchedule != "" {

@@ -113,7 +113,7 @@ func (a *adminServer) setTokens(s config.AdminSettings) {
 	}
 }
 
-func (a *adminServer) listen(svc admin.API, r *relay.Relay) (err error) {
+func (a *adminServer) listen(svc admin.API, r *relay.Control) (err error) {
 	if a.tcp == nil {
 		return nil
 	}

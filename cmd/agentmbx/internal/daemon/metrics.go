@@ -83,7 +83,7 @@ func (h metricsHooks) jobHook() func(jobs.Run) {
 }
 
 // attachRelay makes scrapes include the running relay's state.
-func (h metricsHooks) attachRelay(local *service.Local, r *relay.Relay) {
+func (h metricsHooks) attachRelay(local *service.Local, r *relay.Control) {
 	if h.metrics != nil {
 		h.metrics.Attach(local, r.Counts)
 	}

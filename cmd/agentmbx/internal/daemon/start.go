@@ -76,7 +76,7 @@ type starter struct {
 type liveRelay struct {
 	*starter
 	store      service.Store
-	relay      *relay.Relay
+	relay      *relay.Control
 	admin      *service.Local
 	dispatcher *alert.Dispatcher
 	sock       net.Listener  // nil for a replica
@@ -362,7 +362,7 @@ func (lr *liveRelay) run(ctx context.Context, l net.Listener) (err error) {
 		lr.handleHangup(ctx)
 	default:
 	}
-	lr.front.Open(server.New(server.Options{Relay: lr.relay, Trust: server.TrustMode(lr.settings.TrustProxy), Log: lr.log, Problems: lr.admin.Problems,
+	lr.front.Open(server.New(server.Options{Relay: lr.relay.Relay, Trust: server.TrustMode(lr.settings.TrustProxy), Log: lr.log, Problems: lr.admin.Problems,
 		PublicURL: lr.settings.PublicURL, PathPrefix: pathPrefix(lr.settings.PublicURL),
 		Metrics: lr.hooks.publicHandler(), Answered: lr.hooks.responseHook()}))
 	lr.hooks.attachRelay(lr.admin, lr.relay)

@@ -253,5 +253,5 @@ func serveProfiled(ctx context.Context, dir string, ready func(string)) (err err
 		return err
 	}
 	ready("http://" + l.Addr().String())
-	return server.New(server.Options{Relay: r}).Serve(ctx, l)
+	return server.New(server.Options{Relay: r.Relay}).Serve(ctx, l)
 }
