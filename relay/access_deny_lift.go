@@ -20,11 +20,12 @@ type denialLift struct {
 	NewestList time.Time `json:"newest_list,omitzero"`
 }
 
-// follows reports whether the lift came after a list was issued. An iat has whole seconds, and
-// within one second the denial wins. It also wins within tokenLeeway if the list is new and in
-// order, because the issuer's clock may be behind.
+// follows reports whether the operator lifted the denial after the issuer signed the deny list b,
+// in which case b must not deny the subject again. When the order is uncertain, it returns false.
 func (l denialLift) follows(b denyListBatch) bool {
-	at := l.At.Truncate(time.Second)
+	at := l.At.Truncate(time.Second) // a list's time of issue (iat) has whole seconds
+	// A list that is newer than all earlier ones may have been signed after the lift, by an issuer
+	// whose clock is up to tokenLeeway behind.
 	if !b.late && b.list.IAT.After(l.NewestList) {
 		at = at.Add(-tokenLeeway)
 	}

@@ -47,6 +47,7 @@ func (dp *Dispatcher) SendDirect(ctx context.Context, a store.Alert) (done bool)
 	return !waiting.Load()
 }
 
+// sendDirectTo sends an alert to one channel if it is due, and reports whether that channel is finished.
 func (dp *Dispatcher) sendDirectTo(ctx context.Context, ch Channel, rule Rule, a store.Alert) (done bool) {
 	key, now := directKey{ch.Name(), a.Kind, a.Subject}, dp.now()
 	dp.mu.Lock()
@@ -55,44 +56,75 @@ func (dp *Dispatcher) sendDirectTo(ctx context.Context, ch Channel, rule Rule, a
 	if last.alertAt.Equal(a.At) {
 		return true
 	}
-	sentRecently := a.Kind != KindResolved && now.Sub(last.sentAt).Abs() < rule.Repeat
-	inQuietHours := rule.Quiet.nextAllowed(now).After(now)
-	backingOff := now.Before(last.retryAt) && last.retryAt.Sub(now) <= maxRetryAfter
-	if sentRecently || inQuietHours || backingOff {
+	if last.mustWait(rule, a, now) {
 		return false
 	}
-	sent, err := dp.sendWhole(ctx, ch, a)
-	details := []any{"kind", a.Kind, "channel", ch.Name(), "to", ch.To()}
-	if done = sent > 1 || err == nil || ClassOf(err) != NotSent; done {
-		last = directSend{sentAt: now, alertAt: a.At}
+
+	tried, err := dp.sendWhole(ctx, ch, a)
+	retry := shouldRetry(tried, err)
+	if retry {
+		dp.scheduleDirectRetry(key, last, now, err)
 	} else {
-		last.attempts++
-		last.retryAt = now.Add(max(min(backoffAfter(last.attempts), maxDirectBackoff), retryAfterOf(err)))
+		dp.finishDirect(key, a, now)
 	}
-	dp.mu.Lock()
-	dp.direct[key] = last
-	if done && a.Kind == KindResolved { // the next alert begins a new episode
-		kind, subject := Topic(a.Kind, a.Subject)
-		delete(dp.direct, directKey{ch.Name(), kind, subject})
-	}
-	dp.mu.Unlock()
+
+	details := []any{"kind", a.Kind, "channel", ch.Name(), "to", ch.To()}
 	if err == nil {
 		dp.log.Info("alert delivered without the store", details...)
 	} else {
-		dp.log.Error("cannot deliver an alert without the store", append(details, "retry", !done, "err", safeErrorText(err))...)
+		dp.log.Error("cannot deliver an alert without the store", append(details, "retry", retry, "err", safeErrorText(err))...)
 	}
-	return done
+	return !retry
+}
+
+// mustWait reports whether the rule or an earlier failure forbids sending a now.
+func (d directSend) mustWait(rule Rule, a store.Alert, now time.Time) bool {
+	sentRecently := a.Kind != KindResolved && now.Sub(d.sentAt).Abs() < rule.Repeat
+	inQuietHours := rule.Quiet.nextAllowed(now).After(now)
+	backingOff := now.Before(d.retryAt) && d.retryAt.Sub(now) <= maxRetryAfter
+	return sentRecently || inQuietHours || backingOff
+}
+
+// shouldRetry reports whether to send an alert again, given the results of sendWhole. A retry starts
+// from the first part, so it is safe only if the failure is temporary and no part can have arrived.
+func shouldRetry(tried int, sendErr error) bool {
+	if sendErr == nil {
+		return false
+	}
+	firstPartArrived := tried > 1
+	return !firstPartArrived && ClassOf(sendErr) == NotSent
+}
+
+// scheduleDirectRetry counts a failed attempt, and sets the time of the next one.
+func (dp *Dispatcher) scheduleDirectRetry(key directKey, last directSend, now time.Time, sendErr error) {
+	last.attempts++
+	backoff := min(backoffAfter(last.attempts), maxDirectBackoff)
+	last.retryAt = now.Add(max(backoff, retryAfterOf(sendErr)))
+	dp.mu.Lock()
+	defer dp.mu.Unlock()
+	dp.direct[key] = last
+}
+
+// finishDirect records that a must not be sent to the channel again.
+func (dp *Dispatcher) finishDirect(key directKey, a store.Alert, now time.Time) {
+	dp.mu.Lock()
+	defer dp.mu.Unlock()
+	dp.direct[key] = directSend{sentAt: now, alertAt: a.At}
+	if a.Kind == KindResolved { // if the problem returns, its alert need not wait for the rule's Repeat
+		kind, subject := Topic(a.Kind, a.Subject)
+		delete(dp.direct, directKey{key.channel, kind, subject})
+	}
 }
 
 // sendWhole sends the parts of an alert until one fails, and returns how many it tried.
-func (dp *Dispatcher) sendWhole(ctx context.Context, ch Channel, a store.Alert) (sent int, sendErr error) {
+func (dp *Dispatcher) sendWhole(ctx context.Context, ch Channel, a store.Alert) (tried int, sendErr error) {
 	m := Message{ID: newID(), Kind: a.Kind, Subject: a.Subject, Text: dp.withRelayNote(a.Text), Relay: dp.options.Relay, Alerts: 1, At: a.At}
 	parts, sendErr := dp.splitMessage(ch, m, &store.Delivery{})
 	m.Parts = len(parts)
-	for ; sent < len(parts) && isConfirmed(sendErr); sent++ {
-		sendErr = dp.sendPart(ctx, ch, m, sent, parts[sent])
+	for ; tried < len(parts) && isConfirmed(sendErr); tried++ {
+		sendErr = dp.sendPart(ctx, ch, m, tried, parts[tried])
 	}
-	return sent, sendErr
+	return tried, sendErr
 }
 
 // Notify makes one attempt to send an alert to a channel, without the store, and reports whether

@@ -39,7 +39,7 @@ func (s *session) checkNewURL(ctx context.Context, to newURL) (proof wire.Move, 
 	if err := s.checkSignIn(); err != nil {
 		return proof, err
 	}
-	trial := *s // its state stays under the current URL
+	trial := s.clone() // its state stays under the current URL
 	trial.client, err = client.New(to.url, client.Options{Now: s.now, Transport: s.opts.Transport, Timeout: timeouts.Of(proofTimeout)})
 	if err != nil {
 		return proof, err

@@ -3,7 +3,6 @@ package host
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"time"
@@ -18,10 +17,9 @@ import (
 // session is the state of one contact with a relay, after its key has been checked against
 // the pin and this host is enrolled. Its methods are the steps of the protocol.
 //
-// It has no lock. Only the goroutine that opens or continues a session writes its fields. Once a pass
-// has put it in the sessionHolder, the dispatcher, its jobs and the long poll read it at the same time,
-// so a change requires a copy. Copies share the client, the encKeyCache and the transport, which has
-// the state that outlives a session. A command opens a session of its own.
+// It has no lock, because each goroutine has its own: the sessionHolder stores and returns copies, and
+// a command opens a session for itself. Copies share the client, the encKeyCache and the transport,
+// which has the state that outlives a session.
 type session struct {
 	*env
 	transport *relayTransport
@@ -46,17 +44,19 @@ type session struct {
 	pairing  bool // a recent link awaits a request or a reply
 }
 
+// clone returns a copy of s, or nil if s is nil.
+func (s *session) clone() *session {
+	if s == nil {
+		return nil
+	}
+	return new(*s)
+}
+
 // relayCaller returns the signer of the session's requests. Its key stays the same after a
 // rotation, because the session's sequence numbers mean other items in the new key's queue.
 func (s *session) relayCaller() client.Caller {
 	return client.Caller{Host: s.self.Name(), Key: s.hostKey}
 }
-
-// Timeouts for the relay's info request, normally and after the relay was unreachable.
-const (
-	infoTimeout            = 15 * time.Second
-	infoTimeoutAfterOutage = 4 * time.Second
-)
 
 // openSession fetches the relay's info and verifies its key. It then updates the epoch,
 // rotations, enrolment, encryption key, pairings, sender list and groups as needed. It returns a
@@ -74,35 +74,20 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 	if err != nil {
 		return nil, err
 	}
-	// A new process skips the wait for a fix that happens elsewhere, so that daemon --once works
-	// right after an approval, or after another host has left.
-	fixedElsewhere := r.State == hostdb.RelayPending || r.Cause.IsConflict()
-	if first := !rt.triedRelay.Swap(true); first && fixedElsewhere {
-		urgent = true
-	}
-	// Ignore a backoff that has more than its full duration left, because the clock has been
-	// corrected since it began.
-	if left := r.HoldUntil - rt.now().UnixMilli(); !urgent && left > 0 && left <= longestBackoff(r.Holds).Milliseconds() {
+	firstAttempt := !rt.triedRelay.Swap(true)
+	if !urgent && isBackingOff(r, firstAttempt, rt.now()) {
 		return nil, &relayError{state: r.State, detail: r.Detail, cause: r.Cause, backingOff: true}
 	}
+
 	s := &session{env: rt.env, transport: rt, url: url, client: c, hostKey: rt.self.Keyring().Key, opened: rt.now(),
 		continued: rt.now(), knownKeys: newEncKeyCache()}
 	doubts := rt.sessions.doubtCount()
 	if err := s.checkKey(); err != nil {
 		return nil, err
 	}
-	caller := s.relayCaller()
-	// Use a shorter timeout once the relay is known to be down. Otherwise a hanging relay
-	// would delay every round as much as the first. A daemon has no rounds, and must not give up
-	// early on a relay that a whole fleet is reconnecting to: its next request would queue again.
-	timeout := infoTimeout
-	if r.State == hostdb.RelayDown && !rt.isDaemon.Load() {
-		timeout = infoTimeoutAfterOutage
-	}
-	infoCtx, cancel := context.WithTimeout(ctx, timeouts.Of(timeout))
-	defer cancel()
-	info, err := c.Info(infoCtx, &caller)
-	if statusOf(err) == http.StatusNotFound && r.Key.IsZero() && r.Expected == "" {
+	info, err := s.fetchInfo(ctx, r)
+	expectsKey := !r.Key.IsZero() || r.Expected != ""
+	if statusOf(err) == http.StatusNotFound && !expectsKey {
 		s.v1 = true
 		return s, s.openV1(ctx, r)
 	}
@@ -116,16 +101,8 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 	s.published = newPublishedInfo(info)
 	s.stamp = s.stampInfo(info, doubts)
 	rt.budget.SetLimit(cmp.Or(info.PushesPerMinute, pace.DefaultRelayLimit))
-	if err := s.detectRestore(ctx, r, info); err != nil {
-		return nil, err
-	}
-	if info.You, err = s.ensureRotated(ctx, r, info.You); err == nil {
-		err = s.ensureEnrolled(ctx, info.You)
-	}
-	if err := cmp.Or(s.followMove(ctx, info.Move, err == nil), err); err != nil {
-		return nil, err
-	}
-	if err := s.detectClone(ctx, info.You); err != nil {
+
+	if info.You, err = s.establishAccess(ctx, r, info); err != nil {
 		return nil, err
 	}
 	if err := s.resendAfterOutage(ctx, info.StartID); err != nil {
@@ -136,18 +113,10 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 			return nil, err
 		}
 	}
-	if err := s.confirmRotations(ctx); err != nil {
+	if err := s.syncRecords(ctx, info.You); err != nil {
 		return nil, err
 	}
-	if err := s.publishEncKey(ctx, info.You); err != nil {
-		return nil, err
-	}
-	if err := s.confirmSenderList(ctx, info.You); err != nil {
-		return nil, err
-	}
-	if err := s.syncPeers(ctx, s.newEpoch || s.enrolled); err != nil {
-		return nil, err
-	}
+
 	if !hostdb.IsWorking(r.State) && r.State != "" {
 		if err := rt.db.Write(ctx, hostdb.RetrySessionFaults); err != nil {
 			return nil, err
@@ -157,6 +126,76 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 		setLimits(l, info)
 		l.Enrolled = true
 	})
+}
+
+// isBackingOff reports whether the backoff that an earlier failure stored in r forbids a new session.
+// firstAttempt is set if this process has not tried to open one yet.
+func isBackingOff(r *hostdb.Relay, firstAttempt bool, now time.Time) bool {
+	// A new process skips the wait for a fix that happens elsewhere, so that daemon --once works
+	// right after an approval, or after another host has left.
+	fixedElsewhere := r.State == hostdb.RelayPending || r.Cause.IsConflict()
+	if firstAttempt && fixedElsewhere {
+		return false
+	}
+	left := r.HoldUntil - now.UnixMilli()
+	if left > longestBackoff(r.Holds).Milliseconds() { // the clock was set back after the backoff began
+		return false
+	}
+	return left > 0
+}
+
+// Timeouts for the relay's info request, normally and after the relay was unreachable.
+const (
+	infoTimeout            = 15 * time.Second
+	infoTimeoutAfterOutage = 4 * time.Second
+)
+
+// fetchInfo requests the relay's info, and returns the client's error as it is.
+func (s *session) fetchInfo(ctx context.Context, r *hostdb.Relay) (client.Info, error) {
+	// Use a shorter timeout once the relay is known to be down. Otherwise a hanging relay
+	// would delay every round as much as the first. A daemon has no rounds, and must not give up
+	// early on a relay that a whole fleet is reconnecting to: its next request would queue again.
+	timeout := infoTimeout
+	if r.State == hostdb.RelayDown && !s.isDaemon.Load() {
+		timeout = infoTimeoutAfterOutage
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Of(timeout))
+	defer cancel()
+	return s.client.Info(ctx, new(s.relayCaller()))
+}
+
+// establishAccess gets this host enrolled under its current key, also after the relay was restored or
+// has moved. It returns the relay's record of the host from before any new enrolment, or nil if it had none.
+func (s *session) establishAccess(ctx context.Context, r *hostdb.Relay, info client.Info) (*client.You, error) {
+	if err := s.detectRestore(ctx, r, info); err != nil {
+		return nil, err
+	}
+	you, accessErr := s.ensureRotated(ctx, r, info.You)
+	if accessErr == nil {
+		accessErr = s.ensureEnrolled(ctx, you)
+	}
+	// A host that has no access here may have it at the relay's new URL.
+	if err := s.followMove(ctx, info.Move, accessErr == nil); err != nil {
+		return nil, err
+	}
+	if accessErr != nil {
+		return nil, accessErr
+	}
+	return you, s.detectClone(ctx, you)
+}
+
+// syncRecords publishes the host's records that the relay lacks, according to you, and updates the peers'.
+func (s *session) syncRecords(ctx context.Context, you *client.You) error {
+	if err := s.confirmRotations(ctx); err != nil {
+		return err
+	}
+	if err := s.publishEncKey(ctx, you); err != nil {
+		return err
+	}
+	if err := s.confirmSenderList(ctx, you); err != nil {
+		return err
+	}
+	return s.syncPeers(ctx, s.newEpoch || s.enrolled)
 }
 
 // ifRepublishing calls do if the host has published its records before, and must do so again.
@@ -176,16 +215,16 @@ func (rt *relayTransport) continueSession(ctx context.Context, previous *session
 		return nil, nil
 	}
 	defer rt.takeTurn(ctx)()
-	s := *previous
+	s := previous.clone()
 	s.continued, s.enrolled, s.pairing = rt.now(), false, false
 	if err := s.checkKey(); err != nil {
 		return nil, err
 	}
-	if err := s.syncPeers(ctx, false); err != nil || !rt.hasCurrentInfo(&s) {
+	if err := s.syncPeers(ctx, false); err != nil || !rt.hasCurrentInfo(s) {
 		return nil, err
 	}
-	rt.sessions.set(&s)
-	return &s, nil
+	rt.sessions.set(s)
+	return s, nil
 }
 
 // syncPeers updates the pairings, the peers' keys, the sender list and the groups, and acks
@@ -240,142 +279,4 @@ func (rt *relayTransport) checkRelayKey(ctx context.Context, r *hostdb.Relay, se
 		err = &relayError{state: hostdb.RelayMismatch, detail: mismatch}
 	}
 	return err
-}
-
-// ensureRotated sends the relay any pending key rotations and returns its updated record of
-// this host, or nil if it has none. A relay that has forgotten the host has been restored.
-// It must get the rotations that it lacks before the host enrols, or the mail and the name would
-// stay with an old key. before is the stored state from before the request for you.
-func (s *session) ensureRotated(ctx context.Context, before *hostdb.Relay, you *client.You) (*client.You, error) {
-	sent, err := s.sendRotations(ctx, you != nil)
-	if err != nil {
-		return nil, err
-	}
-	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
-	if err != nil {
-		return nil, err
-	}
-	// Another process may have enrolled or sent a rotation since you was fetched.
-	justEnrolled := r.Enrolled != "" && r.Enrolled != before.Enrolled
-	mayBeKnown := justEnrolled || len(s.self.Keyring().Rotations) > 0
-	mayBeStale := you == nil && mayBeKnown
-	if sent.accepted || mayBeStale {
-		info, err := s.client.Info(ctx, new(s.relayCaller()))
-		if err != nil {
-			return nil, s.translateError(err)
-		}
-		you = info.You
-	}
-	if err := s.checkKey(); err != nil || you != nil {
-		return you, err
-	}
-	if err := s.checkNotLeft(ctx); err != nil {
-		return nil, err
-	}
-	restored, err := hostdb.ReadValue(ctx, s.db, func(t *tx) (bool, error) {
-		l, err := hostdb.LoadLink(t, s.url)
-		if err != nil {
-			return false, err
-		}
-		token, err := hostdb.LoadSession(t, s.url)
-		return l.Enrolled && !s.isExplainedByToken(token, before, t.Now), err
-	})
-	if err != nil || !restored {
-		return nil, err
-	}
-	if denied, err := s.detectDenial(ctx); err != nil || denied {
-		return nil, err
-	}
-	if len(sent.unexplained) > 0 { // the old key was enrolled in this store, and its successor is not
-		if err := s.db.Write(ctx, func(t *tx) error { return s.recordLostKey(t, sent.unexplained[0]) }); err != nil {
-			return nil, err
-		}
-	}
-	if err := s.recoverFromRestore(ctx, s.epoch, "the relay lost or ended this host's enrolment"); err != nil {
-		return nil, err
-	}
-	return s.ensureRotated(ctx, before, nil) // recurses once, because recoverFromRestore cleared Link.Enrolled
-}
-
-// detectDenial reports whether a denial explains why the relay's info left out this host, and if so
-// makes the host enrol again. A session that ended early is no such explanation: the relay may have
-// gone back to a snapshot.
-func (s *session) detectDenial(ctx context.Context) (bool, error) {
-	refusal, err := s.probeAccess(ctx)
-	if refusal == nil || refusal.Code != codeDenied { // without a refusal, another process may have enrolled after a restore
-		return false, err
-	}
-	return true, s.db.Write(ctx, func(t *tx) error { return hostdb.ForgetEnrolment(t, s.url) })
-}
-
-// probeAccess returns the relay's refusal of a pull, or nil if it serves this host. The response of a
-// busy or failing relay is an error, because it does not show whether the host has access.
-func (s *session) probeAccess(ctx context.Context) (*client.StatusError, error) {
-	err := s.client.PullNothing(ctx, s.relayCaller(), s.epoch)
-	status, responded := errors.AsType[*client.StatusError](err)
-	if responded && status.Status < http.StatusInternalServerError && !client.CauseOf(err).Busy {
-		return status, nil
-	}
-	return nil, s.translateError(err)
-}
-
-// isExplainedByToken reports whether the lack of a valid token explains why a hosted relay does not
-// know this host. It does not if the relay accepted a new token and still refused the host, whose
-// former key may be in the way after a restore.
-func (s *session) isExplainedByToken(token hostdb.Session, r *hostdb.Relay, now int64) bool {
-	if token.Ends <= 0 {
-		return false
-	}
-	tokenAccepted := token.Reason == "" || r.Cause.IsConflict()
-	if r.State == hostdb.RelayEnrolFailed && tokenAccepted && len(s.self.Keyring().Rotations) > 0 {
-		return false
-	}
-	return token.Expired(now, r.State) || hostdb.IsRefusal(r.State)
-}
-
-// enrolmentID returns the relay key, epoch and host key for which an enrolment is valid.
-func (s *session) enrolmentID() string {
-	return s.relayKey.String() + " " + s.epoch + " " + s.self.PublicKey().String()
-}
-
-// ensureEnrolled enrols this host unless the relay knows it under this name and key.
-func (s *session) ensureEnrolled(ctx context.Context, you *client.You) error {
-	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
-	if err != nil {
-		return err
-	}
-	want := s.enrolmentID()
-	if you != nil && you.Key == s.self.PublicKey() && you.Host == s.self.Name() { // 0.5.x hosts compare the spelling
-		if r.Enrolled != want {
-			s.transport.dropInvite(s.url) // the response to the enrolment may have been lost
-			if err := s.db.Write(ctx, func(t *tx) error { return hostdb.SetEnrolled(t, s.url, want) }); err != nil {
-				return err
-			}
-		}
-		return s.renewToken(ctx)
-	}
-	expired, cred, err := s.enrolWithNewToken(ctx)
-	if err != nil {
-		return err
-	}
-	s.enrolled = true
-	return s.db.Write(ctx, func(t *tx) error {
-		row := newSessionRow(cred, s.now())
-		if err := s.saveSession(t, row); err != nil {
-			return err
-		}
-		if cred != nil {
-			s.renewAt = time.UnixMilli(row.RenewAt)
-		}
-		if r.Enrolled == want && !expired {
-			if err := hostdb.Audit(t, "relay.enrolment_lost", s.url); err != nil {
-				return err
-			}
-		}
-		// A relay that did not know this host also lacks its encryption key and sender list.
-		if err := hostdb.SetNewlyEnrolled(t, s.url, want); err != nil || expired {
-			return err
-		}
-		return hostdb.Audit(t, "relay.enrolled", s.url)
-	})
 }

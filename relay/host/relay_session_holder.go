@@ -1,7 +1,6 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -10,14 +9,16 @@ import (
 
 // sessionHolder holds the current session, and counts the reasons to doubt its info. Passes set the
 // session. The dispatcher, its jobs and the long poll read it, and the long poll drops it after a failure.
-// Any goroutine may mark it as stale or raise a doubt. To change a session, the holder stores a copy.
+// Any goroutine may mark it as stale or raise a doubt.
+//
+// It stores and returns copies, so a caller's changes to a session affect nobody else.
 type sessionHolder struct {
 	opened chan struct{} // signals awaitLongPoll that there is a session
 	doubts atomic.Uint64
 
 	mu         sync.Mutex // guards the fields below
 	session    *session   // the session that was opened last
-	lastOpened *session   // the same, but never reset after a failure
+	lastOpened *session   // as it was set, and never reset after a failure
 }
 
 func newSessionHolder() *sessionHolder { return &sessionHolder{opened: make(chan struct{}, 1)} }
@@ -25,7 +26,10 @@ func newSessionHolder() *sessionHolder { return &sessionHolder{opened: make(chan
 // set replaces the current session with s, which may be nil.
 func (sh *sessionHolder) set(s *session) {
 	sh.mu.Lock()
-	sh.session, sh.lastOpened = s, cmp.Or(s, sh.lastOpened)
+	sh.session = s.clone()
+	if s != nil {
+		sh.lastOpened = s.clone()
+	}
 	sh.mu.Unlock()
 	if s.usesLongPoll() {
 		select {
@@ -39,14 +43,14 @@ func (sh *sessionHolder) set(s *session) {
 func (sh *sessionHolder) current() *session {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	return sh.session
+	return sh.session.clone()
 }
 
 // last returns the session that was set last, even if it has failed since, or nil.
 func (sh *sessionHolder) last() *session {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	return sh.lastOpened
+	return sh.lastOpened.clone()
 }
 
 // awaitLongPoll waits until a session that uses the long poll has been set, or ctx ends. That session
@@ -58,14 +62,12 @@ func (sh *sessionHolder) awaitLongPoll(ctx context.Context) {
 	}
 }
 
-// markPeerSyncDue makes the next pass continue the session.
+// markPeerSyncDue makes the next pass call continueSession, which syncs with the peers.
 func (sh *sessionHolder) markPeerSyncDue() {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	if sh.session != nil {
-		due := *sh.session
-		due.continued = time.Time{}
-		sh.session = &due
+		sh.session.continued = time.Time{}
 	}
 }
 
@@ -75,9 +77,7 @@ func (sh *sessionHolder) markStale() {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	if sh.session != nil {
-		s := *sh.session
-		s.opened = time.Time{}
-		sh.session = &s
+		sh.session.opened = time.Time{}
 	}
 }
 

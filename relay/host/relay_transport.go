@@ -108,7 +108,8 @@ func (rt *relayTransport) setInputs(in sessionInputs) {
 	rt.inputs = in
 }
 
-// requestPeerSync makes the next pass continue the session, or open one if its info is not current.
+// requestPeerSync makes the next exchange with the relay update the pairings, peers' keys, sender list
+// and groups. That reuses the open session, unless the relay's info may have changed since it was fetched.
 func (rt *relayTransport) requestPeerSync() {
 	s := rt.sessions.current()
 	if !rt.hasCurrentInfo(s) {

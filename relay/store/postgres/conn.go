@@ -148,7 +148,8 @@ func (c *conn) runPipeline(ctx context.Context, queue []request) (atCommit bool,
 	if pg := serverError(err); pg != nil && pg.Routine != "" && len(queue) > 0 {
 		// The server skips the rest after an error, so its error before the COMMIT is a known outcome.
 		commits = queue[0].commits
-		// A new connection finds out again which functions it may call, and has the latest credentials.
+		// The role may have lost its permission to call a function. Discard the connection, because
+		// only a new one checks the permissions again and logs in with the latest credentials.
 		callsFunction := queue[0].readsState || queue[0].notifies || queue[0].sql == lockTransactionKey
 		if callsFunction && isWithheld(err) {
 			c.broken = true

@@ -5,9 +5,11 @@ type SignIn struct {
 	CloudKey string `json:"jkt"`
 	Account  string `json:"account"`
 	ClientID string `json:"client_id"`
-	// DeniedAs is the fingerprint of a former key, if that was denied with ClientID when it was rotated.
+	// DeniedAs keeps a host from escaping a denial by rotating its key. If a denial matched the old key
+	// and ClientID at the time of a rotation, it is the old key's fingerprint, and is checked too.
 	DeniedAs string `json:"denied_as,omitempty"`
-	// FirstHost and LastHost are the fingerprints of the first and the latest host that left it behind.
+	// FirstHost and LastHost are the fingerprints of the first and the latest host that used this
+	// credential before the present host took it over.
 	FirstHost string `json:"first_host,omitempty"`
 	LastHost  string `json:"last_host,omitempty"`
 }

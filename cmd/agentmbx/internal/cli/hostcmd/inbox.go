@@ -99,7 +99,8 @@ agent. With --json, each line is a JSON object.`,
 	})
 }
 
-// chooseInbox also accepts the mailbox as an argument.
+// chooseInbox returns the mailbox to list: the one that the argument names, or else the one
+// that --mailbox or its default selects.
 func chooseInbox(ctx context.Context, h *host.Host, mailbox *mailboxChoice, args []string) (host.Agent, error) {
 	if len(args) == 0 {
 		return mailbox.orOwner(ctx, h)

@@ -5,9 +5,37 @@ import (
 	"encoding/json"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/pagefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// The positions and numbers of columns. A row that is read from a raw page has no column names.
+const (
+	enrolmentKey         = 0
+	enrolmentRevokedAt   = 7
+	enrolmentFingerprint = 8 // since schema 3; older rows end before it
+
+	denialID       = 0
+	denialHostFP   = 1
+	denialClientID = 2
+	denialColumns  = 7
+
+	rotationColumns = 5
+)
+
+// index describes an index of the schema. Its entries end with the table's primary key.
+type index struct {
+	name    string
+	columns int
+}
+
+var (
+	allEnrolments  = index{"enrolments_fp", 2}    // fingerprint, key
+	liveEnrolments = index{"enrolments_name", 2}  // name, key
+	hostDenials    = index{"deny_host_ends", 4}   // fingerprint, client ID, end, id
+	clientDenials  = index{"deny_client_ends", 3} // client ID, end, id
 )
 
 // recoverRevocationRecord searches for the revocations, denials and rotations that their
@@ -32,22 +60,39 @@ func (s *DB) recoverRevocationRecord(p *pagefile.File, schemaIntact bool, now ti
 func (s *DB) recoverOrphans(p *pagefile.File) {
 	enrolment, denial, rotation := s.newInserter("enrolments"), s.newInserter("deny"), s.newInserter("rotations")
 	p.Scan(func(r pagefile.Row) {
-		switch v := r.Values; {
-		case r.Keyed && len(v) > 8 && v[7] != nil && s.Lost("enrolments"):
+		switch {
+		case looksLikeRevocation(r) && s.Lost("enrolments"):
 			enrolment(r)
-		case !r.Keyed && len(v) == 7 && v[0] == nil && s.Lost("deny"):
+		case looksLikeDenial(r) && s.Lost("deny"):
 			denial(r)
-		case r.Keyed && len(v) == 5 && s.Lost("rotations"):
+		case looksLikeRotation(r) && s.Lost("rotations"):
 			rotation(r)
 		}
 	})
 }
 
+// looksLikeRevocation reports whether r has the shape of a revoked enrolment. It requires the
+// fingerprint, by which isConsistentRow rules out the rows of other tables.
+func looksLikeRevocation(r pagefile.Row) bool {
+	return r.Keyed && len(r.Values) > enrolmentFingerprint && r.Values[enrolmentRevokedAt] != nil
+}
+
+// looksLikeDenial reports whether r has the shape of a denial. SQLite stores its id as the rowid,
+// and NULL in the column.
+func looksLikeDenial(r pagefile.Row) bool {
+	return !r.Keyed && len(r.Values) == denialColumns && r.Values[denialID] == nil
+}
+
+// looksLikeRotation reports whether r has the shape of a rotation.
+func looksLikeRotation(r pagefile.Row) bool {
+	return r.Keyed && len(r.Values) == rotationColumns
+}
+
 // walkIndex calls each for the entries of an index and reports whether it read them all.
-func (s *DB) walkIndex(p *pagefile.File, name string, columns int, each func(tables.Row)) (intact bool) {
+func (s *DB) walkIndex(p *pagefile.File, index index, each func(tables.Row)) (intact bool) {
 	intact = true
-	damaged := p.Walk(s.roots[name], func(r pagefile.Row) {
-		if r.Keyed && len(r.Values) == columns {
+	damaged := p.Walk(s.roots[index.name], func(r pagefile.Row) {
+		if r.Keyed && len(r.Values) == index.columns {
 			each(r.Values)
 		} else {
 			intact = false
@@ -67,8 +112,9 @@ func (s *DB) hasRow(query string, args ...any) (found bool) {
 // lists every key, and another only the live ones.
 func (s *DB) recoverRevocations(p *pagefile.File, now time.Time) {
 	missing := map[wire.PublicKey]bool{}
-	all := s.walkIndex(p, "enrolments_fp", 2, func(v tables.Row) {
-		if key := v.Key(1); v.Text(0) == key.Fingerprint() && !s.hasRow("SELECT 1 FROM enrolments WHERE host_pubkey = ?", key) {
+	knowsAllKeys := s.walkIndex(p, allEnrolments, func(v tables.Row) {
+		fingerprint, key := v.Text(0), v.Key(1)
+		if fingerprint == key.Fingerprint() && !s.hasRow("SELECT 1 FROM enrolments WHERE host_pubkey = ?", key) {
 			missing[key] = true
 		}
 	})
@@ -76,13 +122,17 @@ func (s *DB) recoverRevocations(p *pagefile.File, now time.Time) {
 		return
 	}
 	loss := s.recordLoss("enrolments")
-	if !s.walkIndex(p, "enrolments_name", 2, func(v tables.Row) { delete(missing, v.Key(1)) }) {
+	knowsLiveKeys := s.walkIndex(p, liveEnrolments, func(v tables.Row) {
+		key := v.Key(1)
+		delete(missing, key)
+	})
+	if !knowsLiveKeys {
 		return // a revocation is permanent, so never guess one
 	}
 	for key := range missing {
 		s.rebuildRevocation(key, "unknown", now)
 	}
-	loss.complete = all
+	loss.complete = knowsAllKeys
 }
 
 // recoverLoggedRevocations repeats the logged revocations that the table lacks. The
@@ -91,18 +141,30 @@ func (s *DB) recoverLoggedRevocations() {
 	entries, err := tables.Reader{Conn: s.Conn}.WholeLog()
 	s.err = cmp.Or(s.err, err)
 	for _, l := range entries {
-		var receipt struct {
-			Host struct {
-				Key         wire.PublicKey `json:"key"`
-				Fingerprint string         `json:"fingerprint"`
-				Name        string         `json:"name"`
-			} `json:"host"`
-		}
-		if h := &receipt.Host; l.Op == "revoke" && json.Unmarshal(l.Receipt, &receipt) == nil && h.Fingerprint == h.Key.Fingerprint() &&
-			!s.hasRow("SELECT 1 FROM enrolments WHERE host_pubkey = ? AND revoked_at IS NOT NULL", h.Key) {
-			s.rebuildRevocation(h.Key, h.Name, l.At)
+		host, ok := revokedHostOf(l)
+		if ok && !s.hasRow("SELECT 1 FROM enrolments WHERE host_pubkey = ? AND revoked_at IS NOT NULL", host.Key) {
+			s.rebuildRevocation(host.Key, host.Name, l.At)
 		}
 	}
+}
+
+// loggedHost is a host as the log describes it.
+type loggedHost struct {
+	Key         wire.PublicKey `json:"key"`
+	Fingerprint string         `json:"fingerprint"`
+	Name        string         `json:"name"`
+}
+
+// revokedHostOf returns the host that a log entry revoked. ok is false for any other entry, and
+// for a damaged one.
+func revokedHostOf(l store.Op) (host loggedHost, ok bool) {
+	var receipt struct {
+		Host loggedHost `json:"host"`
+	}
+	if l.Op != "revoke" || json.Unmarshal(l.Receipt, &receipt) != nil {
+		return loggedHost{}, false
+	}
+	return receipt.Host, receipt.Host.Fingerprint == receipt.Host.Key.Fingerprint()
 }
 
 // rebuildRevocation rebuilds a revoked enrolment. A rotated key gets the time of its rotation,
@@ -118,26 +180,43 @@ func (s *DB) rebuildRevocation(key wire.PublicKey, name string, at time.Time) {
 // recoverDenials rebuilds the denials that are missing. Their indexes have the id,
 // the subject and the end, but not the reason or the source.
 func (s *DB) recoverDenials(p *pagefile.File, now time.Time) {
-	add := func(hostFP, clientID string, end, id int64) {
-		if hostFP+clientID == "" || s.hasRow("SELECT 1 FROM deny WHERE id = ? AND host_fp IS ? AND client_id IS ? AND "+tables.DenialEnd+" = ?",
-			id, tables.Optional(hostFP), tables.Optional(clientID), end) {
-			return
-		}
-		var newID, until any = id, end
-		if id < 1 || id > tables.MaxDenialID || s.hasRow("SELECT 1 FROM deny WHERE id = ?", id) {
-			newID = nil
-		}
-		if !tables.TimeInRange(end) {
-			until = nil
-		}
-		s.exec("INSERT INTO deny ("+tables.DenialColumns+") VALUES (?, ?, ?, 'recovered from a damaged store', ?, ?, ?)",
-			newID, tables.Optional(hostFP), tables.Optional(clientID), tables.SourceRebuilt, now, until)
-		s.rowCount++
-		s.recordLoss("deny").recovered++
-	}
-	hosts := s.walkIndex(p, "deny_host_ends", 4, func(v tables.Row) { add(v.Text(0), v.Text(1), v.Int(2), v.Int(3)) })
-	clients := s.walkIndex(p, "deny_client_ends", 3, func(v tables.Row) { add("", v.Text(0), v.Int(1), v.Int(2)) })
+	knowsHosts := s.walkIndex(p, hostDenials, func(v tables.Row) {
+		s.rebuildDenial(indexedDenial{hostFP: v.Text(0), clientID: v.Text(1), end: v.Int(2), id: v.Int(3)}, now)
+	})
+	knowsClients := s.walkIndex(p, clientDenials, func(v tables.Row) {
+		s.rebuildDenial(indexedDenial{clientID: v.Text(0), end: v.Int(1), id: v.Int(2)}, now)
+	})
 	if s.Lost("deny") {
-		s.losses["deny"].complete = hosts && clients
+		s.losses["deny"].complete = knowsHosts && knowsClients
 	}
+}
+
+// indexedDenial is the part of a denial that its index entry holds.
+type indexedDenial struct {
+	id               int64
+	hostFP, clientID string
+	end              int64 // as tables.DenialEnd computes it
+}
+
+// rebuildDenial inserts d, unless it names nobody or the table has it already. It gets a new id if
+// its own is invalid or taken, and never ends if its end is out of range.
+func (s *DB) rebuildDenial(d indexedDenial, now time.Time) {
+	if d.hostFP == "" && d.clientID == "" {
+		return
+	}
+	hostFP, clientID := tables.Optional(d.hostFP), tables.Optional(d.clientID)
+	if s.hasRow("SELECT 1 FROM deny WHERE id = ? AND host_fp IS ? AND client_id IS ? AND "+tables.DenialEnd+" = ?", d.id, hostFP, clientID, d.end) {
+		return
+	}
+	var id, until any = d.id, d.end // nil is NULL
+	if d.id < 1 || d.id > tables.MaxDenialID || s.hasRow("SELECT 1 FROM deny WHERE id = ?", d.id) {
+		id = nil
+	}
+	if !tables.TimeInRange(d.end) {
+		until = nil
+	}
+	s.exec("INSERT INTO deny ("+tables.DenialColumns+") VALUES (?, ?, ?, 'recovered from a damaged store', ?, ?, ?)",
+		id, hostFP, clientID, tables.SourceRebuilt, now, until)
+	s.rowCount++
+	s.recordLoss("deny").recovered++
 }

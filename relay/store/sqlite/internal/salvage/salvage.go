@@ -212,13 +212,13 @@ func isTimeColumn(name string) bool {
 // the table's columns.
 func isConsistentRow(table string, v tables.Row) bool {
 	switch table {
-	case "enrolments": // host_fp exists since schema 3
-		if len(v) > 8 {
-			return v.Text(8) == v.Key(0).Fingerprint()
+	case "enrolments":
+		if len(v) > enrolmentFingerprint {
+			return v.Text(enrolmentFingerprint) == v.Key(enrolmentKey).Fingerprint()
 		}
-		return len(v) == 8
+		return len(v) == enrolmentRevokedAt+1
 	case "deny":
-		return len(v) == 7 && v.Text(1)+v.Text(2) != ""
+		return len(v) == denialColumns && v.Text(denialHostFP)+v.Text(denialClientID) != ""
 	case "quarantine":
 		return len(v) == 14 && wire.Hash(v.Bytes(13)) == v.Hash(6) && int64(len(v.Bytes(13))) == v.Int(7)
 	case "sqlite_sequence":
