@@ -54,7 +54,7 @@ type loadRun struct {
 	Config
 	id        string
 	guard     *loopbackGuard
-	transport transport
+	transport *http.Transport
 	client    *client.Client
 	enrolment enrolment
 
@@ -145,16 +145,8 @@ func newRun(ctx context.Context, c Config) (*loadRun, error) {
 	return r, r.makeHosts()
 }
 
-type transport interface {
-	http.RoundTripper
-	CloseIdleConnections()
-}
-
 // newTransport dials only what the guard allows, and keeps a connection for each host.
-func (r *loadRun) newTransport() transport {
-	if !r.guard.remote && strings.HasPrefix(r.URL, "http://") {
-		return &driver.Transport{Dial: r.guard.dial} // leaves more CPU time for a local relay
-	}
+func (r *loadRun) newTransport() *http.Transport {
 	t := client.NewTransport()
 	if !r.guard.remote {
 		t.Proxy = nil // a proxy could forward the load to another machine

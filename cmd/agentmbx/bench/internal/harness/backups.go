@@ -163,7 +163,6 @@ func (r *backupRound) measureOperation(ctx context.Context, operation string, se
 
 // pushNewerMail gives the next restore mail to merge.
 func (r *backupRound) pushNewerMail(ctx context.Context) error {
-	r.pusher.transport.CloseIdleConnections() // the relay may have closed them by now
 	for sender := range r.senders {
 		if err := r.pusher.Push(ctx, sender, r.batch); err != nil {
 			return fmt.Errorf("push mail after the backup: %w", err)

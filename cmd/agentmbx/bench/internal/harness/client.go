@@ -7,7 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
+	"math"
 	"net/http"
 	"net/url"
 	"path/filepath"
@@ -15,7 +15,6 @@ import (
 	_ "github.com/jackc/pgx/v5/stdlib" // the driver pgx
 	"golang.org/x/sync/errgroup"
 
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/driver"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/load"
 	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -27,7 +26,7 @@ import (
 type pusher struct {
 	*bench
 	url       string
-	transport *driver.Transport
+	transport *http.Transport
 	api       *client.Client
 	key       wire.PublicKey    // signs the server's accepts
 	verified  []bool            // by sender: an accept has been verified
@@ -36,11 +35,20 @@ type pusher struct {
 
 func (b *bench) newPusher(url string) (p *pusher, err error) {
 	p = &pusher{
-		bench: b, url: url, transport: &driver.Transport{Dial: new(net.Dialer).DialContext},
+		bench: b, url: url, transport: newPoolingTransport(),
 		verified: make([]bool, b.senders), presigned: make([][]*http.Request, b.senders),
 	}
 	p.api, err = client.New(url, client.Options{Transport: p.transport})
 	return p, err
+}
+
+// newPoolingTransport returns a host's transport, but without a proxy, and with an idle connection
+// for any number of senders.
+func newPoolingTransport() *http.Transport {
+	t := client.NewTransport()
+	t.Proxy = nil
+	t.MaxIdleConns, t.MaxIdleConnsPerHost = 0, math.MaxInt
+	return t
 }
 
 func caller(h *load.Host) client.Caller { return client.Caller{Host: h.Name, Key: h.Key} }

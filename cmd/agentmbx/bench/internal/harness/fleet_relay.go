@@ -21,8 +21,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/bench/internal/fleet"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/driver"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/backoff"
@@ -44,7 +44,6 @@ type fleetRelay struct {
 	commandEnv   []string
 	serverEnv    []string                 // overrides commandEnv
 	addresses    atomic.Pointer[[]string] // of the replicas
-	transports   []*hostTransport
 }
 
 // seedStore returns the folder of a seeded store, which it creates unless the cache has one.
@@ -174,11 +173,7 @@ func (r *fleetRun) stopReplicas() error {
 	for _, p := range r.server.replicas() {
 		g.Go(p.terminate)
 	}
-	err := g.Wait()
-	for _, t := range r.transports { // a daemon's transport notices by itself that they are closed
-		t.CloseIdleConnections()
-	}
-	return err
+	return g.Wait()
 }
 
 // restoreRetention returns to the default retention, so that the next sweep finds outdated rows. It must
@@ -230,30 +225,16 @@ func (r *fleetRun) saveProfile(ctx context.Context) error {
 	return err
 }
 
-// hostTransport is one host's connections. Like a daemon's, they are closed when they are idle.
-type hostTransport struct {
-	driver.Transport
-	closeIdle *time.Timer
-}
-
-const idleConnectionLife = 4 * time.Second
-
-// newTransport gives each group a loopback address of its own, which has its own ports and rate
-// limits. Each connection goes to a random replica, as with a load balancer.
+// newTransport returns a daemon's transport for one host. Each group has a loopback address of its own, which
+// has its own ports and rate limits. Each connection goes to a random replica, as with a load balancer.
 func (r *fleetRun) newTransport(host int) http.RoundTripper {
 	group := host / fleet.GroupSize
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 1, byte(group/250), byte(group%250+1))}, KeepAlive: -1}
-	t := new(hostTransport)
-	t.Dial = func(ctx context.Context, network, _ string) (net.Conn, error) {
+	t := client.NewTransport()
+	t.Proxy = nil
+	t.DialContext = func(ctx context.Context, network, _ string) (net.Conn, error) {
 		addresses := *r.addresses.Load()
 		return dialer.DialContext(ctx, network, addresses[rand.IntN(len(addresses))])
 	}
-	t.closeIdle = time.AfterFunc(idleConnectionLife, t.CloseIdleConnections)
-	r.transports = append(r.transports, t)
 	return t
-}
-
-func (t *hostTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	defer t.closeIdle.Reset(idleConnectionLife)
-	return t.Transport.RoundTrip(r)
 }

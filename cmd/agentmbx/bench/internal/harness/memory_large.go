@@ -62,10 +62,11 @@ func (o *overload) pushLarge(ctx context.Context, to *load.Host, n int) (err err
 // pushUntilStored repeats a push for as long as the relay is busy.
 func (o *overload) pushUntilStored(r *http.Request, n int) (err error) {
 	for {
-		if r.Body, err = r.GetBody(); err != nil {
+		attempt := r.Clone(r.Context()) // the transport may still be sending one that was refused
+		if attempt.Body, err = r.GetBody(); err != nil {
 			return err
 		}
-		body, err := o.fetchBody(r)
+		body, err := o.fetchBody(attempt)
 		switch {
 		case err != nil:
 			return fmt.Errorf("large push: %w", err)
