@@ -1,7 +1,6 @@
 package api
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"crypto/tls"
@@ -123,7 +122,7 @@ func (c *Client) fetchJSON(ctx, caller context.Context, method, path string, bod
 	case resp.StatusCode != http.StatusOK:
 		return isDefiniteFailure(resp.StatusCode, b), c.responseError(resp, b)
 	case json.Unmarshal(b, out) != nil:
-		return false, c.badResultError(resp, b)
+		return false, c.badResultError(resp)
 	}
 	return true, nil
 }
@@ -268,17 +267,10 @@ func (c *Client) copyResponse(ctx context.Context, method, path string, body []b
 		}
 		return c.explainBadRequest(ctx, c.responseError(resp, b))
 	}
-	content := bufio.NewReader(resp.Body)
-	if isHTML(resp) {
-		start, err := content.Peek(content.Size())
-		if isWebPage(resp, start) {
-			return c.badResultError(resp, start)
-		}
-		if err != nil && err != io.EOF {
-			return c.transportError(ctx, err)
-		}
+	if isWebPage(resp) {
+		return c.badResultError(resp)
 	}
-	if _, err := io.Copy(w, content); err != nil {
+	if _, err := io.Copy(w, resp.Body); err != nil {
 		return c.transportError(ctx, err)
 	}
 	return nil

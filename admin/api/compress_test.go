@@ -38,7 +38,8 @@ func TestCompressionIsNegotiated(t *testing.T) {
 	_, plain := exchange(t, http.MethodGet, url, "")
 	for accept, want := range map[string]string{
 		"gzip": "gzip", "br, GZip ; Q=0.5": "gzip", "br\ngzip": "gzip", "*": "gzip", "*;q=0, gzip": "gzip",
-		"": "", "identity": "", "br, notgzip": "", "gzip;q=0": "", "gzip; q=0.000": "", "*, gzip;q=0": "", "*;q=0": "", "gzip;q=x": "",
+		"zstd, br, gzip": "gzip",
+		"": "", "identity": "", "zstd": "", "br, notgzip": "", "gzip;q=0": "", "gzip; q=0.000": "", "*, gzip;q=0": "", "*;q=0": "", "gzip;q=x": "",
 	} {
 		header, body := exchange(t, http.MethodGet, url, "", strings.Split(accept, "\n")...)
 		if got := header.Get("Content-Encoding"); got != want || header.Get("Vary") != "Accept-Encoding" {
@@ -124,6 +125,14 @@ func TestRoutesDeclareTheirSecrets(t *testing.T) {
 			t.Errorf("%s has a secret that secretName does not match", rt.callName())
 		}
 	}
+}
+
+func compress(doc []byte) []byte {
+	var out bytes.Buffer
+	z := gzip.NewWriter(&out)
+	_, _ = z.Write(doc) // a bytes.Buffer never fails
+	_ = z.Close()
+	return out.Bytes()
 }
 
 func TestResponseLimitAppliesAfterDecompression(t *testing.T) {

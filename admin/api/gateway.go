@@ -1,7 +1,6 @@
 package api
 
 import (
-	"bytes"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -35,20 +34,14 @@ func (c *Client) gatewayError(resp *http.Response, failure errorResponse) error 
 	return nil
 }
 
-// isHTML reports whether a response is labelled as a web page.
-func isHTML(resp *http.Response) bool {
+// isWebPage reports whether a response is labelled as a web page.
+func isWebPage(resp *http.Response) bool {
 	return strings.Contains(strings.ToLower(resp.Header.Get("Content-Type")), "html")
 }
 
-// isWebPage reports whether a response whose body begins with start is a web page. The label alone
-// does not decide, because a proxy may mislabel the relay's responses.
-func isWebPage(resp *http.Response, start []byte) bool {
-	return isHTML(resp) && bytes.HasPrefix(bytes.TrimLeft(start, "\uFEFF \t\r\n"), []byte("<"))
-}
-
 // badResultError describes a successful response whose body is not the call's result.
-func (c *Client) badResultError(resp *http.Response, body []byte) error {
-	if isWebPage(resp, body) {
+func (c *Client) badResultError(resp *http.Response) error {
+	if isWebPage(resp) {
 		return fmt.Errorf("%s responded with a web page, not a relay's admin API: correct the URL or, if that is a gateway's sign-in page, %s", c.location, gatewayAdvice)
 	}
 	return fmt.Errorf("%s is not a relay's admin API, or runs an incompatible version of agentmbx", c.location)

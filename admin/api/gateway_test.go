@@ -59,15 +59,3 @@ func TestGatewayIsDescribed(t *testing.T) {
 		})
 	}
 }
-
-func TestMislabelledDownloadIsSaved(t *testing.T) {
-	t.Parallel()
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "text/html")
-		fmt.Fprint(w, "SQLite format 3")
-	}))
-	defer s.Close()
-	var saved bytes.Buffer
-	testkit.NoError(t, remote(t, s.URL, fullToken).DownloadBackup(t.Context(), admin.DownloadAction{Name: "latest"}, &saved))
-	testkit.Equal(t, "the download", saved.String(), "SQLite format 3")
-}

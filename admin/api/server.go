@@ -217,13 +217,8 @@ func encodeJSON(v any) ([]byte, error) {
 	return doc.Bytes(), err
 }
 
+// writeJSON responds with status and the JSON of v, or with an error if v cannot be sent.
 func writeJSON(w http.ResponseWriter, status int, v any) {
-	status, doc := encodeResponse(status, v)
-	writeDocument(w, status, doc)
-}
-
-// encodeResponse returns status and the JSON of v, or those of an error if v cannot be sent.
-func encodeResponse(status int, v any) (int, []byte) {
 	doc, err := encodeJSON(v)
 	if err != nil {
 		doc, status = []byte(`{"error":"cannot encode the response as JSON"}`), http.StatusInternalServerError
@@ -231,10 +226,6 @@ func encodeResponse(status int, v any) (int, []byte) {
 	if len(doc) > maxResponse {
 		doc, status = []byte(`{"error":"the response is too large: use a lower limit","code":"BAD_REQUEST"}`), http.StatusBadRequest
 	}
-	return status, doc
-}
-
-func writeDocument(w http.ResponseWriter, status int, doc []byte) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")

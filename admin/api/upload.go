@@ -89,7 +89,7 @@ func (c *Client) WriteUpload(ctx context.Context, p admin.UploadPart, content io
 	case resp.StatusCode != http.StatusOK:
 		return state, c.responseError(resp, b)
 	case json.Unmarshal(b, &state) != nil:
-		return state, c.badResultError(resp, b)
+		return state, c.badResultError(resp)
 	}
 	return state, nil
 }
