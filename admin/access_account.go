@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
@@ -88,7 +90,7 @@ func (a Account) Facts(formatTime func(time.Time) string) [][2]string {
 		facts = append(facts, [2]string{"quota used", used}, [2]string{"limited separately", separate})
 	}
 	if l := a.Quota.Hosts; l.Limit > 0 {
-		facts = append(facts, [2]string{"host limit", display.Count(l.Used) + " of " + display.Count(l.Limit) + " used"})
+		facts = append(facts, [2]string{"host limit", humanize.Comma(l.Used) + " of " + humanize.Comma(l.Limit) + " used"})
 	}
 	if b := a.Block; b != nil {
 		facts = append(facts, [2]string{"blocked", fmt.Sprintf("%s, by %s: %s", formatTime(b.Since), b.Actor, b.Reason)})

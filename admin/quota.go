@@ -4,6 +4,8 @@ import (
 	"context"
 	"strings"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
@@ -53,7 +55,7 @@ type QuotaResult struct {
 
 // QuotaText formats a limit: "10,000 items and 50 MiB".
 func QuotaText(q relay.Quota) string {
-	return display.Count(q.Items) + " " + display.Agree(q.Items, "item", "items") + " and " + display.Size(q.Bytes)
+	return humanize.Comma(q.Items) + " " + display.Agree(q.Items, "item", "items") + " and " + display.Size(q.Bytes)
 }
 
 // AllowanceText describes the mail of an account that has its own limit, or returns "".

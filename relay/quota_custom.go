@@ -7,9 +7,10 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/state"
-	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -50,12 +51,12 @@ func (r *Control) SetQuota(ctx context.Context, s QuotaSubject, q Quota, maxHost
 		return u, false, fmt.Errorf("%w: only an account can have a limit of hosts", ErrBadAction)
 	}
 	if maxHosts < 0 || maxHosts > maxQuotaHosts {
-		return u, false, fmt.Errorf("%w: a limit of hosts must be 1 to %s", ErrBadAction, display.Count(maxQuotaHosts))
+		return u, false, fmt.Errorf("%w: a limit of hosts must be 1 to %s", ErrBadAction, humanize.Comma(maxQuotaHosts))
 	}
 	given := customQuota{q, maxHosts}
 	if given == (customQuota{}) || min(q.Items, q.Bytes) < 0 || q.Items > maxQuotaItems || q.Bytes > maxQuotaBytes {
 		return u, false, fmt.Errorf("%w: a quota requires 1 to %s items, 1 byte to %d GiB, or both",
-			ErrBadAction, display.Count(maxQuotaItems), maxQuotaBytes/gib)
+			ErrBadAction, humanize.Comma(maxQuotaItems), maxQuotaBytes/gib)
 	}
 	return r.changeQuota(ctx, "set-quota", s, act, func(tx *txn, was QuotaUsage) (customQuota, error) {
 		if !was.receivesMail() {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	tea "github.com/charmbracelet/bubbletea"
+	"github.com/dustin/go-humanize"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/util/display"
@@ -53,7 +54,7 @@ func (m app) statusBadges() (list []string) {
 		list = append(list, m.theme.Good("● healthy"))
 	}
 	if n := m.status.Pending; n > 0 {
-		list = append(list, m.theme.Warn(fmt.Sprintf("%s waiting (%s)", display.Count(n), keyPending.Help().Key)))
+		list = append(list, m.theme.Warn(fmt.Sprintf("%s waiting (%s)", humanize.Comma(int64(n)), keyPending.Help().Key)))
 	}
 	if m.status.Maintenance != nil {
 		list = append(list, m.theme.Warn("MAINTENANCE"))

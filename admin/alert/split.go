@@ -6,6 +6,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/dustin/go-humanize"
 	"github.com/rivo/uniseg"
 
 	"github.com/agentmbx/agentmbx/relay/util/display"
@@ -38,7 +39,7 @@ func splitText(text string, limit int, size func(string) int) []string {
 		return append(pieces, text)
 	}
 	n := nextPartLength(text, limit-overflowReserve, size)
-	more := fmt.Sprintf("\n… %s more characters", display.Count(uniseg.GraphemeClusterCount(text[n:])))
+	more := fmt.Sprintf("\n… %s more characters", humanize.Comma(int64(uniseg.GraphemeClusterCount(text[n:]))))
 	return append(pieces, text[:n]+more)
 }
 

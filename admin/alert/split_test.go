@@ -7,9 +7,9 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"github.com/dustin/go-humanize"
 	"github.com/rivo/uniseg"
 
-	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -75,7 +75,7 @@ func FuzzSplit(f *testing.F) {
 				t.Fatalf("%s: the parts are not the text", name)
 			}
 			rest := uniseg.GraphemeClusterCount(whole[at:])
-			if want := fmt.Sprintf("\n… %s more characters", display.Count(rest)); all[at:] != want {
+			if want := fmt.Sprintf("\n… %s more characters", humanize.Comma(int64(rest))); all[at:] != want {
 				t.Errorf("%s: got %q; want %q", name, all[at:], want)
 			}
 		}

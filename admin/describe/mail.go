@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -126,12 +128,12 @@ func Quota(u relay.QuotaUsage) (list Facts) {
 	if u.Kind == relay.QuotaOfHost {
 		list.add("from one sender", admin.QuotaText(u.SenderLimit))
 	}
-	list.add("items", usage(display.Count, u.Items, u.Limit.Items, u.Custom.Items))
+	list.add("items", usage(humanize.Comma, u.Items, u.Limit.Items, u.Custom.Items))
 	list.add("bytes", usage(display.Size, u.Bytes, u.Limit.Bytes, u.Custom.Bytes))
 	list.addAs(criticalIf(u.NearlyFull()), "used", used)
 	list.add("limited separately", admin.AllowanceText(u))
 	if u.Hosts.Limit > 0 {
-		list.add("hosts", usage(display.Count, u.Hosts.Used, u.Hosts.Limit, u.Hosts.Custom))
+		list.add("hosts", usage(humanize.Comma, u.Hosts.Used, u.Hosts.Limit, u.Hosts.Custom))
 	}
 	return list
 }

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -103,5 +105,5 @@ func newerMail(r backup.RestoreReceipt) string {
 
 // mailFromBucket follows a count of items. It omits r.NewerMail, because the bucket may have supplied those.
 func mailFromBucket(r backup.RestoreReceipt) string {
-	return ", " + display.Count(r.Carried.OffsiteMail) + " from the bucket; senders must resend only what it lacked"
+	return ", " + humanize.Comma(r.Carried.OffsiteMail) + " from the bucket; senders must resend only what it lacked"
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
@@ -114,7 +116,7 @@ func mostHostsWarning(r backup.RestoreReceipt) string {
 	case lost >= before:
 		return "ALL hosts are lost until they enrol again. Wrong backup?"
 	}
-	return fmt.Sprintf("MOST hosts (%s of %s) are lost until they enrol again. Wrong backup?", display.Count(lost), display.Count(before))
+	return fmt.Sprintf("MOST hosts (%s of %s) are lost until they enrol again. Wrong backup?", humanize.Comma(lost), humanize.Comma(before))
 }
 
 func hostChanges(r backup.RestoreReceipt) string {
@@ -127,7 +129,7 @@ func hostChanges(r backup.RestoreReceipt) string {
 	case r.Before.Enrolments == r.After.Enrolments && lost == 0:
 		return count + ", as before"
 	default:
-		count = display.Count(r.Before.Enrolments) + " -> " + display.Count(r.After.Enrolments)
+		count = humanize.Comma(r.Before.Enrolments) + " -> " + humanize.Comma(r.After.Enrolments)
 	}
 	if lost == 0 {
 		return count
@@ -139,7 +141,7 @@ func countOrNone(n int64) string {
 	if n == 0 {
 		return "none"
 	}
-	return display.Count(n)
+	return humanize.Comma(n)
 }
 
 // These limits keep the row of hosts to two lines.
@@ -181,7 +183,7 @@ func quoteNames(names []string) (quoted []string) {
 // listSome lists the first of total things, and counts the rest.
 func listSome(first []string, total int64) string {
 	if more := total - int64(len(first)); more > 0 {
-		first = append(slices.Clip(first), display.Count(more)+" more")
+		first = append(slices.Clip(first), humanize.Comma(more)+" more")
 	}
 	last := len(first) - 1
 	return join(" and ", strings.Join(first[:last], ", "), first[last])
@@ -191,23 +193,23 @@ func listSome(first []string, total int64) string {
 func mailChanges(r backup.RestoreReceipt) (text string, allKept bool) {
 	queued := countOrNone(r.After.Items) + " queued"
 	if r.After.Held > 0 {
-		queued += " (" + display.Count(r.After.Held) + " held)"
+		queued += " (" + humanize.Comma(r.After.Held) + " held)"
 	}
 	isIntact := r.Before != nil && r.Undo != ""
 	if isIntact && r.Before.Items != r.After.Items {
-		queued = display.Count(r.Before.Items) + " -> " + queued
+		queued = humanize.Comma(r.Before.Items) + " -> " + queued
 	}
 	switch {
 	case r.Carried.OffsiteMail > 0:
 		return queued + mailFromBucket(r), false
 	case !isIntact && r.NewerMail > 0:
-		return queued + "; at least " + display.Count(r.NewerMail) + " left out", false
+		return queued + "; at least " + humanize.Comma(r.NewerMail) + " left out", false
 	case !isIntact && r.Carried.Mail > 0:
 		return queued + "; senders must resend any that could not be read", false
 	case !isIntact:
 		return queued + "; senders must resend any newer mail", false
 	case r.NewerMail > 0:
-		return queued + "; " + display.Count(r.NewerMail) + " left out", false
+		return queued + "; " + humanize.Comma(r.NewerMail) + " left out", false
 	case r.After.Items > r.Before.Items:
 		return queued + ", all kept; hosts drop any that they already have", true
 	case r.After.Items < r.Before.Items, r.After.Items == 0: // expiry notices and purged mail are dropped

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup/drill"
@@ -148,7 +150,7 @@ func (list *Facts) addForecast(f *admin.Forecast) {
 	if f.Backups > 0 {
 		text += " and " + display.Size(int64(f.Backups)*f.Backup) + " of backups"
 	}
-	text += " at " + display.Count(f.ItemsPerDay) + " " + display.Agree(f.ItemsPerDay, "item", "items") + " a day"
+	text += " at " + humanize.Comma(f.ItemsPerDay) + " " + display.Agree(f.ItemsPerDay, "item", "items") + " a day"
 	fits := true
 	for _, v := range f.Volumes {
 		subject := "the volume"

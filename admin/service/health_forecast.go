@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/backup"
@@ -94,5 +96,5 @@ func willNotFit(f *admin.Forecast, v admin.VolumeForecast) health.Condition {
 	}
 	advised := max(v.Size-v.Available, 0) + max(v.Minimum+v.Minimum/10, v.ForUndo)
 	return kind.Because("", fmt.Sprintf("at %s items a day, it needs a size of %s, but has %s",
-		display.Count(f.ItemsPerDay), display.Size(advised), display.Size(max(v.Size, v.Available))))
+		humanize.Comma(f.ItemsPerDay), display.Size(advised), display.Size(max(v.Size, v.Available))))
 }

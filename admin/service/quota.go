@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -106,7 +108,7 @@ func fullQueuesText(list []relay.QuotaUsage) string {
 			state = "is full and rejects mail"
 		}
 		named = append(named, fmt.Sprintf("%s %s: %s of %s %s, %s of %s", display.Line(u.Name()), state,
-			display.Count(u.Items), display.Count(u.Limit.Items), display.Agree(u.Limit.Items, "item", "items"), display.Size(u.Bytes), display.Size(u.Limit.Bytes)))
+			humanize.Comma(u.Items), humanize.Comma(u.Limit.Items), display.Agree(u.Limit.Items, "item", "items"), display.Size(u.Bytes), display.Size(u.Limit.Bytes)))
 	}
 	if len(named) == 0 {
 		return ""

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -108,7 +110,7 @@ func describeArray(f jsonField) []string {
 	if len(names) == len(list) {
 		return []string{f.name + ": " + strings.Join(names, ", ")}
 	}
-	return []string{f.name + ": " + display.Count(len(list))}
+	return []string{f.name + ": " + humanize.Comma(int64(len(list)))}
 }
 
 // describeObject flattens "change", names a host or file, adds up counters, and lists
@@ -128,7 +130,7 @@ func describeObject(f jsonField, depth int) []string {
 		if sum == 0 {
 			return nil
 		}
-		return []string{f.name + ": " + display.Count(sum)}
+		return []string{f.name + ": " + humanize.Comma(sum)}
 	}
 	if parts := describeFields(fields, depth+1); len(parts) > 0 {
 		return []string{f.name + ": " + strings.Join(parts, ", ")}

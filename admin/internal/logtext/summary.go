@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/relay/util/display"
@@ -85,5 +87,5 @@ func knownSummary(kind string, raw json.RawMessage) []string {
 }
 
 func countItems(n int64) string {
-	return display.Count(n) + " " + display.Agree(n, "item", "items")
+	return humanize.Comma(n) + " " + display.Agree(n, "item", "items")
 }

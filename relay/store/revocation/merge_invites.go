@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
@@ -125,7 +127,7 @@ func (o inviteOutcome) describe(name func(namedInvite) string) (texts []string) 
 			names = append(names, name(i))
 		}
 		if more := len(invites) - len(names); more > 0 {
-			names = append(names, display.Count(more)+" more")
+			names = append(names, humanize.Comma(int64(more))+" more")
 		}
 		return display.Plural(len(invites), "open invite") + " (" + strings.Join(names, ", ") + ")"
 	}

@@ -90,12 +90,3 @@ func Agree[N ~int | ~int64](n N, one, many string) string {
 	}
 	return many
 }
-
-// Count formats n with thousands separators.
-func Count[N int | int64](n N) string {
-	s := fmt.Sprint(n)
-	for i := len(s) - 3; i > 0 && s[i-1] != '-'; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return s
-}

@@ -29,9 +29,6 @@ func TestUnits(t *testing.T) {
 		{Size(3 << 19), "1.5 MiB"},
 		{PluralOf(1, "push", "pushes"), "1 push"},
 		{PluralOf(0, "push", "pushes"), "0 pushes"},
-		{Count(-123), "-123"},
-		{Count(-123456), "-123,456"},
-		{Count(1234567), "1,234,567"},
 	} {
 		if tt.got != tt.want {
 			t.Errorf("got %q; want %q", tt.got, tt.want)

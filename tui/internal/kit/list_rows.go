@@ -7,8 +7,8 @@ import (
 
 	"github.com/charmbracelet/bubbles/key"
 	tea "github.com/charmbracelet/bubbletea"
+	"github.com/dustin/go-humanize"
 
-	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
@@ -97,7 +97,7 @@ func (l listRows[T]) reachEnd() (_ listRows[T], effect Effect) {
 		l.table.Selected = l.table.Rows[len(l.rows)-1].ID
 	}
 	if l.table.HasMore {
-		effect.Err = fmt.Errorf("stopped at the limit of %s rows: filter with / to reach the rest", display.Count(MaxRows))
+		effect.Err = fmt.Errorf("stopped at the limit of %s rows: filter with / to reach the rest", humanize.Comma(MaxRows))
 	}
 	switch {
 	case l.atEnd == selectLast && l.order == nil && !l.isShort():
@@ -199,7 +199,7 @@ const noRow = "\x00"
 func (l listRows[T]) note() string {
 	marked, filtered := "", ""
 	if len(l.marks) > 0 {
-		marked = display.Count(len(l.marks)) + " marked (A all, V range, esc none)"
+		marked = humanize.Comma(int64(len(l.marks))) + " marked (A all, V range, esc none)"
 	}
 	if l.filter.label() != "" {
 		filtered = "esc clears the filter"

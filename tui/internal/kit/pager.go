@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
@@ -199,13 +201,13 @@ func FindByID[T any](rows []T, want string, id func(T) string) (row T, ok bool) 
 func (p pager[T]) progressText() string {
 	switch {
 	case !p.loaded && p.scan.Next != "":
-		return "sorting: " + display.Count(p.scan.Looked) + display.Agree(p.scan.Looked, " row read", " rows read")
+		return "sorting: " + humanize.Comma(p.scan.Looked) + display.Agree(p.scan.Looked, " row read", " rows read")
 	case !p.loaded:
 		return ""
 	case p.needsMore():
-		return "searching: " + display.Count(p.scanned) + display.Agree(p.scanned, " row", " rows") + " scanned (esc stops)"
+		return "searching: " + humanize.Comma(p.scanned) + display.Agree(p.scanned, " row", " rows") + " scanned (esc stops)"
 	case p.stopped:
-		return "stopped after " + display.Count(p.scanned) + display.Agree(p.scanned, " row", " rows") + " (G continues)"
+		return "stopped after " + humanize.Comma(p.scanned) + display.Agree(p.scanned, " row", " rows") + " (G continues)"
 	case p.capped, len(p.rows) >= MaxRows && p.next != "":
 		return "more rows exist: filter with /"
 	}

@@ -6,8 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/admin/jobs"
-	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
@@ -59,7 +60,7 @@ func ProgressText(p *jobs.Progress) string {
 	case p.Total <= 0 && p.Done <= 0:
 		return p.Stage
 	case p.Total <= 0:
-		return fmt.Sprintf("%s: %s", p.Stage, display.Count(p.Done))
+		return fmt.Sprintf("%s: %s", p.Stage, humanize.Comma(p.Done))
 	}
 	const cells = 20
 	part := max(0, min(1, float64(p.Done)/float64(p.Total)))

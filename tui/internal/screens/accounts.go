@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/relay/util/display"
@@ -25,7 +27,7 @@ func newAccounts(filter string) kit.Screen {
 		ID: func(a admin.Account) string { return a.Name },
 		Row: func(e kit.Env, a admin.Account) widget.Row {
 			return widget.Row{Faint: a.State == admin.AccountPurged, Alarm: a.State == admin.AccountBlocked || a.State == admin.AccountPurging,
-				Cells: []string{a.Name, a.State, display.Count(a.Hosts), display.Count(a.Items), display.Size(a.Bytes), e.Ago(a.LastSeen)}}
+				Cells: []string{a.Name, a.State, humanize.Comma(int64(a.Hosts)), humanize.Comma(a.Items), display.Size(a.Bytes), e.Ago(a.LastSeen)}}
 		},
 		Fetch: func(e kit.Env, _ kit.Query) kit.Fetch[admin.Account] {
 			return func(ctx context.Context, p admin.Paging) (admin.Page[admin.Account], error) {

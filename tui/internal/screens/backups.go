@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/jobs"
@@ -70,7 +72,7 @@ func backupCells(e kit.Env, r backupRow) widget.Row {
 	}
 	m := r.manifest()
 	return widget.Row{Alarm: r.isDamaged(), Faint: !r.isRestorable() && !r.isOnAnotherReplica(), Cells: []string{e.Age(m.At), r.status(), strings.Join(r.places(), "+"), r.drillWord(),
-		display.Size(m.Bytes), display.Count(m.Items), display.Count(m.Enrolments), filepath.Base(r.id()), r.problem()}}
+		display.Size(m.Bytes), humanize.Comma(m.Items), humanize.Comma(m.Enrolments), filepath.Base(r.id()), r.problem()}}
 }
 
 // backupJobs lists the jobs whose progress the backups tab shows.

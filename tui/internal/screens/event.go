@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/util/display"
@@ -37,7 +39,7 @@ func eventLines(e kit.Env, d kit.Detail[evidence.Row]) []string {
 	lines := e.DrawFacts(factsOf(
 		state,
 		fact("reason", row.Reason),
-		fact("attempts", display.Count(row.Attempts)),
+		fact("attempts", humanize.Comma(int64(row.Attempts))),
 		fact("last attempt", when(row.ClaimedAt)),
 		fact("occurred", when(event.At)),
 		fact("type", event.Type),

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/jobs"
@@ -73,7 +75,7 @@ func runDialog(e kit.Env, job string) kit.Dialog {
 	if clock := e.Status.Clock; suspended {
 		d.ConfirmWord = job
 		d.Lines = []string{
-			fmt.Sprintf("The sweep is suspended: %s. Running it would expire %s of %s %s.", clock.Why, display.Count(clock.Expire), display.Count(clock.Of), display.Agree(clock.Of, "item", "items")),
+			fmt.Sprintf("The sweep is suspended: %s. Running it would expire %s of %s %s.", clock.Why, humanize.Comma(clock.Expire), humanize.Comma(clock.Of), display.Agree(clock.Of, "item", "items")),
 			"Check the relay's clock first: expired mail cannot be recovered.",
 		}
 	}

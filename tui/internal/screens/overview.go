@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	tea "github.com/charmbracelet/bubbletea"
+	"github.com/dustin/go-humanize"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
@@ -205,7 +206,7 @@ func (m overview) facts(details bool) describe.Facts {
 }
 
 func activityText(slots []int64, total int64) string {
-	return fmt.Sprintf("%s in %s, %s since start", display.Count(sum(slots)), display.Duration(relay.ActivitySlots*relay.ActivitySlot), display.Count(total))
+	return fmt.Sprintf("%s in %s, %s since start", humanize.Comma(sum(slots)), display.Duration(relay.ActivitySlots*relay.ActivitySlot), humanize.Comma(total))
 }
 
 // snapshotLines draws the overview for a file or a script, which has no key for the details.

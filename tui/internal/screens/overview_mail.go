@@ -3,6 +3,8 @@ package screens
 import (
 	"slices"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/display"
@@ -22,7 +24,7 @@ func (m overview) drawMail(w, h int) []string {
 	}
 	queued := "nothing is queued"
 	if n := v.Totals.Items - v.Totals.Held; n > 0 {
-		queued = display.Count(n) + " queued"
+		queued = humanize.Comma(n) + " queued"
 	}
 	if !v.Oldest.IsZero() {
 		queued += ", the oldest for " + m.Age(v.Oldest)
@@ -32,7 +34,7 @@ func (m overview) drawMail(w, h int) []string {
 		others += " · " + display.Plural(v.Replicas, "replica")
 	}
 	if v.Totals.Held > 0 {
-		others = display.Count(v.Totals.Held) + " held · " + others
+		others = humanize.Comma(v.Totals.Held) + " held · " + others
 	}
 	lines := drawFlows(inner.Sized(inner.Width, inner.Height-2), in, out)
 	lines = append(lines, widget.Truncate(queued, inner.Width), m.Theme.Faint(widget.Truncate(others, inner.Width)))

@@ -6,10 +6,11 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
@@ -112,12 +113,12 @@ func quarantineRow(e kit.Env, q quarantineEntry) widget.Row {
 		row := q.event
 		cells = []string{row.Event.Type, "", "", e.Age(cmp.Or(row.ClaimedAt, row.Event.At)), "", eventID(*row), row.Reason}
 	case q.isGroup():
-		cells = []string{facts.Value("sender"), "", display.Count(q.Count), e.Age(q.heldAt()), facts.Value("by"), "", facts.Value("reason")}
+		cells = []string{facts.Value("sender"), "", humanize.Comma(q.Count), e.Age(q.heldAt()), facts.Value("by"), "", facts.Value("reason")}
 	case q.Item != nil:
 		cells = []string{facts.Value("sender"), hostName(q.Item.TargetHost), "", e.Age(q.heldAt()), facts.Value("by"), q.Item.ID, facts.Value("reason")}
 	case q.Refusal != nil:
 		r := q.Refusal
-		cells = []string{cmp.Or(r.Name, r.Sender.Fingerprint()), "", display.Count(r.Count), e.Age(r.At), "", r.ItemID, r.Reason}
+		cells = []string{cmp.Or(r.Name, r.Sender.Fingerprint()), "", humanize.Comma(r.Count), e.Age(r.At), "", r.ItemID, r.Reason}
 	}
 	return widget.Row{Cells: append([]string{q.Kind}, cells...)}
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/relay"
@@ -79,7 +81,7 @@ func queueRow(e kit.Env, q admin.Queue) widget.Row {
 	}
 	usage := relay.QuotaUsage{Kind: relay.QuotaOfHost, Percent: q.Percent}
 	usage.Host.Live = q.Live
-	return widget.Row{Alarm: !q.Live || usage.NearlyFull(), Cells: []string{hostName(q.Target), display.Count(q.Items), countIfAny(q.HeldItems), display.Size(q.Bytes),
+	return widget.Row{Alarm: !q.Live || usage.NearlyFull(), Cells: []string{hostName(q.Target), humanize.Comma(q.Items), countIfAny(q.HeldItems), display.Size(q.Bytes),
 		percent, gauge, e.Age(q.Oldest), seen, q.Target.Fingerprint, q.Account}}
 }
 
@@ -102,7 +104,7 @@ func queueSummary(target admin.Host) func(context.Context, kit.Env) (describe.Fa
 			host += ", last seen " + e.Ago(q.LastSeen)
 		}
 		if q.HeldItems > 0 {
-			contents += ", " + display.Count(q.HeldItems) + " held in Quarantine (4)"
+			contents += ", " + humanize.Comma(q.HeldItems) + " held in Quarantine (4)"
 		}
 		contents += fmt.Sprintf(", %d%% of its quota", q.Percent)
 		return describe.Facts{alarmIf(!q.Live, "", host), fact("", contents)}, err

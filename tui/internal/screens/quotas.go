@@ -6,6 +6,8 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/workflow"
@@ -80,9 +82,9 @@ func quotaRow(_ kit.Env, u relay.QuotaUsage) widget.Row {
 	if u.Kind == defaultQuota {
 		hosts := ""
 		if u.Hosts.Limit > 0 {
-			hosts = display.Count(u.Hosts.Limit)
+			hosts = humanize.Comma(u.Hosts.Limit)
 		}
-		return widget.Row{Faint: true, Cells: []string{u.Kind, u.Account, "", display.Count(u.Limit.Items), display.Size(u.Limit.Bytes), "", hosts}}
+		return widget.Row{Faint: true, Cells: []string{u.Kind, u.Account, "", humanize.Comma(u.Limit.Items), display.Size(u.Limit.Bytes), "", hosts}}
 	}
 	facts := describe.Quota(u)
 	return widget.Row{Alarm: facts.IsCritical(), Cells: facts.Values("kind", "name", "fingerprint", "items", "bytes", "used", "hosts")}

@@ -1,9 +1,10 @@
 package screens
 
 import (
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
-	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
@@ -21,12 +22,12 @@ func newReplicas(filter string) kit.Screen {
 		},
 		ID: func(r admin.Replica) string { return r.ID },
 		Row: func(e kit.Env, r admin.Replica) widget.Row {
-			return widget.Row{Alarm: !r.Live, Cells: []string{r.Name, r.Role(), r.Version, e.Age(r.StartedAt), e.Ago(r.LastSeen), display.Count(r.LongPolls)}}
+			return widget.Row{Alarm: !r.Live, Cells: []string{r.Name, r.Role(), r.Version, e.Age(r.StartedAt), e.Ago(r.LastSeen), humanize.Comma(int64(r.LongPolls))}}
 		},
 		Facts: func(e kit.Env, r admin.Replica) describe.Facts {
 			when := e.Describer().Time
 			return describe.Facts{fact("name", r.Name), fact("id", r.ID), alarmIf(!r.Live, "role", r.Role()), fact("version", r.Version),
-				fact("started", when(r.StartedAt)), fact("last seen", when(r.LastSeen)), fact("long polls", display.Count(r.LongPolls))}
+				fact("started", when(r.StartedAt)), fact("last seen", when(r.LastSeen)), fact("long polls", humanize.Comma(int64(r.LongPolls)))}
 		},
 		Fetch: func(e kit.Env, _ kit.Query) kit.Fetch[admin.Replica] { return kit.OnePage(e.Service.Replicas) },
 	}, filter)

@@ -3,8 +3,9 @@ package screens
 import (
 	"context"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
@@ -16,7 +17,7 @@ func newSenderLists(filter string) kit.Screen {
 		Columns: []widget.Column{{Title: "HOST", IsName: true}, {Title: "SENDERS", AlignRight: true}, {Title: "PUBLISHED", AlignRight: true, Drop: 1}, {Title: "FINGERPRINT", Drop: 2}},
 		ID:      func(l admin.SenderList) string { return l.Target.Key.String() },
 		Row: func(e kit.Env, l admin.SenderList) widget.Row {
-			return widget.Row{Cells: []string{hostName(l.Target), display.Count(l.Count), e.Ago(l.IAT), l.Target.Fingerprint}}
+			return widget.Row{Cells: []string{hostName(l.Target), humanize.Comma(int64(l.Count)), e.Ago(l.IAT), l.Target.Fingerprint}}
 		},
 		Fetch: func(e kit.Env, _ kit.Query) kit.Fetch[admin.SenderList] { return e.Service.SenderLists },
 		Open: func(l admin.SenderList) kit.Screen {

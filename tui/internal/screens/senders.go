@@ -5,6 +5,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/relay"
@@ -55,7 +57,7 @@ func newSenders(title string, target admin.Host, toItems kit.Effect) kit.Screen 
 			{Title: "BYTES", AlignRight: true, Drop: 1}, {Title: "FINGERPRINT", Drop: 2}},
 		ID: func(s senderRow) string { return s.Sender.Key.String() },
 		Row: func(_ kit.Env, s senderRow) widget.Row {
-			return widget.Row{Alarm: s.state == admin.StateBlocked, Cells: []string{hostName(s.Sender), s.state, display.Count(s.Items), display.Size(s.Bytes), s.Sender.Fingerprint}}
+			return widget.Row{Alarm: s.state == admin.StateBlocked, Cells: []string{hostName(s.Sender), s.state, humanize.Comma(s.Items), display.Size(s.Bytes), s.Sender.Fingerprint}}
 		},
 		Order: func(a, b senderRow) int { return cmp.Compare(b.Items, a.Items) },
 		Fetch: func(e kit.Env, _ kit.Query) kit.Fetch[senderRow] { return fetchSenders(e.Service, target) },

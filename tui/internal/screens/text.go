@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/charmbracelet/bubbles/key"
+	"github.com/dustin/go-humanize"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
@@ -40,7 +41,7 @@ func countIfAny(n int64) string {
 	if n == 0 {
 		return ""
 	}
-	return display.Count(n)
+	return humanize.Comma(n)
 }
 
 // stateTones has the tones of the words in a column of states.
@@ -61,7 +62,7 @@ func dialogText[T any](list []T, line func(T) string, effect string) (lines []st
 		lines = append(lines, line(v))
 	}
 	if n := len(list) - maxListedRows; n > 0 {
-		lines = append(lines, "… and "+display.Count(n)+" more")
+		lines = append(lines, "… and "+humanize.Comma(int64(n))+" more")
 	}
 	return append(lines, "", effect)
 }

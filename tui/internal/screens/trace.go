@@ -6,9 +6,10 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
-	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
@@ -91,7 +92,7 @@ func newRejections(filter string) kit.Screen {
 			return fmt.Sprint(r.Sender.Fingerprint, " ", cmp.Or(r.Target.Fingerprint, r.TargetName), " ", r.Kind, " ", r.Reason)
 		},
 		Row: func(e kit.Env, r admin.Rejection) widget.Row {
-			return widget.Row{Cells: []string{r.From(), r.To(), display.Count(r.Count), e.Age(r.LastAt), r.Reason}}
+			return widget.Row{Cells: []string{r.From(), r.To(), humanize.Comma(r.Count), e.Age(r.LastAt), r.Reason}}
 		},
 		Grammar: kit.Grammar{Fields: []string{"from", "to", "since"}},
 		Fetch: func(e kit.Env, q kit.Query) kit.Fetch[admin.Rejection] {
@@ -106,7 +107,7 @@ func newRejections(filter string) kit.Screen {
 		Facts: func(e kit.Env, r admin.Rejection) describe.Facts {
 			when := e.Describer().Time
 			return factsOf(fact("sender", describe.HostLabel(r.Sender)), fact("target", describe.RouteTarget(r.Route)), fact("reason", r.Reason),
-				fact("count", display.Count(r.Count)), fact("first", when(r.FirstAt)), fact("last", when(r.LastAt)), fact("last ID", r.LastID))
+				fact("count", humanize.Comma(r.Count)), fact("first", when(r.FirstAt)), fact("last", when(r.LastAt)), fact("last ID", r.LastID))
 		},
 		Actions: []kit.Action[admin.Rejection]{traceAction(func(r admin.Rejection) string { return r.LastID })},
 	}, filter)

@@ -9,10 +9,10 @@ import (
 	"testing"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
+	"github.com/dustin/go-humanize"
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/server"
-	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 func noContainer() (uint64, error) { return 0, memlimit.ErrNoLimit }
@@ -78,8 +78,8 @@ func TestDocsSayWhatEachSizeHolds(t *testing.T) {
 	page, err := os.ReadFile("../../../../docs/reference/memory.md")
 	for _, mib := range []int64{192, 256, 512, 1024, 2048, 8192} {
 		plain, secure := derivedFrom(mib<<20, "").Memory, derivedFrom(mib<<20, "cert.pem").Memory
-		row := fmt.Sprintf("| %s | %s (%s) | %s (%s) | %d | %s |", display.Count(mib), display.Count(plain.Polls), display.Count(secure.Polls),
-			display.Count(plain.Connections), display.Count(secure.Connections), plain.BodyBytesInFlight>>20, display.Count(plain.GoLimit>>20))
+		row := fmt.Sprintf("| %s | %s (%s) | %s (%s) | %d | %s |", humanize.Comma(mib), humanize.Comma(plain.Polls), humanize.Comma(secure.Polls),
+			humanize.Comma(plain.Connections), humanize.Comma(secure.Connections), plain.BodyBytesInFlight>>20, humanize.Comma(plain.GoLimit>>20))
 		if !strings.Contains(string(page), row) {
 			t.Errorf("docs/reference/memory.md lacks the row %s (%v)", row, err)
 		}

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/dustin/go-humanize"
 )
 
 // Figure is one measurement of -fleet.
@@ -26,7 +26,7 @@ func elapsed(name string, since time.Time) Figure {
 func (f Figure) format(value float64) string {
 	number := fmt.Sprintf("%.3g", value)
 	if value >= 100 {
-		number = display.Count(int64(math.Round(value)))
+		number = humanize.Comma(int64(math.Round(value)))
 	}
 	return strings.TrimSpace(number + " " + f.Unit)
 }

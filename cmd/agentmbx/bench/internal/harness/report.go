@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/dustin/go-humanize"
 )
 
 // Report is the result of a run, as -json prints it.
@@ -96,7 +96,7 @@ func (r *Report) addNote(text string) {
 }
 
 func (r *Report) writeRows(b *strings.Builder) {
-	fmt.Fprintf(b, "%d senders, each with its own target, send items of %s bytes over loopback and share the cores with the server.\n", r.Senders, display.Count(r.ItemBytes))
+	fmt.Fprintf(b, "%d senders, each with its own target, send items of %s bytes over loopback and share the cores with the server.\n", r.Senders, humanize.Comma(int64(r.ItemBytes)))
 	fmt.Fprintf(b, "Figures are medians (min–max) of %d interleaved rounds of %g s. Queues are emptied between rounds, except the deep ones.\n", r.Rounds, r.WindowS)
 	meaning, otherCPU := "the items/s of the load's first row divided by this row's, in the same round: below 1, the first row is slower", "Client"
 	if r.Replicas {
@@ -115,7 +115,7 @@ func (r *Report) writeRows(b *strings.Builder) {
 			cpu = row.DatabaseCPU
 		}
 		fmt.Fprintf(b, "| %s | %s | %s (%s–%s) | %s | %.1f | %.1f | %.0f | %.0f | %d |\n", name, row.Server,
-			display.Count(int(rate.Median)), display.Count(int(rate.Min)), display.Count(int(rate.Max)), ratio, row.P50, row.P99, row.ServerCPU, cpu, row.PeakMiB)
+			humanize.Comma(int64(rate.Median)), humanize.Comma(int64(rate.Min)), humanize.Comma(int64(rate.Max)), ratio, row.P50, row.P99, row.ServerCPU, cpu, row.PeakMiB)
 	}
 }
 
@@ -142,14 +142,14 @@ func (r *Report) write(out io.Writer, asJSON bool) error {
 	b.WriteString("\n")
 	if i := r.Idle; i != nil {
 		fmt.Fprintf(&b, "- With %s idle long polls, the relay uses %d MiB (%d KiB more per poll) and %.1f%% of a core over %g s.\n",
-			display.Count(i.Polls), i.MiB, (i.MiB-i.WithoutMiB)<<10/int64(i.Polls), i.CPUPercent, i.Seconds)
+			humanize.Comma(int64(i.Polls)), i.MiB, (i.MiB-i.WithoutMiB)<<10/int64(i.Polls), i.CPUPercent, i.Seconds)
 	}
 	for _, o := range r.Memory {
 		fmt.Fprintf(&b, "- With a budget of %d MiB, %s long polls and %g s of overload, the relay peaks at %d MiB. It delivered %d small items (push p99 %.0f ms) and %d large ones, and returned BUSY to %d large pushes.\n",
-			o.BudgetMiB, display.Count(o.Polls), o.Seconds, o.PeakMiB, o.SmallPushes, o.SmallP99, o.LargeItems, o.Refused)
+			o.BudgetMiB, humanize.Comma(int64(o.Polls)), o.Seconds, o.PeakMiB, o.SmallPushes, o.SmallP99, o.LargeItems, o.Refused)
 	}
 	for _, w := range r.WakeUps {
-		fmt.Fprintf(&b, "- An idle daemon of %s wakes %s times in %g s (context switches of all its threads).\n", w.System, display.Count(int(w.Count)), w.Seconds)
+		fmt.Fprintf(&b, "- An idle daemon of %s wakes %s times in %g s (context switches of all its threads).\n", w.System, humanize.Comma(int64(w.Count)), w.Seconds)
 	}
 	if r.Presigned {
 		b.WriteString("- Pushes were signed before each round.\n")

@@ -7,13 +7,13 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/driver"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/load"
 	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/util/backoff"
-	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // row is a measurement, with its name for -only.
@@ -141,7 +141,7 @@ func (b *bench) fullStore(ctx context.Context) error {
 	if err := b.createFullStore(ctx, b.newDir()); err != nil {
 		return err
 	}
-	_, full, err := b.startRelay(ctx, fmt.Sprintf("relay, %s items stored", display.Count(b.storedItems)), b.binary)
+	_, full, err := b.startRelay(ctx, fmt.Sprintf("relay, %s items stored", humanize.Comma(int64(b.storedItems))), b.binary)
 	if err != nil {
 		return err
 	}
@@ -151,7 +151,7 @@ func (b *bench) fullStore(ctx context.Context) error {
 	if _, _, err := b.startRelay(ctx, "relay, empty store", b.binary); err != nil {
 		return err
 	}
-	b.report.addNote(fmt.Sprintf("The full store also has %s enrolled hosts.", display.Count(b.storedHosts)))
+	b.report.addNote(fmt.Sprintf("The full store also has %s enrolled hosts.", humanize.Comma(int64(b.storedHosts))))
 	if err := b.comparePushes(ctx, "full store, 1 per request", b.senders, 1); err != nil {
 		return err
 	}
@@ -160,7 +160,7 @@ func (b *bench) fullStore(ctx context.Context) error {
 
 // startDeepAndEmpty starts a relay with b.depth items in some queues, then an empty one.
 func (b *bench) startDeepAndEmpty(ctx context.Context, queues int) error {
-	_, deep, err := b.startRelay(ctx, fmt.Sprintf("relay, %s or more per queue", display.Count(b.depth)), b.binary)
+	_, deep, err := b.startRelay(ctx, fmt.Sprintf("relay, %s or more per queue", humanize.Comma(int64(b.depth))), b.binary)
 	if err != nil {
 		return err
 	}

@@ -8,13 +8,13 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
@@ -90,7 +90,7 @@ func printMessages(ctx context.Context, e cmdutil.Streams, svc admin.API, f admi
 			page, err := svc.Messages(ctx, f)
 			searched += page.Looked
 			if searched%reportEvery < page.Looked {
-				fmt.Fprintf(e.Err, "searched %s records so far; --since and --until shorten the search\n", display.Count(searched))
+				fmt.Fprintf(e.Err, "searched %s records so far; --since and --until shorten the search\n", humanize.Comma(searched))
 			}
 			return page, err
 		},
