@@ -75,8 +75,9 @@ func (l *Local) Stopped(ctx context.Context) error {
 	return errors.Join(err, l.o.Relay.WriteHeartbeat(ctx), l.o.Relay.RecordStats(ctx))
 }
 
-// hasStoppedCleanly reports whether this is a command, and no relay serves the store or has
-// crashed while doing so.
+// hasStoppedCleanly reports whether the relay that last served the store shut down normally, and
+// none has started since. Only a command that opened the store directly can find that, so it
+// always returns false in a serving relay.
 func (l *Local) hasStoppedCleanly(ctx context.Context) (bool, error) {
 	if !l.o.Relay.IsDetached() {
 		return false, nil
