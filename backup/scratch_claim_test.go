@@ -39,8 +39,7 @@ func TestCheckStopsOnlyForMail(t *testing.T) {
 				db := filepath.Join(f.StoreDir, sqlite.FileName)
 				testkit.NoError(t, os.WriteFile(db, nil, 0o600), os.Truncate(db, c.mail*mib))
 				free.Store(c.after)
-				time.Sleep(scratchPoll) // advances the fake clock
-				synctest.Wait()
+				synctest.Sleep(scratchPoll) // advances the fake clock
 				testkit.Equal(t, "claimed until the files are gone", f.ScratchClaimed(), true)
 				err := release(ctx.Err())
 				testkit.Equal(t, "stopped", errors.Is(err, ErrNoSpace) && errors.Is(err, ErrUnchecked), c.stopped)

@@ -219,8 +219,7 @@ func TestAcceptThatFails(t *testing.T) {
 				go func() {
 					done <- serve(ctx, l, newHandler(&fake{}, log, defaultTimeouts), log, slog.LevelDebug, defaultTimeouts)
 				}()
-				time.Sleep(150*time.Second + time.Millisecond) // synctest's fake clock
-				synctest.Wait()
+				synctest.Sleep(150*time.Second + time.Millisecond) // synctest's fake clock
 				if n := strings.Count(lines.String(), "\n"); n < 2 || n > 3 || !strings.Contains(lines.String(), e.Error()) {
 					t.Errorf("%v: got %d lines, %.300q; want one a minute", e, n, lines.String())
 				}

@@ -153,8 +153,7 @@ func TestUnreadResponseTimesOut(t *testing.T) {
 		if _, err := io.WriteString(c, "GET /v1/status HTTP/1.1\r\nHost: x\r\n\r\n"); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(defaultTimeouts.response + time.Second) // synctest's fake clock
-		synctest.Wait()
+		synctest.Sleep(defaultTimeouts.response + time.Second) // synctest's fake clock
 		if b, err := io.ReadAll(c); err != nil || len(b) > 0 {
 			t.Errorf("got %q, %v; want the connection closed", b, err)
 		}

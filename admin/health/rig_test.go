@@ -108,8 +108,7 @@ func (s *fakeStore) wait(d time.Duration) {
 	s.mu.Unlock()
 	defer s.mu.Lock()
 	synctest.Wait()
-	time.Sleep(d + time.Millisecond)
-	synctest.Wait()
+	synctest.Sleep(d + time.Millisecond)
 }
 
 // useStore is called with mu held.

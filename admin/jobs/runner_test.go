@@ -73,11 +73,9 @@ func TestRunPollsUntilCancelled(t *testing.T) {
 		ctx, cancel := context.WithCancel(ctx)
 		ended := make(chan error)
 		go func() { ended <- run.Run(ctx) }()
-		time.Sleep(time.Second) // synctest's fake clock; the store's writer may need some time to pass
-		synctest.Wait()
+		synctest.Sleep(time.Second) // synctest's fake clock; the store's writer may need some time to pass
 		testkit.Equal(t, "at once", fmt.Sprint(beats.Load(), sweeps.Load()), "0 1")
-		time.Sleep(30 * time.Minute) // synctest's fake clock
-		synctest.Wait()
+		synctest.Sleep(30 * time.Minute) // synctest's fake clock
 		testkit.Equal(t, "after half an hour", fmt.Sprint(beats.Load(), sweeps.Load()), "60 4")
 		cancel()
 		testkit.Succeeds(t, "run", <-ended)

@@ -63,8 +63,7 @@ func (p idlePair) pass(d time.Duration) {
 	synctest.Wait()
 	for range d / simInstant {
 		p.clock.Advance(simInstant)
-		time.Sleep(simInstant)
-		synctest.Wait()
+		synctest.Sleep(simInstant)
 	}
 }
 

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/agentmbx/agentmbx/relay/util/fault"
 )
@@ -84,8 +83,7 @@ func TestOnlyALastingSecretFailureIsReported(t *testing.T) {
 			reports    int
 		}{{"", "first", 0}, {"second", "second", 1}, {"-", "second", 1}, {"-", "second", 2}, {"-", "second", 2}, {"third", "third", 3}} {
 			replace(step.text)
-			time.Sleep(secretCheckEvery)
-			synctest.Wait()
+			synctest.Sleep(secretCheckEvery)
 			if got := s.S3.Refresher.Refresh(s.S3).SessionToken; got != step.want || len(reports) != step.reports {
 				t.Fatalf("step %d: got %q and %d reports; want %+v", i, got, len(reports), step)
 			}

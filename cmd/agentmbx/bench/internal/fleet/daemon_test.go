@@ -231,8 +231,7 @@ func observe(t *testing.T, start func(context.Context, *testing.T, *network) gro
 			n.takeTally()
 			end := time.Now().Add(length)
 			event()
-			time.Sleep(time.Until(end))
-			synctest.Wait()
+			synctest.Sleep(time.Until(end))
 			tallies[situation] = n.takeTally()
 		}
 		restart := func(whileStopped func()) {
