@@ -1,15 +1,11 @@
 package backup
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"slices"
-	"strconv"
 	"sync"
 	"syscall"
 	"testing"
@@ -19,45 +15,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-const (
-	benchItem    = 3700 // bytes; two fit in a page
-	benchQueues  = 500
-	benchWriters = 8
-)
-
-// benchMail returns an item with a unique ID and body.
-func benchMail(queue, n int) store.Item {
-	body := bytes.Repeat([]byte(fmt.Sprintf("%08d ", n)), benchItem/9+1)[:benchItem]
-	return store.Item{Target: backuptest.Key(fmt.Sprint("queue ", queue%benchQueues)).Public(), Kind: store.KindEnvelope, ID: fmt.Sprint("bench-", n),
-		Sender: backuptest.Key("alpha").Public(), SenderHost: "alpha", Hash: wire.Hash(body), AcceptedAt: day0, ExpiresAt: day0.AddDate(0, 0, 14), Wire: body}
-}
-
-// bigStore returns a store of about mib MiB and its number of items.
-func bigStore(b *testing.B, dir string, mib int) (s *sqlite.Store, n int) {
-	b.Helper()
-	s, err := sqlite.Open(b.Context(), sqlite.Options{Dir: dir, Key: relayKey})
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(func() { _ = s.Close() })
-	for total := mib << 20 / 8192 * 2; n < total; {
-		first := n
-		if err := s.Update(b.Context(), func(tx store.Tx) error {
-			for n = first; n < min(first+1000, total); n++ {
-				if _, err := tx.Insert(benchMail(n, n)); err != nil {
-					return err
-				}
-			}
-			return nil
-		}); err != nil {
-			b.Fatal(err)
-		}
-	}
-	return s, n
-}
+const benchWriters = 8
 
 // writeUntilDone simulates hosts that push and pull until ctx ends. It returns the duration of each write.
 func writeUntilDone(ctx context.Context, b *testing.B, s *sqlite.Store, first int) (took []time.Duration, n int) {
@@ -68,7 +28,7 @@ func writeUntilDone(ctx context.Context, b *testing.B, s *sqlite.Store, first in
 		writers.Go(func() {
 			for ctx.Err() == nil {
 				mu.Lock()
-				it := benchMail(n, n)
+				it := backuptest.BenchMail(n, n)
 				n++
 				mu.Unlock()
 				began := time.Now()
@@ -107,8 +67,8 @@ func p99(took []time.Duration) time.Duration {
 // BenchmarkBackupOnline measures how long a backup of a large store takes, and how much it
 // slows concurrent writers.
 func BenchmarkBackupOnline(b *testing.B) {
-	s, n := bigStore(b, b.TempDir(), backuptest.BenchMiB())
-	f := &Folder{Dir: b.TempDir(), StoreDir: s.Dir(), Key: relayKey, Keep: 1, Log: slog.New(slog.DiscardHandler), Now: time.Now}
+	s, n := backuptest.BigStore(b, b.TempDir(), backuptest.BenchMiB())
+	f := &Folder{Dir: b.TempDir(), StoreDir: s.Dir(), Key: backuptest.RelayKey, Keep: 1, Log: slog.New(slog.DiscardHandler), Now: time.Now}
 	var alone, during []time.Duration
 	var backups time.Duration
 	count := 0
@@ -152,10 +112,10 @@ func BenchmarkBackupOnline(b *testing.B) {
 // BenchmarkBackupCPU measures the CPU time of a backup of a store that has delivered most of its
 // mail. Many of its pages have unused bytes to clear.
 func BenchmarkBackupCPU(b *testing.B) {
-	s, _ := bigStore(b, b.TempDir(), backuptest.BenchMiB())
+	s, _ := backuptest.BigStore(b, b.TempDir(), backuptest.BenchMiB())
 	testkit.NoError(b, s.Update(b.Context(), func(tx store.Tx) (err error) {
-		for queue := range benchQueues {
-			target := benchMail(queue, 0).Target
+		for queue := range backuptest.BenchQueues {
+			target := backuptest.BenchMail(queue, 0).Target
 			var seqs []int64
 			pageErr := tx.Page(target, 0, 1<<30, func(it store.Item) bool { seqs = append(seqs, it.Seq); return true })
 			if acked := len(seqs) * (5 + queue%5) / 10; acked > 0 {
@@ -166,7 +126,7 @@ func BenchmarkBackupCPU(b *testing.B) {
 		}
 		return err
 	}), s.Maintain(b.Context()))
-	f := &Folder{Dir: b.TempDir(), StoreDir: s.Dir(), Key: relayKey, Keep: 1, Log: slog.New(slog.DiscardHandler), Now: time.Now}
+	f := &Folder{Dir: b.TempDir(), StoreDir: s.Dir(), Key: backuptest.RelayKey, Keep: 1, Log: slog.New(slog.DiscardHandler), Now: time.Now}
 	cpuTime := func() time.Duration {
 		var usage syscall.Rusage
 		testkit.NoError(b, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
@@ -182,55 +142,15 @@ func BenchmarkBackupCPU(b *testing.B) {
 
 // BenchmarkBackupVerify measures the time and peak memory of verifying a large backup.
 func BenchmarkBackupVerify(b *testing.B) {
-	_, file := bigBackup(b)
-	benchmarkChild(b, "verify and measure", file)
-}
-
-// BenchmarkBackupRestore measures the time and peak memory of restoring a large backup
-// over a large store.
-func BenchmarkBackupRestore(b *testing.B) {
-	dir, file := bigBackup(b)
-	benchmarkChild(b, "restore and measure", dir, file)
-}
-
-// bigBackup returns the folder of a large, closed store and the path of a backup of it.
-func bigBackup(b *testing.B) (dir, file string) {
-	dir, file = b.TempDir(), filepath.Join(b.TempDir(), "big.db")
-	s, _ := bigStore(b, dir, backuptest.BenchMiB())
-	if err := errors.Join(s.Copy(b.Context(), file, sqlite.CopyOptions{}), s.Close()); err != nil {
-		b.Fatal(err)
-	}
-	st, err := os.Stat(file)
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.SetBytes(st.Size())
-	return dir, file
-}
-
-// benchmarkChild runs a child process in each iteration and reports its peak memory.
-func benchmarkChild(b *testing.B, args ...string) {
-	peak := 0
-	for b.Loop() {
-		lines, _ := backuptest.StartChild(b, args...).Wait()
-		peak = max(peak, testkit.Must(strconv.Atoi(lines[0])))
-	}
-	b.ReportMetric(float64(peak)/1024, "peak-RSS-MiB")
+	_, file := backuptest.BigBackup(b)
+	backuptest.BenchmarkChild(b, "verify and measure", file)
 }
 
 // measureChild verifies a file and prints this process's peak memory in KiB.
 func measureChild(args []string) error {
-	r, err := Verify(context.Background(), args[0], VerifyOptions{Key: relayKey})
+	r, err := Verify(context.Background(), args[0], VerifyOptions{Key: backuptest.RelayKey})
 	if err != nil || !r.Good {
 		return fmt.Errorf("%w: %s", err, r.Fault())
-	}
-	fmt.Println(backuptest.PeakMemoryKiB())
-	return nil
-}
-
-func measuredRestore(args []string) error {
-	if err := childRestores(args[0], args[1], true, false, nil); err != nil {
-		return err
 	}
 	fmt.Println(backuptest.PeakMemoryKiB())
 	return nil

@@ -16,9 +16,9 @@ import (
 // writeCopy saves a copy that was taken the given number of days after its store was created.
 func writeCopy(t *testing.T, dir string, day int, change func(*Manifest)) Manifest {
 	t.Helper()
-	at := day0.AddDate(0, 0, day)
+	at := backuptest.Day0.AddDate(0, 0, day)
 	m := Manifest{V: 1, Type: manifestType, At: at, File: "relay-" + at.Format("20060102T150405.000Z") + ".db", Bytes: 4,
-		SHA256: strings.Repeat("0", 64), Epoch: "current", Schema: 1, Verified: true, StoreCreated: day0, key: relayKey}
+		SHA256: strings.Repeat("0", 64), Epoch: "current", Schema: 1, Verified: true, StoreCreated: backuptest.Day0, key: backuptest.RelayKey}
 	if change != nil {
 		change(&m)
 	}
@@ -59,7 +59,7 @@ func TestOlderCopies(t *testing.T) {
 		{name: "old manifest of this epoch", day: 1, change: func(m *Manifest) { m.StoreCreated = time.Time{} }, removed: true},
 		{name: "old manifest of another epoch", day: 1, change: unknownStore},
 		{name: "old manifest of a lost store", day: -1, change: unknownStore, warns: true},
-		{name: "lost store", day: -1, change: func(m *Manifest) { m.StoreCreated = day0.AddDate(-1, 0, 0) }, warns: true},
+		{name: "lost store", day: -1, change: func(m *Manifest) { m.StoreCreated = backuptest.Day0.AddDate(-1, 0, 0) }, warns: true},
 		{name: "later store", day: 1, change: func(m *Manifest) { m.StoreCreated = m.At }},
 		{name: "another relay", day: -1, change: func(m *Manifest) { m.key = backuptest.Key("other").Public() }},
 		{name: "newer", day: 10},
@@ -78,7 +78,7 @@ func TestOlderCopies(t *testing.T) {
 			removed, err := c.Prune(1)
 			testkit.NoError(t, err)
 			testkit.Equal(t, "removed", slices.Contains(removed, older.File), tt.removed)
-			testkit.Equal(t, "files", len(namesIn(t, dir)), 4-2*len(removed))
+			testkit.Equal(t, "files", len(backuptest.NamesIn(t, dir)), 4-2*len(removed))
 		})
 	}
 }

@@ -30,7 +30,7 @@ var (
 
 // crashFolder returns a Folder that kills the process when it reaches step for the nth time.
 func crashFolder(dir, step string, n int, recipient string) (*Folder, error) {
-	f := &Folder{Dir: filepath.Join(dir, "backups"), StoreDir: dir, Key: relayKey, Keep: 2, Version: "test", Now: time.Now, onStep: killAt(step, n)}
+	f := &Folder{Dir: filepath.Join(dir, "backups"), StoreDir: dir, Key: backuptest.RelayKey, Keep: 2, Version: "test", Now: time.Now, onStep: backuptest.KillAt(step, n)}
 	var err error
 	f.Recipients, err = ParseRecipients(recipient)
 	return f, err
@@ -86,7 +86,7 @@ func (c crashedFolder) checkListed(t *testing.T, newest int64) (numbers []int64)
 		}
 		hash := wire.HashHex(backuptest.ReadFile(t, e.Path))
 		if hash != e.Receipt.SHA256 || !c.good[hash] {
-			r, err := Verify(t.Context(), e.Path, VerifyOptions{Key: relayKey, Identities: c.ids, Scratch: t.TempDir()})
+			r, err := Verify(t.Context(), e.Path, VerifyOptions{Key: backuptest.RelayKey, Identities: c.ids, Scratch: t.TempDir()})
 			if err != nil || !r.Good {
 				t.Errorf("%s counts and is bad: %+v, %v", e.Path, r, err)
 			}
@@ -115,7 +115,7 @@ func (c crashedFolder) checkSwept(t *testing.T) {
 		want = append(want, filepath.Base(e.Path), filepath.Base(e.Path)+".json")
 	}
 	slices.Sort(want)
-	if got := namesIn(t, c.f.Dir); !slices.Equal(got, want) {
+	if got := backuptest.NamesIn(t, c.f.Dir); !slices.Equal(got, want) {
 		t.Errorf("got %v; want %v: nothing half-done", got, want)
 	}
 }
@@ -128,14 +128,14 @@ func (c crashedFolder) checkSwept(t *testing.T) {
 func TestCrashCreate(t *testing.T) {
 	backuptest.SkipUnlessCrashRun(t)
 	t.Parallel()
-	id := identity(t)
+	id := backuptest.NewIdentity(t)
 	for _, recipient := range []string{"", id.Recipient().String()} {
 		steps := createSteps
 		if recipient != "" {
 			steps = slices.Concat(createSteps, encryptSteps)
 		}
 		dir := t.TempDir()
-		if err := filledStore(t, dir).Close(); err != nil {
+		if err := backuptest.FilledStore(t, dir).Close(); err != nil {
 			t.Fatal(err)
 		}
 		f, err := crashFolder(dir, "", 0, recipient)
@@ -143,7 +143,7 @@ func TestCrashCreate(t *testing.T) {
 			t.Fatal(err)
 		}
 		c := crashedFolder{f, []age.Identity{id}, map[string]bool{}}
-		runChild(t, "create", dir, "", "", "0", recipient)
+		backuptest.RunChild(t, "create", dir, "", "", "0", recipient)
 		newest := c.checkListed(t, 1)[0]
 		for round := range backuptest.Rounds() {
 			for _, step := range steps {
@@ -152,7 +152,7 @@ func TestCrashCreate(t *testing.T) {
 					n = 1 + rand.IntN(2)
 				}
 				when := fmt.Sprintf("round %d, encrypted %v, killed at %s, time %d", round, recipient != "", step, n)
-				if !runChild(t, "create", dir, "", step, fmt.Sprint(n), recipient) {
+				if !backuptest.RunChild(t, "create", dir, "", step, fmt.Sprint(n), recipient) {
 					if n == 1 {
 						t.Fatalf("%s: it was not killed", when)
 					}
@@ -164,7 +164,7 @@ func TestCrashCreate(t *testing.T) {
 				if got := after[0] - numbers[0]; got < 0 || got > 1 {
 					t.Errorf("%s: got numbers %v, then %v; want at most one more", when, numbers, after)
 				}
-				if runChild(t, "create", dir, "", "", "0", recipient) {
+				if backuptest.RunChild(t, "create", dir, "", "", "0", recipient) {
 					t.Fatalf("%s: the next backup was killed", when)
 				}
 				if numbers = c.checkListed(t, after[0]+1); numbers[0] != after[0]+1 {
@@ -191,10 +191,10 @@ func TestCrashCreateToAFile(t *testing.T) {
 	backuptest.SkipUnlessCrashRun(t)
 	t.Parallel()
 	dir := t.TempDir()
-	if err := filledStore(t, dir).Close(); err != nil {
+	if err := backuptest.FilledStore(t, dir).Close(); err != nil {
 		t.Fatal(err)
 	}
-	id := identity(t)
+	id := backuptest.NewIdentity(t)
 	for round := range backuptest.Rounds() {
 		for _, recipient := range []string{"", id.Recipient().String()} {
 			steps := slices.Concat(createSteps, fileSteps)
@@ -205,7 +205,7 @@ func TestCrashCreateToAFile(t *testing.T) {
 				when := fmt.Sprintf("round %d, encrypted %v, killed at %s", round, recipient != "", step)
 				out := t.TempDir()
 				file := filepath.Join(out, "mine.age")
-				if !runChild(t, "create", dir, file, step, "1", recipient) {
+				if !backuptest.RunChild(t, "create", dir, file, step, "1", recipient) {
 					t.Fatalf("%s: it was not killed", when)
 				}
 				if recipient != "" {
@@ -219,15 +219,15 @@ func TestCrashCreateToAFile(t *testing.T) {
 					if err := f.SweepPartials(); err != nil {
 						t.Errorf("%s: sweep: %v", when, err)
 					}
-					if got := namesIn(t, out); len(got) > 0 && !slices.Equal(got, []string{"mine.age", "mine.age.json"}) {
+					if got := backuptest.NamesIn(t, out); len(got) > 0 && !slices.Equal(got, []string{"mine.age", "mine.age.json"}) {
 						t.Errorf("%s: got %v after the sweep; want nothing, or a backup", when, got)
 					}
-					if got := namesIn(t, f.Dir); len(got) > 0 {
+					if got := backuptest.NamesIn(t, f.Dir); len(got) > 0 {
 						t.Errorf("%s: got %v in the folder after the sweep; want nothing", when, got)
 					}
 				}
 				if _, err := os.Lstat(file); os.IsNotExist(err) {
-					runChild(t, "create", dir, file, "", "0", recipient)
+					backuptest.RunChild(t, "create", dir, file, "", "0", recipient)
 				} else { // the next backup to this name completes the manifest
 					f, err := crashFolder(dir, "", 0, "")
 					if err != nil {
@@ -237,11 +237,11 @@ func TestCrashCreateToAFile(t *testing.T) {
 						t.Errorf("%s: got %v; want that the file exists", when, err)
 					}
 				}
-				r, err := Verify(t.Context(), file, VerifyOptions{Key: relayKey, Identities: []age.Identity{id}, Scratch: t.TempDir()})
+				r, err := Verify(t.Context(), file, VerifyOptions{Key: backuptest.RelayKey, Identities: []age.Identity{id}, Scratch: t.TempDir()})
 				if err != nil || !r.Good || r.Receipt == nil {
 					t.Errorf("%s: got %+v, %v; want it good, with its receipt", when, r, err)
 				}
-				if got := namesIn(t, out); !slices.Equal(got, []string{"mine.age", "mine.age.json"}) {
+				if got := backuptest.NamesIn(t, out); !slices.Equal(got, []string{"mine.age", "mine.age.json"}) {
 					t.Errorf("%s: got %v; want the file and its receipt", when, got)
 				}
 			}
@@ -252,7 +252,7 @@ func TestCrashCreateToAFile(t *testing.T) {
 // wantNoPlaintext checks that dir contains no unencrypted store data.
 func wantNoPlaintext(t *testing.T, dir string) {
 	t.Helper()
-	for _, name := range namesIn(t, dir) {
+	for _, name := range backuptest.NamesIn(t, dir) {
 		if b := string(backuptest.ReadFile(t, filepath.Join(dir, name))); strings.Contains(b, "SQLite format") || strings.Contains(b, "item-") {
 			t.Errorf("%s holds what was to be encrypted", name)
 		}
@@ -266,7 +266,7 @@ func TestCrashPrune(t *testing.T) {
 	backuptest.SkipUnlessCrashRun(t)
 	t.Parallel()
 	dir := t.TempDir()
-	s := filledStore(t, dir)
+	s := backuptest.FilledStore(t, dir)
 	f, err := crashFolder(dir, "", 0, "")
 	if err != nil {
 		t.Fatal(err)
@@ -287,7 +287,7 @@ func TestCrashPrune(t *testing.T) {
 					t.Fatal(err)
 				}
 				newest := list[0].Receipt.N
-				if !runChild(t, "prune", dir, step, fmt.Sprint(n+1)) {
+				if !backuptest.RunChild(t, "prune", dir, step, fmt.Sprint(n+1)) {
 					t.Fatalf("%s: it was not killed", when)
 				}
 				c.checkListed(t, newest)
@@ -295,7 +295,7 @@ func TestCrashPrune(t *testing.T) {
 				if numbers := c.checkListed(t, newest); len(numbers) < 2 || numbers[1] != newest-1 {
 					t.Errorf("%s: got %v; want the two newest at least", when, numbers)
 				}
-				runChild(t, "prune", dir, "", "0")
+				backuptest.RunChild(t, "prune", dir, "", "0")
 				if numbers := c.checkListed(t, newest); len(numbers) != 2 {
 					t.Errorf("%s: got %v; want two after the next prune", when, numbers)
 				}
@@ -316,8 +316,8 @@ func TestCrashVerify(t *testing.T) {
 	backuptest.SkipUnlessCrashRun(t)
 	t.Parallel()
 	dir := t.TempDir()
-	s := filledStore(t, dir)
-	id := identity(t)
+	s := backuptest.FilledStore(t, dir)
+	id := backuptest.NewIdentity(t)
 	f := folderOf(t, s)
 	f.Recipients = []age.Recipient{id.Recipient()}
 	r := takeBackup(t, f, s)
@@ -325,11 +325,11 @@ func TestCrashVerify(t *testing.T) {
 	backuptest.WriteFile(t, ids, []byte(id.String()))
 	for range backuptest.Rounds() {
 		for _, step := range []string{"read", "decrypt", "check", "items"} {
-			if !runChild(t, "verify", r.File, ids, f.Dir, step) {
+			if !backuptest.RunChild(t, "verify", r.File, ids, f.Dir, step) {
 				t.Fatalf("at %s: it was not killed", step)
 			}
-			if left := len(namesIn(t, f.Dir)) > 2; left != (step == "decrypt") {
-				t.Errorf("at %s: got %v; want a decrypted copy only while it is written", step, namesIn(t, f.Dir))
+			if left := len(backuptest.NamesIn(t, f.Dir)) > 2; left != (step == "decrypt") {
+				t.Errorf("at %s: got %v; want a decrypted copy only while it is written", step, backuptest.NamesIn(t, f.Dir))
 			}
 			if list, err := f.List(t.Context()); err != nil || len(list) != 1 || !list[0].Verified {
 				t.Errorf("at %s: got %+v, %v; want the one backup", step, list, err)
@@ -337,7 +337,7 @@ func TestCrashVerify(t *testing.T) {
 			crashedFolder{f: f}.checkSwept(t)
 		}
 	}
-	if report, err := Verify(t.Context(), r.File, VerifyOptions{Key: relayKey, Identities: []age.Identity{id}}); err != nil || !report.Good {
+	if report, err := Verify(t.Context(), r.File, VerifyOptions{Key: backuptest.RelayKey, Identities: []age.Identity{id}}); err != nil || !report.Good {
 		t.Errorf("got %+v, %v; want it good", report, err)
 	}
 }
@@ -349,7 +349,7 @@ func verifyChild(args []string) error {
 	if err != nil {
 		return err
 	}
-	at := killAt(args[3], 1)
-	_, err = Verify(context.Background(), args[0], VerifyOptions{Key: relayKey, Identities: ids, Scratch: args[2], Progress: func(stage string, _, _ int64) { at(stage) }})
+	at := backuptest.KillAt(args[3], 1)
+	_, err = Verify(context.Background(), args[0], VerifyOptions{Key: backuptest.RelayKey, Identities: ids, Scratch: args[2], Progress: func(stage string, _, _ int64) { at(stage) }})
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/backup/internal/fileio"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
@@ -207,7 +208,7 @@ func (job *createJob) encryptCopy(ctx context.Context, plain string) error {
 	if err != nil {
 		return err
 	}
-	job.manifest.Bytes, job.manifest.SHA256 = out.n, out.hex()
+	job.manifest.Bytes, job.manifest.SHA256 = out.Size, out.Hex()
 	job.reachStep("remove plain copy")
 	if inPlace {
 		return job.renameCreated(plain, job.path+job.partialSuffix())
@@ -228,7 +229,7 @@ func (job *createJob) publishFiles() error {
 	}
 	manifestPath, suffix := job.path+manifestSuffix, job.partialSuffix()
 	job.reachStep("write receipt")
-	if err := writeNew(manifestPath+suffix, b); err != nil {
+	if err := fileio.WriteNew(manifestPath+suffix, b); err != nil {
 		return err
 	}
 	job.createdFiles = append(job.createdFiles, manifestPath+suffix)

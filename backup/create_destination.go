@@ -10,6 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/agentmbx/agentmbx/backup/internal/rollback"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
@@ -81,7 +82,7 @@ func (job *createJob) checkName(dir, base string) error {
 	case sameFolder(dir, job.StoreDir) && isStoreFileName(low),
 		sameFolder(dir, filepath.Dir(job.Dir)) && base == filepath.Base(job.Dir):
 		return fmt.Errorf("%w: the name %s is reserved for the store: choose another", ErrRefused, job.path)
-	case sameFolder(dir, filepath.Join(job.StoreDir, rollbackFolder)):
+	case sameFolder(dir, filepath.Join(job.StoreDir, rollback.FolderName)):
 		return fmt.Errorf("%w: %s is reserved for stores that a restore replaced: choose another folder", ErrRefused, dir)
 	case sameFolder(dir, job.Dir) && isNumberedOrMarker:
 		return fmt.Errorf("%w: names like %s are reserved for numbered backups: choose another name, or omit FILE", ErrRefused, base)
@@ -92,7 +93,7 @@ func (job *createJob) checkName(dir, base string) error {
 // isStoreFileName reports whether a store's folder reserves name, which is in lower case.
 func isStoreFileName(name string) bool {
 	switch name {
-	case "reserve", rollbackFolder, ConfigFile:
+	case "reserve", rollback.FolderName, ConfigFile:
 		return true
 	}
 	return strings.HasPrefix(name, "relay.") || strings.HasPrefix(name, "admin.")

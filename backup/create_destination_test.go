@@ -13,18 +13,19 @@ import (
 	"filippo.io/age"
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
+	"github.com/agentmbx/agentmbx/backup/internal/rollback"
 )
 
 // An unusable backup folder must not prevent a backup to a named file, since it may be the
 // reason for that backup.
 func TestCreateWithUnusableFolder(t *testing.T) {
-	s := filledStore(t, t.TempDir())
+	s := backuptest.FilledStore(t, t.TempDir())
 	f := folderOf(t, s)
 	backuptest.WriteFile(t, f.Dir, []byte("no folder"))
 	if r, err := f.Create(t.Context(), s, filepath.Join(t.TempDir(), "x.db"), nil); err != nil || !r.Verified {
 		t.Errorf("got %+v, %v; want a backup", r, err)
 	}
-	f.Recipients = []age.Recipient{identity(t).Recipient()}
+	f.Recipients = []age.Recipient{backuptest.NewIdentity(t).Recipient()}
 	if _, err := f.Create(t.Context(), s, filepath.Join(t.TempDir(), "x.db"), nil); !errors.Is(err, ErrRefused) {
 		t.Errorf("encrypted: got %v; want a refusal: it has no private place", err)
 	}
@@ -35,25 +36,25 @@ func TestCreateWithUnusableFolder(t *testing.T) {
 
 // Reserved names are refused, even if the path reaches the folder through a link.
 func TestCreateRefusesNames(t *testing.T) {
-	s := filledStore(t, t.TempDir())
+	s := backuptest.FilledStore(t, t.TempDir())
 	f := folderOf(t, s)
 	takeBackup(t, f, s)
 	out := t.TempDir()
 	alias := filepath.Join(out, "alias")
-	if err := errors.Join(os.Symlink(s.Dir(), alias), os.Mkdir(filepath.Join(s.Dir(), rollbackFolder), 0o700)); err != nil {
+	if err := errors.Join(os.Symlink(s.Dir(), alias), os.Mkdir(filepath.Join(s.Dir(), rollback.FolderName), 0o700)); err != nil {
 		t.Fatal(err)
 	}
 	backuptest.WriteFile(t, filepath.Join(out, "live.db-wal"), nil)
 	for _, dir := range []string{s.Dir(), alias} {
-		was := namesIn(t, s.Dir())
+		was := backuptest.NamesIn(t, s.Dir())
 		for _, name := range []string{"agentmbx.yaml", "relay.db", "relay.db-wal", "relay.key", "relay.key.next", "relay.lock", "RELAY.KEY", "admin.sock", "admin.addr", "admin.new",
-			"reserve", "rollback", "restore.partial", "mine.db-wal", "mine.db-shm", "mine.db-journal", "rollback/mine.db", "backups/" + f.backupName(day0, 9), "backups/.making-x"} {
+			"reserve", "rollback", "restore.partial", "mine.db-wal", "mine.db-shm", "mine.db-journal", "rollback/mine.db", "backups/" + f.backupName(backuptest.Day0, 9), "backups/.making-x"} {
 			_, err := f.Create(t.Context(), s, filepath.Join(dir, name), nil)
 			if !errors.Is(err, ErrRefused) && !errors.Is(err, ErrExists) {
 				t.Errorf("%s in %s: got %v; want a refusal", name, dir, err)
 			}
 		}
-		if got := namesIn(t, s.Dir()); !reflect.DeepEqual(got, was) {
+		if got := backuptest.NamesIn(t, s.Dir()); !reflect.DeepEqual(got, was) {
 			t.Errorf("got %v; want %v", got, was)
 		}
 	}
@@ -72,7 +73,7 @@ func TestCreateRefusesNames(t *testing.T) {
 
 // The error for an unwritable folder says how to fix it.
 func TestCreateNotWritable(t *testing.T) {
-	s := filledStore(t, t.TempDir())
+	s := backuptest.FilledStore(t, t.TempDir())
 	f := folderOf(t, s)
 	for _, errno := range []syscall.Errno{syscall.EROFS, syscall.EACCES, syscall.EPERM} {
 		src := failingSource{s, func(path string) error { return &fs.PathError{Op: "open", Path: path, Err: errno} }}

@@ -7,38 +7,15 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
-
-// addAlerts adds an alert and one alert delivery in each state to s. Each text names its state.
-func addAlerts(t testing.TB, s *sqlite.Store) {
-	t.Helper()
-	backuptest.Update(t, s, func(tx store.Tx) error {
-		for _, state := range store.DeliveryStates {
-			d := store.Delivery{ID: state, Channel: "ops", Kind: "test", Text: strings.Repeat("the text of a "+state+" one ", 500), Alerts: 1, State: state, CreatedAt: day0}
-			switch state {
-			case store.DeliveryPending:
-				d.NextAt = day0
-			case store.DeliverySending:
-				d.StartedAt = day0
-			default:
-				d.StartedAt, d.EndedAt = day0, day0
-			}
-			if err := tx.PutDelivery(d); err != nil {
-				return err
-			}
-		}
-		return tx.AddAlert(store.Alert{At: day0, Kind: "test", Text: "the text of a new one"})
-	})
-}
 
 // A backup contains only the alert deliveries that need the operator's attention, with no
 // trace of the others. A redacted backup contains none, is marked as redacted and still
 // verifies.
 func TestCreateRedacted(t *testing.T) {
 	t.Parallel()
-	s := filledStore(t, t.TempDir())
-	addAlerts(t, s)
+	s := backuptest.FilledStore(t, t.TempDir())
+	backuptest.AddAlerts(t, s)
 	f := folderOf(t, s)
 	redacting := *f
 	redacting.Redact = true
@@ -53,7 +30,7 @@ func TestCreateRedacted(t *testing.T) {
 		if was, err := ReadManifest(r.File); err != nil || was.Redacted != c.folder.Redact || r.Redacted != c.folder.Redact {
 			t.Errorf("redact %v: got the receipt %+v, %v; want it to say so", c.folder.Redact, was, err)
 		}
-		rep, err := Verify(t.Context(), r.File, VerifyOptions{Key: relayKey})
+		rep, err := Verify(t.Context(), r.File, VerifyOptions{Key: backuptest.RelayKey})
 		if err != nil || !rep.Good || rep.Rows["deliveries"] != int64(len(strings.Fields(c.want))) || rep.Rows["alerts"] != 0 {
 			t.Errorf("redact %v: got %s, %v, %d deliveries and %d alerts; want a good backup with %q", c.folder.Redact, rep.Fault(), err,
 				rep.Rows["deliveries"], rep.Rows["alerts"], c.want)

@@ -27,11 +27,11 @@ func sharingRelays(t *testing.T, n int, encrypted bool) (relays []sharingRelay) 
 	dir := filepath.Join(t.TempDir(), "shared")
 	for i := range n {
 		key := backuptest.Key(fmt.Sprint("relay ", i)).Public()
-		r := sharingRelay{store: backuptest.OpenStore(t, t.TempDir(), key, testkit.NewClock(day0).Now)}
+		r := sharingRelay{store: backuptest.OpenStore(t, t.TempDir(), key, testkit.NewClock(backuptest.Day0).Now)}
 		r.Folder = folderOf(t, r.store)
 		r.Dir, r.Key = dir, key
 		if encrypted {
-			id := identity(t)
+			id := backuptest.NewIdentity(t)
 			r.Recipients, r.ids = []age.Recipient{id.Recipient()}, []age.Identity{id}
 		}
 		relays = append(relays, r)
@@ -89,7 +89,7 @@ func TestTwoRelaysBackUpInTheSameSecond(t *testing.T) {
 					testkit.NoError(t, errors.Join(err, theirErr))
 					slow.wantOwn(t, dir, ours)
 					fast.wantOwn(t, dir, theirs)
-					if names := namesIn(t, dir); len(names) != 4 {
+					if names := backuptest.NamesIn(t, dir); len(names) != 4 {
 						t.Errorf("got %q; want two backups and their manifests", names)
 					}
 				})
@@ -121,7 +121,7 @@ func TestRelaysInOneFolderPruneOnlyTheirOwn(t *testing.T) {
 	for i, r := range relays {
 		r.wantOwn(t, r.Dir, newest[i])
 	}
-	testkit.Equal(t, "files", len(namesIn(t, relays[0].Dir)), 2*len(relays))
+	testkit.Equal(t, "files", len(backuptest.NamesIn(t, relays[0].Dir)), 2*len(relays))
 }
 
 // A power cut stops two relays that chose one name. Only the winner's backup has that name,
@@ -142,7 +142,7 @@ func TestSweepLeavesAnotherRelaysBackupOfTheSameName(t *testing.T) {
 	testkit.NoError(t, winner.SweepPartials())
 	loser.wantOwn(t, loser.Dir)
 	winner.wantOwn(t, winner.Dir, won)
-	testkit.Equal(t, "files", len(namesIn(t, winner.Dir)), 2)
+	testkit.Equal(t, "files", len(backuptest.NamesIn(t, winner.Dir)), 2)
 }
 
 // Folders stand in for the files of a share without hard links, because they cannot be linked either.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
+	"github.com/agentmbx/agentmbx/backup/internal/space"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
@@ -22,7 +23,7 @@ import (
 
 // A backup is one self-contained file with an accurate manifest.
 func TestCreate(t *testing.T) {
-	s := filledStore(t, t.TempDir())
+	s := backuptest.FilledStore(t, t.TempDir())
 	f := folderOf(t, s)
 	stages := map[string]bool{}
 	r, err := f.Create(t.Context(), s, "", func(stage string, done, total int64) { stages[stage] = true })
@@ -30,7 +31,7 @@ func TestCreate(t *testing.T) {
 		t.Fatal(err)
 	}
 	const name = "relay-20261130T031700Z-000001.db"
-	if got := namesIn(t, f.Dir); !reflect.DeepEqual(got, []string{name, name + ".json"}) {
+	if got := backuptest.NamesIn(t, f.Dir); !reflect.DeepEqual(got, []string{name, name + ".json"}) {
 		t.Errorf("got %v in the folder; want the backup and its receipt", got)
 	}
 	for path, mode := range map[string]fs.FileMode{f.Dir: 0o700 | fs.ModeDir, r.File: 0o600, r.File + ".json": 0o600} {
@@ -42,13 +43,13 @@ func TestCreate(t *testing.T) {
 	if r.Bytes != int64(len(b)) || r.SHA256 != wire.HashHex(b) {
 		t.Errorf("got %d bytes, %s; want %d, %s", r.Bytes, r.SHA256, len(b), wire.HashHex(b))
 	}
-	if r.N != 1 || r.Items != 20 || r.Enrolments != 2 || r.Fingerprint != relayKey.Fingerprint() || !r.Verified || r.Epoch == "" || r.Encrypted {
+	if r.N != 1 || r.Items != 20 || r.Enrolments != 2 || r.Fingerprint != backuptest.RelayKey.Fingerprint() || !r.Verified || r.Epoch == "" || r.Encrypted {
 		t.Errorf("got %+v; want number 1, 20 items, 2 hosts, verified", r)
 	}
 	if want := "agentmbx relay restore " + r.File + " --store-dir " + s.Dir(); r.Restore != want {
 		t.Errorf("got command %q; want %q", r.Restore, want)
 	}
-	if on, err := ReadManifest(r.File); err != nil || on.key != relayKey || on.SHA256 != r.SHA256 || !on.At.Equal(day0) {
+	if on, err := ReadManifest(r.File); err != nil || on.key != backuptest.RelayKey || on.SHA256 != r.SHA256 || !on.At.Equal(backuptest.Day0) {
 		t.Errorf("receipt: got %+v, %v; want what was answered", on, err)
 	}
 	for _, stage := range []string{"copy", "verify: read", "verify: items"} {
@@ -63,7 +64,7 @@ func TestCreate(t *testing.T) {
 
 // A backup to a named file has no number and never overwrites a file.
 func TestCreateToAFile(t *testing.T) {
-	s := filledStore(t, t.TempDir())
+	s := backuptest.FilledStore(t, t.TempDir())
 	f := folderOf(t, s)
 	dir := t.TempDir()
 	file := filepath.Join(dir, "it's mine.db")
@@ -71,7 +72,7 @@ func TestCreateToAFile(t *testing.T) {
 	if err != nil || r.N != 0 || r.File != file || !strings.Contains(r.Restore, `it'\''s mine.db' --store-dir`) {
 		t.Errorf("got %+v, %v; want number 0 at %s and a quoted command", r, err, file)
 	}
-	if got := namesIn(t, dir); len(got) != 2 {
+	if got := backuptest.NamesIn(t, dir); len(got) != 2 {
 		t.Errorf("got %v; want the file and its receipt", got)
 	}
 	before := backuptest.ReadFile(t, file)
@@ -96,11 +97,11 @@ func TestCreateToAFile(t *testing.T) {
 		{"the store's database", filepath.Join(s.Dir(), "relay.db"), ErrRefused},
 		{"the store's log", filepath.Join(s.Dir(), "relay.db-journal"), ErrRefused},
 	} {
-		was := namesIn(t, dir)
+		was := backuptest.NamesIn(t, dir)
 		if _, err := f.Create(t.Context(), s, c.file, nil); !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v; want %v", c.name, err, c.want)
 		}
-		if got := namesIn(t, dir); !reflect.DeepEqual(got, was) {
+		if got := backuptest.NamesIn(t, dir); !reflect.DeepEqual(got, was) {
 			t.Errorf("%s: got %v; want %v, as before", c.name, got, was)
 		}
 	}
@@ -121,10 +122,10 @@ func (f failingSource) Copy(_ context.Context, path string, _ sqlite.CopyOptions
 
 // A failed backup leaves no files behind and does not change earlier backups.
 func TestCreateFails(t *testing.T) {
-	s := filledStore(t, t.TempDir())
+	s := backuptest.FilledStore(t, t.TempDir())
 	f := folderOf(t, s)
 	first := takeBackup(t, f, s)
-	want := namesIn(t, f.Dir)
+	want := backuptest.NamesIn(t, f.Dir)
 	ctx, stop := context.WithCancel(t.Context())
 	copied := func(change func(path string)) func(string) error {
 		return func(path string) error {
@@ -144,9 +145,9 @@ func TestCreateFails(t *testing.T) {
 		{"the disk is full", func(string) error { return syscall.ENOSPC }, ErrNoSpace, "the disk filled up"},
 		{"the disk is full, as the store says it", func(string) error { return store.ErrFull }, ErrNoSpace, "the disk filled up"},
 		{"a read-only disk", func(string) error { return syscall.EROFS }, syscall.EROFS, ""},
-		{"the copy is damaged", copied(func(path string) { flip(t, path, 20_000, 20) }), ErrBad, "failed verification"},
+		{"the copy is damaged", copied(func(path string) { backuptest.Flip(t, path, 20_000, 20) }), ErrBad, "failed verification"},
 		{"the copy is of another store", func(path string) error {
-			return otherStore(t, backuptest.Key("another").Public()).Copy(t.Context(), path, sqlite.CopyOptions{})
+			return backuptest.OtherStore(t, backuptest.Key("another").Public()).Copy(t.Context(), path, sqlite.CopyOptions{})
 		}, ErrBad, "another relay's store"},
 		{"it is stopped", copied(func(string) { stop() }), context.Canceled, ""},
 	} {
@@ -154,13 +155,13 @@ func TestCreateFails(t *testing.T) {
 		if !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%s: got %v; want %v with %q", c.name, err, c.want, c.says)
 		}
-		if got := namesIn(t, f.Dir); !reflect.DeepEqual(got, want) {
+		if got := backuptest.NamesIn(t, f.Dir); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: got %v; want %v", c.name, got, want)
 		}
 	}
 	// Fail each step after the copy by putting a folder at the path that it needs.
 	for _, obstacle := range []string{".json", ".json" + f.partialSuffix()} {
-		path := filepath.Join(f.Dir, f.backupName(day0, 2))
+		path := filepath.Join(f.Dir, f.backupName(backuptest.Day0, 2))
 		f.onStep = func(step string) {
 			if step == "verify" {
 				if err := os.Mkdir(path+obstacle, 0o700); err != nil {
@@ -174,7 +175,7 @@ func TestCreateFails(t *testing.T) {
 		if err := os.Remove(path + obstacle); err != nil {
 			t.Error(err)
 		}
-		if got := namesIn(t, f.Dir); !reflect.DeepEqual(got, want) {
+		if got := backuptest.NamesIn(t, f.Dir); !reflect.DeepEqual(got, want) {
 			t.Errorf("a folder at %q: got %v; want %v", obstacle, got, want)
 		}
 	}
@@ -186,15 +187,15 @@ func TestCreateFails(t *testing.T) {
 
 // Backups are ordered by number, even if the clock is wrong.
 func TestCreateWithTheClockBack(t *testing.T) {
-	s := filledStore(t, t.TempDir())
+	s := backuptest.FilledStore(t, t.TempDir())
 	f := folderOf(t, s)
 	f.Keep = 1
 	takeBackup(t, f, s)
-	f.Now = testkit.NewClock(day0.Add(-2 * time.Hour)).Now
+	f.Now = testkit.NewClock(backuptest.Day0.Add(-2 * time.Hour)).Now
 	back := takeBackup(t, f, s)
-	f.Now = testkit.NewClock(day0.AddDate(0, 0, 40)).Now
+	f.Now = testkit.NewClock(backuptest.Day0.AddDate(0, 0, 40)).Now
 	ahead := takeBackup(t, f, s)
-	f.Now = testkit.NewClock(day0).Now
+	f.Now = testkit.NewClock(backuptest.Day0).Now
 	last := takeBackup(t, f, s)
 	if back.N != 2 || ahead.N != 3 || last.N != 4 {
 		t.Errorf("got numbers %d, %d, %d; want 2, 3, 4", back.N, ahead.N, last.N)
@@ -211,27 +212,27 @@ func TestCreateWithTheClockBack(t *testing.T) {
 // Free space is checked before anything is written. Older backups are removed if that frees
 // enough, but never the newest.
 func TestCreateWithoutFreeSpace(t *testing.T) {
-	s := filledStore(t, t.TempDir())
+	s := backuptest.FilledStore(t, t.TempDir())
 	f := folderOf(t, s)
 	for range 3 {
 		takeBackup(t, f, s)
 	}
-	want := namesIn(t, f.Dir)
+	want := backuptest.NamesIn(t, f.Dir)
 	z, err := s.Size(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	need := z.Data + z.Log - z.Reusable + reservedSpace(0)
+	need := z.Data + z.Log - z.Reusable + space.Reserved(0)
 	free := int64(1) // the error rounds it down
 	f.Free = func(string) (int64, error) { return free, nil }
 
-	if _, err := f.Create(t.Context(), s, "", nil); !errors.Is(err, ErrNoSpace) || !strings.Contains(err.Error(), mebibytes(need)) || !strings.Contains(err.Error(), "0 MiB free") {
+	if _, err := f.Create(t.Context(), s, "", nil); !errors.Is(err, ErrNoSpace) || !strings.Contains(err.Error(), space.Mebibytes(need)) || !strings.Contains(err.Error(), "0 MiB free") {
 		t.Errorf("nothing free: got %v; want what is needed and what is free", err)
 	}
 	if _, err := f.Create(t.Context(), s, filepath.Join(t.TempDir(), "x.db"), nil); !errors.Is(err, ErrNoSpace) {
 		t.Errorf("to a file: got %v; want ErrNoSpace", err)
 	}
-	if got := namesIn(t, f.Dir); !reflect.DeepEqual(got, want) {
+	if got := backuptest.NamesIn(t, f.Dir); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v; want %v: what cannot help is not removed", got, want)
 	}
 	list, err := f.List(t.Context())
@@ -255,7 +256,7 @@ func TestCreateWithoutFreeSpace(t *testing.T) {
 // limitedChild runs createChild with a file size limit and expects it to fail. Its
 // arguments are the store's folder, the limit and the recipient.
 func limitedChild(args []string) error {
-	if err := limitFileSize(args[1]); err != nil {
+	if err := backuptest.LimitFileSize(args[1]); err != nil {
 		return err
 	}
 	if err := createChild([]string{args[0], "", "", "0", args[2]}); err == nil {
@@ -267,26 +268,26 @@ func limitedChild(args []string) error {
 // If any write runs out of space, the new backup is removed and earlier ones are kept.
 func TestCreateWritesFail(t *testing.T) {
 	dir := t.TempDir()
-	s := filledStore(t, dir)
+	s := backuptest.FilledStore(t, dir)
 	f := folderOf(t, s)
 	r := takeBackup(t, f, s)
-	want := namesIn(t, f.Dir)
+	want := backuptest.NamesIn(t, f.Dir)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	id := identity(t)
+	id := backuptest.NewIdentity(t)
 	for _, recipient := range []string{"", id.Recipient().String()} {
 		for _, limit := range []int64{8192, r.Bytes / 2, r.Bytes - 1, r.Bytes} {
 			if limit == r.Bytes && recipient == "" {
 				continue // the unencrypted backup fits
 			}
-			runChild(t, "limited", dir, fmt.Sprint(limit), recipient)
-			if got := namesIn(t, f.Dir); !reflect.DeepEqual(got, want) {
+			backuptest.RunChild(t, "limited", dir, fmt.Sprint(limit), recipient)
+			if got := backuptest.NamesIn(t, f.Dir); !reflect.DeepEqual(got, want) {
 				t.Errorf("no file over %d bytes, encrypted %v: got %v; want %v", limit, recipient != "", got, want)
 			}
 		}
 	}
-	if report, err := Verify(t.Context(), r.File, VerifyOptions{Key: relayKey}); err != nil || !report.Good {
+	if report, err := Verify(t.Context(), r.File, VerifyOptions{Key: backuptest.RelayKey}); err != nil || !report.Good {
 		t.Errorf("got %+v, %v; want the backup before it good", report, err)
 	}
 }
@@ -295,7 +296,7 @@ func TestCreateWritesFail(t *testing.T) {
 func TestHalfOfABackupDoesNotBlockTheNext(t *testing.T) {
 	t.Parallel()
 	for _, lost := range []string{"", manifestSuffix} {
-		s := filledStore(t, t.TempDir())
+		s := backuptest.FilledStore(t, t.TempDir())
 		f := folderOf(t, s)
 		first := takeBackup(t, f, s)
 		if err := os.Remove(first.File + lost); err != nil {

@@ -2,11 +2,9 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"syscall"
 
-	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/backup/internal/space"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
@@ -20,11 +18,8 @@ func (f *Folder) freeSpace(dir string) (free, size int64, err error) {
 }
 
 func noSpaceError(dir string, need, free int64, what string) error {
-	return fmt.Errorf("%w in %s %s: %s needed, %d MiB free", ErrNoSpace, dir, what, mebibytes(need), max(free, 0)>>20)
+	return fmt.Errorf("%w in %s %s: %s", ErrNoSpace, dir, what, space.Shortfall(need, free))
 }
-
-// mebibytes formats n, rounding up so that freeing the stated amount is enough.
-func mebibytes(n int64) string { return fmt.Sprintf("%d MiB", (n+1<<20-1)>>20) }
 
 // checkSpaceForFile checks that a backup to a named file in dir fits. Unlike freeForBackup,
 // it removes nothing.
@@ -33,11 +28,11 @@ func (f *Folder) checkSpaceForFile(ctx context.Context, src Source, dir string) 
 	if len(f.Recipients) > 0 { // the unencrypted copy is written to the backup folder
 		if sameDevice(dir, f.Dir) {
 			copies = 2
-		} else if _, err := f.missingSpace(ctx, src, f.Dir, 1, reservedSpace); err != nil {
+		} else if _, err := f.missingSpace(ctx, src, f.Dir, 1, space.Reserved); err != nil {
 			return fmt.Errorf("%w; an unencrypted copy is written there first: free up space there, or set MBX_BACKUP_DIR to a folder on a larger disk", err)
 		}
 	}
-	if _, err := f.missingSpace(ctx, src, dir, copies, reservedSpace); err != nil {
+	if _, err := f.missingSpace(ctx, src, dir, copies, space.Reserved); err != nil {
 		return fmt.Errorf("%w; choose a file on a larger disk", err)
 	}
 	return nil
@@ -45,14 +40,14 @@ func (f *Folder) checkSpaceForFile(ctx context.Context, src Source, dir string) 
 
 // CheckSpace returns [ErrNoSpace] unless a numbered backup of src fits without the removal of another.
 func (f *Folder) CheckSpace(ctx context.Context, src Source) error {
-	_, err := f.measureWithoutScratch(ctx, func() (int64, error) { return f.missingSpace(ctx, src, f.existingDir(), 1, reservedSpace) })
+	_, err := f.measureWithoutScratch(ctx, func() (int64, error) { return f.missingSpace(ctx, src, f.existingDir(), 1, space.Reserved) })
 	return err
 }
 
 // checkSpaceAfterRestore checks that the backup after a restore fits, and leaves so much space
 // that no last copy in list has to make way for mail.
 func (f *Folder) checkSpaceAfterRestore(ctx context.Context, src Source, list []Entry) error {
-	reserve := reservedSpace
+	reserve := space.Reserved
 	if !f.OlderInBucket && len(countedBackups(list)) > 0 && f.storeBytes() > 0 && sameDevice(f.Dir, f.StoreDir) {
 		reserve = MailSpace
 	}
@@ -61,7 +56,7 @@ func (f *Folder) checkSpaceAfterRestore(ctx context.Context, src Source, list []
 		err = fmt.Errorf("%w; the backup after a restore costs no last copy of an older one", err)
 		advisor := &Reclaimer{Folder: f, short: shortage{spaceDeficit{missing, missing}, f.Dir}}
 		// An ordinary backup needs less. Any error of this measurement has also ended the first.
-		if stillMissing, _ := f.missingSpace(ctx, src, f.Dir, 1, reservedSpace); stillMissing == 0 && len(advisor.pickToRemove(advisor.short)) == 0 {
+		if stillMissing, _ := f.missingSpace(ctx, src, f.Dir, 1, space.Reserved); stillMissing == 0 && len(advisor.pickToRemove(advisor.short)) == 0 {
 			const note = "; to take it although older ones may then make way for mail, run agentmbx relay backup"
 			return &spaceError{err: err, note: note + advisor.replacedNote(false), advised: true}
 		}
@@ -91,7 +86,7 @@ func (f *Folder) missingSpace(ctx context.Context, src Source, dir string, copie
 // explainDiskFull converts a disk-full error into an [ErrNoSpace] that names dir, so that it
 // is not mistaken for the store's disk.
 func explainDiskFull(err error, dir string) error {
-	if isDiskFull(err) {
+	if space.IsFull(err) {
 		return fmt.Errorf("%w in %s: the disk filled up during the backup, and the unfinished file was removed; free up space there, or set MBX_BACKUP_DIR to a folder on a larger disk", ErrNoSpace, dir)
 	}
 	return err
@@ -100,9 +95,5 @@ func explainDiskFull(err error, dir string) error {
 // storeDeviceFits reports whether the store's device has space to drill a backup of size bytes.
 func (f *Folder) storeDeviceFits(size int64) bool {
 	free, disk, err := f.freeSpace(f.StoreDir)
-	return err == nil && free >= workSpace(size, 0, disk).goal
-}
-
-func isDiskFull(err error) bool {
-	return errors.Is(err, store.ErrFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+	return err == nil && free >= workSpace(size, 0, disk).Goal
 }

@@ -11,6 +11,8 @@ import (
 	"filippo.io/age"
 	"golang.org/x/sys/unix"
 
+	"github.com/agentmbx/agentmbx/backup/internal/fileio"
+	"github.com/agentmbx/agentmbx/backup/internal/space"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -23,8 +25,8 @@ const ageHeader = "age-encryption.org/v1\n"
 // of what is on disk. The plain bytes must be those that were verified. If path is plain,
 // the file is encrypted in place and needs no space for a second copy. On error the file
 // at path is removed.
-func encryptFile(ctx context.Context, path, plain, sum string, to []age.Recipient, progress func(done, total int64)) (out *digest, err error) {
-	in, st, err := openRegular(plain)
+func encryptFile(ctx context.Context, path, plain, sum string, to []age.Recipient, progress func(done, total int64)) (out *fileio.Digest, err error) {
+	in, st, err := fileio.OpenRegular(plain)
 	if err != nil {
 		return nil, err
 	}
@@ -42,20 +44,20 @@ func encryptFile(ctx context.Context, path, plain, sum string, to []age.Recipien
 			err = errors.Join(err, os.Remove(path))
 		}
 	}()
-	read, written := newDigest(), newDigest()
-	behind := &trailingWriter{w: &syncingWriter{f: f}, limit: &read.n}
+	read, written := fileio.NewDigest(), fileio.NewDigest()
+	behind := &trailingWriter{w: &syncingWriter{f: f}, limit: &read.Size}
 	w, err := age.Encrypt(io.MultiWriter(behind, written), to...)
 	if err != nil {
 		return nil, err
 	}
 	total := 2 * st.Size()
-	if _, err := copyStream(ctx, w, io.TeeReader(in, read), func(n int64) { progress(n, total) }); err != nil {
+	if _, err := fileio.CopyStream(ctx, w, io.TeeReader(in, read), func(n int64) { progress(n, total) }); err != nil {
 		return nil, err
 	}
 	if err := errors.Join(w.Close(), behind.flush(), f.Sync()); err != nil {
 		return nil, err
 	}
-	if read.hex() != sum {
+	if read.Hex() != sum {
 		return nil, fmt.Errorf("%s changed during encryption", plain)
 	}
 	// The relay may have no identity to decrypt the file, so only check that it reads back
@@ -63,12 +65,12 @@ func encryptFile(ctx context.Context, path, plain, sum string, to []age.Recipien
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return nil, err
 	}
-	back := newDigest()
-	if _, err := copyStream(ctx, back, f, func(n int64) { progress(total/2+n, total) }); err != nil {
+	back := fileio.NewDigest()
+	if _, err := fileio.CopyStream(ctx, back, f, func(n int64) { progress(total/2+n, total) }); err != nil {
 		return nil, err
 	}
-	if back.n != written.n || back.hex() != written.hex() {
-		return nil, fmt.Errorf("%s was not written correctly: %d of %d bytes read back; check the disk", path, back.n, written.n)
+	if back.Size != written.Size || back.Hex() != written.Hex() {
+		return nil, fmt.Errorf("%s was not written correctly: %d of %d bytes read back; check the disk", path, back.Size, written.Size)
 	}
 	return back, nil
 }
@@ -121,7 +123,7 @@ func decryptedPrefix(key wire.PublicKey) string { return ".decrypted-" + shortKe
 //
 // The free space check uses the age file's size, which is never less than the plaintext's.
 func decryptToTemp(ctx context.Context, path, dir, prefix string, ids []age.Identity, w io.Writer, progress func(done, total int64)) (plain *os.File, err error) {
-	in, st, err := openRegular(path)
+	in, st, err := fileio.OpenRegular(path)
 	if err != nil {
 		return nil, err
 	}
@@ -129,68 +131,26 @@ func decryptToTemp(ctx context.Context, path, dir, prefix string, ids []age.Iden
 	if dir == "" {
 		dir = tempDir()
 	}
-	file := &errorReader{r: in}
+	file := &fileio.ErrorReader{Reader: in}
 	r, err := age.Decrypt(file, ids...)
 	if err != nil {
-		return nil, file.classifyError(err)
+		return nil, file.ClassifyError(err)
 	}
-	if free, disk, err := safefile.Space(dir); err == nil && free < st.Size()+reservedSpace(disk)/2 {
-		return nil, noSpaceError(dir, st.Size()+reservedSpace(disk)/2, free, "to decrypt the backup")
+	if free, disk, err := safefile.Space(dir); err == nil && free < st.Size()+space.Reserved(disk)/2 {
+		return nil, noSpaceError(dir, st.Size()+space.Reserved(disk)/2, free, "to decrypt the backup")
 	}
 	f, err := safefile.CreateTemp(dir, prefix+"*.partial") // mode 0600
 	if err != nil {
 		return nil, fmt.Errorf("decrypt: %w", err)
 	}
 	_ = lockFile(f) // the file is new, so this fails only on a file system without locks
-	src := &errorReader{r: r}
-	_, err = copyStream(ctx, io.MultiWriter(f, w), src, func(n int64) { progress(n, st.Size()) })
-	if src.err != nil {
-		err = file.classifyError(src.err)
+	src := &fileio.ErrorReader{Reader: r}
+	_, err = fileio.CopyStream(ctx, io.MultiWriter(f, w), src, func(n int64) { progress(n, st.Size()) })
+	if src.Err != nil {
+		err = file.ClassifyError(src.Err)
 	}
 	if err != nil {
 		return nil, errors.Join(err, os.Remove(f.Name()), f.Close())
 	}
 	return f, nil
-}
-
-// decryptError means that an age file is damaged or that no identity matches it.
-type decryptError struct{ err error }
-
-func (e *decryptError) Unwrap() error { return e.err }
-
-// forOtherIdentity reports whether decryption failed because no identity matched.
-func (e *decryptError) forOtherIdentity() bool {
-	return errors.As(e.err, new(*age.NoIdentityMatchError))
-}
-
-func (e *decryptError) Error() string {
-	switch {
-	case e.forOtherIdentity():
-		return "none of the given age identities can decrypt it"
-	case errors.Is(e.err, io.ErrUnexpectedEOF) || errors.Is(e.err, io.EOF):
-		return "the age file is truncated"
-	}
-	return "the age file is damaged: " + e.err.Error()
-}
-
-// errorReader records a read error, to distinguish it from a write error during a copy.
-type errorReader struct {
-	r   io.Reader
-	err error
-}
-
-// classifyError returns the read error behind an error of decryption, or else a decryptError.
-func (e *errorReader) classifyError(err error) error {
-	if e.err != nil {
-		return e.err
-	}
-	return &decryptError{err}
-}
-
-func (e *errorReader) Read(p []byte) (int, error) {
-	n, err := e.r.Read(p)
-	if err != nil && err != io.EOF {
-		e.err = err
-	}
-	return n, err
 }

@@ -14,7 +14,7 @@ import (
 )
 
 func TestParseRecipients(t *testing.T) {
-	a, b := identity(t), identity(t)
+	a, b := backuptest.NewIdentity(t), backuptest.NewIdentity(t)
 	pq, err := age.GenerateHybridIdentity()
 	if err != nil {
 		t.Fatal(err)
@@ -48,7 +48,7 @@ func TestParseRecipients(t *testing.T) {
 func TestReadIdentities(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "id.txt")
-	id := identity(t)
+	id := backuptest.NewIdentity(t)
 	backuptest.WriteFile(t, path, []byte("# created: today\n"+id.String()+"\n"))
 	if ids, err := ReadIdentities(path); err != nil || len(ids) != 1 {
 		t.Errorf("got %v, %v; want one", ids, err)
@@ -71,7 +71,7 @@ func TestReadIdentities(t *testing.T) {
 }
 
 func TestAgeKeysSavedOnWindows(t *testing.T) {
-	id := identity(t)
+	id := backuptest.NewIdentity(t)
 	utf16 := func(key string) []byte {
 		b := []byte{0xff, 0xfe}
 		for _, c := range []byte("# comment\r\n\"" + key + "\" \r\n") {

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/agentmbx/agentmbx/backup/internal/fileio"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
@@ -32,14 +33,14 @@ var ErrFolderGone = errors.New("is not the one that held this store's backups")
 // never used need not exist.
 func (f *Folder) Check() error {
 	_, _, err := safefile.Space(f.Dir) // unlike stat, statfs is not answered from a cache
-	if err != nil && !isNotExist(err) {
+	if err != nil && !fileio.IsNotExist(err) {
 		return fmt.Errorf("access the backup folder %s: %w; check its disk and its permissions", f.Dir, err)
 	}
 	marker := f.knownFolders()[f.Dir]
 	if marker == "" {
 		return nil
 	}
-	if _, err = os.Lstat(filepath.Join(f.Dir, marker)); isNotExist(err) {
+	if _, err = os.Lstat(filepath.Join(f.Dir, marker)); fileio.IsNotExist(err) {
 		return fmt.Errorf("%w: the backup folder %s %w: mount its disk, or start a new folder there with: agentmbx relay backup --new-folder",
 			ErrRefused, f.Dir, ErrFolderGone)
 	} else if err != nil {
@@ -59,7 +60,7 @@ func (f *Folder) Remember() error {
 		return nil
 	}
 	known[f.Dir] = mountMarkerPrefix + strings.ToLower(rand.Text())
-	if err := writeNew(filepath.Join(f.Dir, known[f.Dir]), nil); err != nil {
+	if err := fileio.WriteNew(filepath.Join(f.Dir, known[f.Dir]), nil); err != nil {
 		return err
 	}
 	if err := safefile.Sync(f.Dir); err != nil {
@@ -95,7 +96,7 @@ func (f *Folder) forgetFolders(drop func(dir, marker string) bool) error {
 // so it counts as empty.
 func (f *Folder) knownFolders() map[string]string {
 	var known map[string]string
-	b, err := readSmall(filepath.Join(f.StoreDir, knownFoldersFile), maxManifestBytes)
+	b, err := fileio.ReadSmall(filepath.Join(f.StoreDir, knownFoldersFile), maxManifestBytes)
 	if err != nil || json.Unmarshal(b, &known) != nil || known == nil {
 		return map[string]string{}
 	}

@@ -12,6 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/agentmbx/agentmbx/backup/internal/fileio"
+	"github.com/agentmbx/agentmbx/backup/internal/space"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
@@ -33,7 +35,7 @@ func (f *Folder) Probe() (shared bool, err error) {
 	switch {
 	case err == nil:
 		return !safefile.Private(st), nil
-	case isDiskFull(err):
+	case space.IsFull(err):
 		return false, nil
 	case errors.Is(err, errNoLocks):
 		return false, fmt.Errorf("the backup folder %s %w; mount it with local locks (nolock for NFS, nobrl for SMB), or set MBX_BACKUP_DIR to another folder", f.Dir, err)
@@ -44,7 +46,7 @@ func (f *Folder) Probe() (shared bool, err error) {
 // existingDir returns the folder, or its nearest parent that exists.
 func (f *Folder) existingDir() string {
 	dir := f.Dir
-	for _, err := os.Lstat(dir); isNotExist(err) && dir != filepath.Dir(dir); _, err = os.Lstat(dir) {
+	for _, err := os.Lstat(dir); fileio.IsNotExist(err) && dir != filepath.Dir(dir); _, err = os.Lstat(dir) {
 		dir = filepath.Dir(dir)
 	}
 	return dir

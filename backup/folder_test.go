@@ -17,26 +17,28 @@ import (
 // Foreign or edited manifests do not affect numbering. A new backup follows this relay's
 // newest one, is listed as verified and is pruned as usual.
 func TestNumberingIgnoresForeignManifests(t *testing.T) {
-	s := filledStore(t, t.TempDir())
+	s := backuptest.FilledStore(t, t.TempDir())
 	another := backuptest.Key("another").Public()
 	theirs := func(r *Manifest) { r.RelayKey, r.Fingerprint = another.String(), another.Fingerprint() }
 	for name, plant := range map[string]func(f *Folder){
 		"another relay's, under a free name": func(f *Folder) { f.addFakeAt(t, filepath.Join(f.Dir, "theirs.db"), 1<<50-1, theirs) },
 		"another relay's, in our way": func(f *Folder) {
-			f.addFakeAt(t, filepath.Join(f.Dir, f.backupName(day0, maxBackupNumber)), maxBackupNumber, theirs)
+			f.addFakeAt(t, filepath.Join(f.Dir, f.backupName(backuptest.Day0, maxBackupNumber)), maxBackupNumber, theirs)
 		},
 		"one that cannot be read": func(f *Folder) {
-			backuptest.WriteFile(t, filepath.Join(f.Dir, f.backupName(day0, maxBackupNumber)+".json"), []byte("{"))
+			backuptest.WriteFile(t, filepath.Join(f.Dir, f.backupName(backuptest.Day0, maxBackupNumber)+".json"), []byte("{"))
 		},
 		"ours, under a free name": func(f *Folder) { f.addFakeAt(t, filepath.Join(f.Dir, "ours.db"), maxBackupNumber, nil) },
 		"ours, edited":            func(f *Folder) { f.addFake(t, 7, func(r *Manifest) { r.N = maxBackupNumber }) },
 		"ours, edited beyond":     func(f *Folder) { f.addFake(t, 7, func(r *Manifest) { r.N = maxBackupNumber + 1 }) },
-		"ours, renamed":           func(f *Folder) { f.addFakeAt(t, filepath.Join(f.Dir, f.backupName(day0, maxBackupNumber)), 7, nil) },
+		"ours, renamed": func(f *Folder) {
+			f.addFakeAt(t, filepath.Join(f.Dir, f.backupName(backuptest.Day0, maxBackupNumber)), 7, nil)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := fakeFolder(t, 1)
 			plant(f)
-			strange := namesIn(t, f.Dir)
+			strange := backuptest.NamesIn(t, f.Dir)
 			for n := int64(1); n <= 3; n++ {
 				if r := takeBackup(t, f, s); r.N != n || numberInName(filepath.Base(r.File)) != n {
 					t.Fatalf("got number %d in %s; want %d", r.N, r.File, n)
@@ -54,19 +56,19 @@ func TestNumberingIgnoresForeignManifests(t *testing.T) {
 			if _, err := f.Prune(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			last := f.backupName(day0, 3)
-			if got := namesIn(t, f.Dir); len(got) != len(strange)+2 || !strings.Contains(fmt.Sprint(got), last) {
+			last := f.backupName(backuptest.Day0, 3)
+			if got := backuptest.NamesIn(t, f.Dir); len(got) != len(strange)+2 || !strings.Contains(fmt.Sprint(got), last) {
 				t.Errorf("got %v; want %v and number 3", got, strange)
 			}
 		})
 	}
 	f := fakeFolder(t, 1)
-	f.addFakeAt(t, filepath.Join(f.Dir, f.backupName(day0, maxBackupNumber)), maxBackupNumber, nil)
-	was := namesIn(t, f.Dir)
+	f.addFakeAt(t, filepath.Join(f.Dir, f.backupName(backuptest.Day0, maxBackupNumber)), maxBackupNumber, nil)
+	was := backuptest.NamesIn(t, f.Dir)
 	if _, err := f.Create(t.Context(), s, "", nil); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "move it and its manifest out") {
 		t.Errorf("no number left: got %v; want a refusal that says what to do", err)
 	}
-	if got := namesIn(t, f.Dir); !reflect.DeepEqual(got, was) {
+	if got := backuptest.NamesIn(t, f.Dir); !reflect.DeepEqual(got, was) {
 		t.Errorf("got %v; want %v", got, was)
 	}
 }
@@ -86,7 +88,7 @@ func TestFolderOfOthers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	receipt := backuptest.ReadFile(t, filepath.Join(f.Dir, f.backupName(day0.Add(time.Hour), 1)+".json"))
+	receipt := backuptest.ReadFile(t, filepath.Join(f.Dir, f.backupName(backuptest.Day0.Add(time.Hour), 1)+".json"))
 	for name, b := range map[string]string{
 		"holiday.jpg": "x", "holiday.json": `{"at":"the sea"}`, "relay-notes.txt": "x", "relay-20261130T031700Z-000009.db": "no receipt",
 		"somebody.partial": "x", "relay-20261130T031700Z-000009.db.partial": "x", ".hidden": "x",
@@ -109,10 +111,10 @@ func TestFolderOfOthers(t *testing.T) {
 	must(os.Symlink(filepath.Join(outside, "precious"), path(f.markerName())))
 	for _, n := range []string{"3", "5"} { // our manifests, next to a folder and a link
 		name := "relay-20261130T041700Z-00000" + n + ".db"
-		b := strings.ReplaceAll(string(receipt), f.backupName(day0.Add(time.Hour), 1), name)
+		b := strings.ReplaceAll(string(receipt), f.backupName(backuptest.Day0.Add(time.Hour), 1), name)
 		backuptest.WriteFile(t, path(name+".json"), []byte(strings.Replace(b, `"n": 1`, `"n": `+n, 1)))
 	}
-	was := namesIn(t, f.Dir)
+	was := backuptest.NamesIn(t, f.Dir)
 
 	list, err := f.List(t.Context())
 	if err != nil {
@@ -131,20 +133,20 @@ func TestFolderOfOthers(t *testing.T) {
 		t.Errorf("got %d backups that count, %+v; want the 2 of ours", count, list)
 	}
 	must(f.SweepPartials())
-	if now := namesIn(t, f.Dir); !reflect.DeepEqual(now, was) {
+	if now := backuptest.NamesIn(t, f.Dir); !reflect.DeepEqual(now, was) {
 		t.Errorf("after a sweep: got %v; want %v", now, was)
 	}
 	if _, err := f.Prune(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	gone := f.backupName(day0.Add(time.Hour), 1)
+	gone := f.backupName(backuptest.Day0.Add(time.Hour), 1)
 	var want []string
 	for _, n := range was {
 		if n != gone && n != gone+".json" {
 			want = append(want, n)
 		}
 	}
-	if now := namesIn(t, f.Dir); !reflect.DeepEqual(now, want) {
+	if now := backuptest.NamesIn(t, f.Dir); !reflect.DeepEqual(now, want) {
 		t.Errorf("after a prune: got %v; want %v", now, want)
 	}
 	if string(backuptest.ReadFile(t, filepath.Join(outside, "precious"))) != "mail" {
@@ -170,7 +172,7 @@ func TestListDuringPruning(t *testing.T) {
 
 // The backup folder must be private and must not be a symbolic link.
 func TestCreateFolder(t *testing.T) {
-	s := filledStore(t, t.TempDir())
+	s := backuptest.FilledStore(t, t.TempDir())
 	at := func(dir string) *Folder { f := folderOf(t, s); f.Dir = dir; return f }
 	base := t.TempDir()
 	backuptest.WriteFile(t, filepath.Join(base, "file"), nil)
@@ -200,7 +202,7 @@ func TestCreateFolder(t *testing.T) {
 			t.Errorf("%s: got %v; want a refusal with %q", c.name, err, c.says)
 		}
 	}
-	if got := namesIn(t, filepath.Join(base, "real")); got != nil {
+	if got := backuptest.NamesIn(t, filepath.Join(base, "real")); got != nil {
 		t.Errorf("got %v behind the link; want nothing", got)
 	}
 	for dir, mode := range map[string]fs.FileMode{"ours": 0o700, "readable": 0o755, "new/deep": 0o700} {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/backup/internal/fileio"
 	"github.com/agentmbx/agentmbx/relay/util/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -89,7 +90,7 @@ func (m Manifest) Key() wire.PublicKey { return m.key }
 // [fs.ErrNotExist] if there is none.
 func ReadManifest(path string) (Manifest, error) {
 	name := path + manifestSuffix
-	b, err := readSmall(name, maxManifestBytes)
+	b, err := fileio.ReadSmall(name, maxManifestBytes)
 	if err != nil {
 		return Manifest{}, err
 	}

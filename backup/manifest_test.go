@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 )
 
 // The commands are literal because stored manifests keep the wording of their release.
@@ -29,7 +31,7 @@ func TestTakenFrom(t *testing.T) {
 
 // A backup fails if its manifest would be rejected when read.
 func TestCreateValidatesItsManifest(t *testing.T) {
-	s := filledStore(t, t.TempDir())
+	s := backuptest.FilledStore(t, t.TempDir())
 	f := folderOf(t, s)
 	file := filepath.Join(t.TempDir(), "x.db")
 	f.Version = strings.Repeat("x", maxManifestBytes)
@@ -41,14 +43,14 @@ func TestCreateValidatesItsManifest(t *testing.T) {
 	if _, err := f.Create(t.Context(), s, file+"\xff", nil); !errors.Is(err, ErrRefused) {
 		t.Errorf("a name that JSON cannot hold: got %v; want a refusal", err)
 	}
-	if got := append(namesIn(t, f.Dir), namesIn(t, filepath.Dir(file))...); len(got) > 0 {
+	if got := append(backuptest.NamesIn(t, f.Dir), backuptest.NamesIn(t, filepath.Dir(file))...); len(got) > 0 {
 		t.Errorf("got %v; want nothing left", got)
 	}
 }
 
 func FuzzReceipt(f *testing.F) {
-	r := Manifest{V: 1, Type: manifestType, At: day0, File: "/b/relay-20261130T031700Z-000001.db", N: 1, Bytes: 1, SHA256: strings.Repeat("0a", 32),
-		RelayKey: relayKey.String(), Fingerprint: relayKey.Fingerprint(), Schema: 2, Verified: true}
+	r := Manifest{V: 1, Type: manifestType, At: backuptest.Day0, File: "/b/relay-20261130T031700Z-000001.db", N: 1, Bytes: 1, SHA256: strings.Repeat("0a", 32),
+		RelayKey: backuptest.RelayKey.String(), Fingerprint: backuptest.RelayKey.Fingerprint(), Schema: 2, Verified: true}
 	b, err := r.encode()
 	if err != nil {
 		f.Fatal(err)

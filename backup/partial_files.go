@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/agentmbx/agentmbx/backup/internal/fileio"
 	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -83,7 +84,7 @@ func (f *Folder) sweepBackup(path string) error {
 	manifestPath := path + manifestSuffix
 	aside := manifestPath + f.partialSuffix()
 	if st, err := os.Lstat(aside); err == nil && st.Mode().IsRegular() && f.ownsFile(aside, st) {
-		b, err := readSmall(aside, maxManifestBytes)
+		b, err := fileio.ReadSmall(aside, maxManifestBytes)
 		if err != nil {
 			return err
 		}
@@ -114,8 +115,8 @@ func (f *Folder) hasFinalName(m Manifest, path string) (bool, error) {
 		return true, nil
 	}
 	// The backup still has its temporary name, so another relay may have taken the final one.
-	sum, err := hashFile(context.Background(), path, io.Discard, func(int64, int64) {})
-	return err == nil && sum.hex() == m.SHA256, err
+	sum, err := fileio.HashFile(context.Background(), path, io.Discard, func(int64, int64) {})
+	return err == nil && sum.Hex() == m.SHA256, err
 }
 
 // removeOwnFile removes path if it is a regular file that this process could have created.
@@ -137,7 +138,7 @@ func (f *Folder) removeOwnFile(path string) error {
 // isLocked reports whether a process is using the decrypted copy at path. A verification
 // may be running, because it does not take the store's lock.
 func isLocked(path string) bool {
-	f, _, err := openRegular(path)
+	f, _, err := fileio.OpenRegular(path)
 	if err != nil {
 		return false
 	}
@@ -173,7 +174,7 @@ func (job *createJob) writeMarker() {
 		}
 	}
 	if err == nil {
-		if err = writeNew(path, []byte(job.path+job.partialSuffix()+"\n")); err == nil {
+		if err = fileio.WriteNew(path, []byte(job.path+job.partialSuffix()+"\n")); err == nil {
 			job.hasMarker = true
 			err = safefile.Sync(job.Dir)
 		}
@@ -203,7 +204,7 @@ func (f *Folder) sweepMarkedBackup() error {
 	if err != nil || !st.Mode().IsRegular() || !f.ownsFile(marker, st) {
 		return err
 	}
-	b, err := readSmall(marker, maxMarkerBytes)
+	b, err := fileio.ReadSmall(marker, maxMarkerBytes)
 	if err != nil {
 		return err
 	}

@@ -19,16 +19,16 @@ import (
 // A failure in the last steps of a backup leaves no partial backup, and never removes a
 // file that another process created.
 func TestCreateRemoveFails(t *testing.T) {
-	s := filledStore(t, t.TempDir())
+	s := backuptest.FilledStore(t, t.TempDir())
 	f := folderOf(t, s)
 	takeBackup(t, f, s)
 	out := t.TempDir()
-	want := namesIn(t, f.Dir)
+	want := backuptest.NamesIn(t, f.Dir)
 	for _, sealed := range []bool{false, true} {
 		f.Recipients = nil
 		calls := 2 // the temporary names of the backup and its manifest
 		if sealed {
-			f.Recipients, calls = []age.Recipient{identity(t).Recipient()}, 3
+			f.Recipients, calls = []age.Recipient{backuptest.NewIdentity(t).Recipient()}, 3
 		}
 		for _, file := range []string{"", filepath.Join(out, "mine")} {
 			for n := 1; n <= calls; n++ {
@@ -43,8 +43,8 @@ func TestCreateRemoveFails(t *testing.T) {
 				if _, err := f.Create(t.Context(), s, file, nil); !errors.Is(err, syscall.EIO) {
 					t.Errorf("%s: got %v; want what the device said", when, err)
 				}
-				if got := namesIn(t, f.Dir); !reflect.DeepEqual(got, want) || namesIn(t, out) != nil {
-					t.Errorf("%s: got %v and %v; want %v and nothing", when, got, namesIn(t, out), want)
+				if got := backuptest.NamesIn(t, f.Dir); !reflect.DeepEqual(got, want) || backuptest.NamesIn(t, out) != nil {
+					t.Errorf("%s: got %v and %v; want %v and nothing", when, got, backuptest.NamesIn(t, out), want)
 				}
 			}
 			// If no file can be removed, the next sweep cleans up.
@@ -57,16 +57,16 @@ func TestCreateRemoveFails(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, dir := range []string{f.Dir, out} {
-				for _, name := range namesIn(t, dir) {
+				for _, name := range backuptest.NamesIn(t, dir) {
 					_, err := os.Lstat(filepath.Join(dir, name+manifestSuffix))
 					if !strings.HasSuffix(name, manifestSuffix) && err != nil || strings.HasPrefix(name, ".") || strings.HasSuffix(name, ".partial") {
-						t.Errorf("encrypted %v, to %q: got %v; want whole backups alone", sealed, file, namesIn(t, dir))
+						t.Errorf("encrypted %v, to %q: got %v; want whole backups alone", sealed, file, backuptest.NamesIn(t, dir))
 					}
 				}
 			}
-			want = namesIn(t, f.Dir)
+			want = backuptest.NamesIn(t, f.Dir)
 			if file != "" {
-				for _, name := range namesIn(t, out) {
+				for _, name := range backuptest.NamesIn(t, out) {
 					if err := os.Remove(filepath.Join(out, name)); err != nil {
 						t.Fatal(err)
 					}
@@ -80,8 +80,8 @@ func TestCreateRemoveFails(t *testing.T) {
 			backuptest.WriteFile(t, theirs, []byte("precious"))
 		}
 	}
-	if _, err := f.Create(t.Context(), s, theirs, nil); !errors.Is(err, ErrExists) || string(backuptest.ReadFile(t, theirs)) != "precious" || len(namesIn(t, out)) != 1 {
-		t.Errorf("a file that came meanwhile: got %v, %v; want it left alone", err, namesIn(t, out))
+	if _, err := f.Create(t.Context(), s, theirs, nil); !errors.Is(err, ErrExists) || string(backuptest.ReadFile(t, theirs)) != "precious" || len(backuptest.NamesIn(t, out)) != 1 {
+		t.Errorf("a file that came meanwhile: got %v, %v; want it left alone", err, backuptest.NamesIn(t, out))
 	}
 }
 
@@ -119,7 +119,7 @@ func TestSweepFollowsOnlyValidMarkers(t *testing.T) {
 			backuptest.WriteFile(t, p, []byte("half"))
 		}
 		backuptest.WriteFile(t, note, []byte(c.says))
-		was := namesIn(t, out)
+		was := backuptest.NamesIn(t, out)
 		if err := f.SweepPartials(); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -132,8 +132,8 @@ func TestSweepFollowsOnlyValidMarkers(t *testing.T) {
 				}
 			}
 		}
-		if got := namesIn(t, out); !reflect.DeepEqual(got, want) || namesIn(t, f.Dir) != nil {
-			t.Errorf("%s: got %v and %v; want %v and no note", name, got, namesIn(t, f.Dir), want)
+		if got := backuptest.NamesIn(t, out); !reflect.DeepEqual(got, want) || backuptest.NamesIn(t, f.Dir) != nil {
+			t.Errorf("%s: got %v and %v; want %v and no note", name, got, backuptest.NamesIn(t, f.Dir), want)
 		}
 	}
 	// A marker that is a symbolic link is not followed.
@@ -149,13 +149,13 @@ func TestSweepFollowsOnlyValidMarkers(t *testing.T) {
 }
 
 func TestSweepPartials(t *testing.T) {
-	s := filledStore(t, t.TempDir())
+	s := backuptest.FilledStore(t, t.TempDir())
 	f := folderOf(t, s)
-	if err := f.SweepPartials(); err != nil || namesIn(t, s.Dir()) == nil {
+	if err := f.SweepPartials(); err != nil || backuptest.NamesIn(t, s.Dir()) == nil {
 		t.Errorf("no folder: got %v; want nothing done", err)
 	}
 	r := takeBackup(t, f, s)
-	want := namesIn(t, f.Dir)
+	want := backuptest.NamesIn(t, f.Dir)
 	for _, name := range []string{"relay-20261201T031700Z-000002.db", "relay-20261201T031700Z-000002.db.age", "relay-20261201T031700Z-000002.db.json"} {
 		backuptest.WriteFile(t, filepath.Join(f.Dir, name+f.partialSuffix()), []byte("half"))
 	}
@@ -167,7 +167,7 @@ func TestSweepPartials(t *testing.T) {
 	if err := f.SweepPartials(); err != nil {
 		t.Fatal(err)
 	}
-	if got := namesIn(t, f.Dir); !reflect.DeepEqual(got, want) {
+	if got := backuptest.NamesIn(t, f.Dir); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v; want %v", got, want)
 	}
 	// A temporary manifest of another backup must not turn this file into a backup.

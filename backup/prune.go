@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/agentmbx/agentmbx/backup/internal/fileio"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
@@ -106,14 +107,14 @@ func (f *Folder) checkDays(ctx context.Context, list []Entry, record bool, remov
 
 // checkHash clears e.Verified unless the file matches its manifest. It fails only if ctx ends.
 func (f *Folder) checkHash(ctx context.Context, e *Entry, record bool) error {
-	sum, err := hashFile(ctx, e.Path, io.Discard, func(int64, int64) {})
+	sum, err := fileio.HashFile(ctx, e.Path, io.Discard, func(int64, int64) {})
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case err != nil:
 		e.Verified, e.Problem = false, "it could not be checked: "+err.Error()
 		f.logger().Error("a backup could not be checked; it is kept, but does not count", "file", e.Path, "err", err)
-	case sum.hex() != e.Receipt.SHA256:
+	case sum.Hex() != e.Receipt.SHA256:
 		e.Verified, e.Problem = false, "the file changed after it was verified: its SHA-256 differs from its manifest"
 		e.FailedAt = f.now().UTC()
 		if record {

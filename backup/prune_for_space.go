@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/agentmbx/agentmbx/backup/internal/space"
 )
 
 // Free disk space goes first to the newest good backup, then to mail, then to drilling
@@ -15,6 +17,10 @@ import (
 // reached.
 type spaceDeficit struct{ need, goal int64 }
 
+func deficitOf(n space.Need, free int64) spaceDeficit {
+	return spaceDeficit{n.Least - free, n.Goal - free}
+}
+
 // drillDeficit returns the space that the folder's device lacks to drill a backup of size
 // bytes. The sort bytes are only a goal, because a sort may find space on another device.
 func (f *Folder) drillDeficit(size, sort int64) (spaceDeficit, error) {
@@ -24,9 +30,9 @@ func (f *Folder) drillDeficit(size, sort int64) (spaceDeficit, error) {
 	case err != nil:
 		return spaceDeficit{}, err
 	case sameDevice(f.Dir, f.StoreDir):
-		return workSpace(size, sort, disk).deficit(free), nil
+		return deficitOf(workSpace(size, sort, disk), free), nil
 	case f.storeDeviceFits(size): // drills run there
-		need = reservedSpace(disk)
+		need = space.Reserved(disk)
 	}
 	if f.storeDeviceFits(size + sort) {
 		sort = 0
@@ -48,7 +54,7 @@ func (f *Folder) FreeForMail(ctx context.Context, reusable int64) ([]Decision, e
 	if err != nil {
 		return nil, err
 	}
-	return f.evictBackups(ctx, spaceDeficit{reservedSpace(disk) - free - reusable, MailSpace(disk) - free - reusable}, "its space is needed for mail")
+	return f.evictBackups(ctx, spaceDeficit{space.Reserved(disk) - free - reusable, MailSpace(disk) - free - reusable}, "its space is needed for mail")
 }
 
 const reasonDrillSpace = "its space is needed to drill or restore the newest backup"
@@ -193,7 +199,7 @@ func (f *Folder) Shortfall(list []Entry) (s Shortfall) {
 // freeForBackup checks, before anything is written, that a backup of src fits into the
 // folder. It removes older backups if that is enough, but never the newest good one.
 func (f *Folder) freeForBackup(ctx context.Context, src Source) (removed []string, err error) {
-	missing, short := f.measureWithoutScratch(ctx, func() (int64, error) { return f.missingSpace(ctx, src, f.Dir, 1, reservedSpace) })
+	missing, short := f.measureWithoutScratch(ctx, func() (int64, error) { return f.missingSpace(ctx, src, f.Dir, 1, space.Reserved) })
 	if missing == 0 {
 		return nil, short
 	}
@@ -216,7 +222,7 @@ func (job *createJob) freeForSorting(ctx context.Context, size int64) error {
 		if err != nil {
 			return 0, fmt.Errorf("check the free space in %s: %w", job.Dir, err)
 		}
-		return size + reservedSpace(disk) - free, nil
+		return size + space.Reserved(disk) - free, nil
 	})
 	if err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
+	"github.com/agentmbx/agentmbx/backup/internal/space"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -110,7 +111,7 @@ func TestDrillSpaceSuitsSmallVolumes(t *testing.T) {
 
 // If the newest backup is damaged, the newest intact one must not be removed to free space.
 func TestEvictionKeepsNewestIntactBackup(t *testing.T) {
-	s := filledStore(t, t.TempDir())
+	s := backuptest.FilledStore(t, t.TempDir())
 	f := folderOf(t, s)
 	for range 2 {
 		takeBackup(t, f, s)
@@ -121,7 +122,7 @@ func TestEvictionKeepsNewestIntactBackup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	need := z.Data + z.Log - z.Reusable + reservedSpace(0)
+	need := z.Data + z.Log - z.Reusable + space.Reserved(0)
 	f.Free = func(string) (int64, error) { return need - 2*last.Bytes, nil } // two must go
 	r := takeBackup(t, f, s)
 	list, err := f.List(t.Context())
@@ -139,13 +140,13 @@ func TestOldBackupsGiveWayToSorting(t *testing.T) {
 		t.Fatalf("got %d bytes to sort; want at least the rows' size", first.SortBytes)
 	}
 	// The disk holds a third backup, but not its sort too.
-	used, err := folderBytes(f.Dir)
+	used, err := backuptest.FolderBytes(f.Dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	f.Free = func(string) (int64, error) {
-		now, err := folderBytes(f.Dir)
-		return used + first.Bytes + reservedSpace(0) + first.SortBytes/2 - now, err
+		now, err := backuptest.FolderBytes(f.Dir)
+		return used + first.Bytes + space.Reserved(0) + first.SortBytes/2 - now, err
 	}
 	if third := takeBackup(t, f, s); !slices.Equal(third.Removed, []string{first.File}) {
 		t.Errorf("got %v removed; want the oldest backup", third.Removed)

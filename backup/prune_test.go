@@ -20,20 +20,20 @@ import (
 // fakeFolder returns an empty folder for fake backups, which are enough to test retention.
 func fakeFolder(t testing.TB, keep int) *Folder {
 	t.Helper()
-	return &Folder{Dir: t.TempDir(), StoreDir: t.TempDir(), Key: relayKey, Keep: keep, Version: "test",
-		Log: slog.New(slog.DiscardHandler), Now: testkit.NewClock(day0).Now}
+	return &Folder{Dir: t.TempDir(), StoreDir: t.TempDir(), Key: backuptest.RelayKey, Keep: keep, Version: "test",
+		Log: slog.New(slog.DiscardHandler), Now: testkit.NewClock(backuptest.Day0).Now}
 }
 
 // addFake adds a fake backup with number n. change, if not nil, edits its manifest.
 func (f *Folder) addFake(t testing.TB, n int64, change func(r *Manifest)) string {
 	t.Helper()
-	return f.addFakeAt(t, filepath.Join(f.Dir, f.backupName(day0.Add(time.Duration(n)*time.Hour), n)), n, change)
+	return f.addFakeAt(t, filepath.Join(f.Dir, f.backupName(backuptest.Day0.Add(time.Duration(n)*time.Hour), n)), n, change)
 }
 
 func (f *Folder) addFakeAt(t testing.TB, path string, n int64, change func(r *Manifest)) string {
 	t.Helper()
-	r := Manifest{V: 1, Type: manifestType, At: day0, File: path, N: n, Bytes: 4, SHA256: wire.HashHex([]byte("mail")), Schema: 2, Verified: true,
-		RelayKey: relayKey.String(), Fingerprint: relayKey.Fingerprint()}
+	r := Manifest{V: 1, Type: manifestType, At: backuptest.Day0, File: path, N: n, Bytes: 4, SHA256: wire.HashHex([]byte("mail")), Schema: 2, Verified: true,
+		RelayKey: backuptest.RelayKey.String(), Fingerprint: backuptest.RelayKey.Fingerprint()}
 	if change != nil {
 		change(&r)
 	}
@@ -75,8 +75,8 @@ func TestPlan(t *testing.T) {
 		}, []string{"9 keep: newest verified", "8 keep: one of the last 7 scheduled", "7 keep: one of the last 7 scheduled", "6 keep: one of the last 7 scheduled", "5 keep: one of the last 7 scheduled",
 			"4 keep: one of the last 7 scheduled", "3 keep: one of the last 7 scheduled", "2 remove: older than the last 7 scheduled", "1 remove: older than the last 7 scheduled"}, nil},
 		{"the number decides, not the clock", 1, func(t *testing.T, f *Folder) {
-			f.addFake(t, 1, func(r *Manifest) { r.At = day0.AddDate(10, 0, 0) })
-			f.addFake(t, 2, func(r *Manifest) { r.At = day0.AddDate(-10, 0, 0) })
+			f.addFake(t, 1, func(r *Manifest) { r.At = backuptest.Day0.AddDate(10, 0, 0) })
+			f.addFake(t, 2, func(r *Manifest) { r.At = backuptest.Day0.AddDate(-10, 0, 0) })
 		}, []string{"2 keep: newest verified", "1 remove: older than the last 1 scheduled"}, nil},
 		{"what does not count takes no place", 2, func(t *testing.T, f *Folder) {
 			f.addFake(t, 1, nil)
@@ -89,7 +89,7 @@ func TestPlan(t *testing.T) {
 			}
 			f.addFake(t, 7, func(r *Manifest) { r.RelayKey, r.Fingerprint = another.String(), another.Fingerprint() })
 			backuptest.WriteFile(t, f.addFake(t, 8, nil)+".json", []byte("{"))
-			f.addFake(t, 9, func(r *Manifest) { r.File = "/elsewhere/" + f.backupName(day0, 1) })
+			f.addFake(t, 9, func(r *Manifest) { r.File = "/elsewhere/" + f.backupName(backuptest.Day0, 1) })
 		}, []string{
 			fmt.Sprintf("9 keep: its manifest describes another file, %q: never pruned", "relay-20261130T031700Z-000001.db"),
 			"8 keep: its manifest cannot be used: PATH/relay-20261130T111700Z-000008.db.json: invalid backup manifest: malformed JSON: never pruned",
@@ -138,7 +138,7 @@ func TestPlan(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			f := fakeFolder(t, c.keep)
 			c.plant(t, f)
-			was := namesIn(t, f.Dir)
+			was := backuptest.NamesIn(t, f.Dir)
 			plan, err := f.Plan(t.Context())
 			got := describePlan(plan)
 			for i := range got {
@@ -147,7 +147,7 @@ func TestPlan(t *testing.T) {
 			if !errors.Is(err, c.err) || !reflect.DeepEqual(got, c.want) {
 				t.Errorf("got %v,\n%s; want %v,\n%s", err, strings.Join(got, "\n"), c.err, strings.Join(c.want, "\n"))
 			}
-			if now := namesIn(t, f.Dir); !reflect.DeepEqual(now, was) {
+			if now := backuptest.NamesIn(t, f.Dir); !reflect.DeepEqual(now, was) {
 				t.Errorf("got %v; want %v: a plan changes nothing", now, was)
 			}
 			gone := map[string]bool{}
@@ -165,7 +165,7 @@ func TestPlan(t *testing.T) {
 			if _, err := f.Prune(t.Context()); !errors.Is(err, c.err) {
 				t.Errorf("prune: got %v; want %v", err, c.err)
 			}
-			now := slices.DeleteFunc(namesIn(t, f.Dir), func(name string) bool { return strings.HasSuffix(name, failedSuffix) })
+			now := slices.DeleteFunc(backuptest.NamesIn(t, f.Dir), func(name string) bool { return strings.HasSuffix(name, failedSuffix) })
 			if !reflect.DeepEqual(now, want) {
 				t.Errorf("after the prune: got %v; want %v", now, want)
 			}

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/backup/internal/fileio"
+	"github.com/agentmbx/agentmbx/backup/internal/space"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
@@ -31,9 +33,10 @@ type Reclaimer struct {
 	Exclusive func(ctx context.Context, change func() ([]Decision, error)) error
 	// DryRun only notes the copies that would be dropped.
 	DryRun bool
+	// Unwritten is the size of a download that a dry run does without, but the restore would not.
+	Unwritten int64
 
 	dropped   []Entry
-	unwritten int64                                  // the download that a dry run does without
 	inBucket  map[string]func(context.Context) error // nil until it is listed
 	bucketErr error                                  // why the bucket is not asked again
 	onlyGood  []Entry                                // the local copies of backups that are damaged in the bucket
@@ -59,22 +62,28 @@ func (r *Reclaimer) Dropped() (paths []string) {
 	return paths
 }
 
+// FreeFor drops local copies until dir has the space that need returns, given the size of its
+// device. It reports whether the least of that is free.
+func (r *Reclaimer) FreeFor(ctx context.Context, dir string, need func(disk int64) space.Need) bool {
+	return r.free(ctx, dir, need).need <= 0
+}
+
 // FreeForCopies drops local copies until dir has space to work on the given number of copies of
 // the backup that m describes. It reports whether they fit.
 func (r *Reclaimer) FreeForCopies(ctx context.Context, dir string, copies int64, m Manifest) bool {
-	return r.free(ctx, dir, func(disk int64) spaceNeed { return workSpace(copies*m.Bytes, m.SortBytes, disk) }).need <= 0
+	return r.FreeFor(ctx, dir, func(disk int64) space.Need { return workSpace(copies*m.Bytes, m.SortBytes, disk) })
 }
 
 // FreeForFile is FreeForCopies for one copy of the backup at path, which becomes the Source.
 func (r *Reclaimer) FreeForFile(ctx context.Context, dir, path string) {
 	r.Source = path
 	if info, err := os.Stat(path); err == nil { // the drill reports a missing file
-		r.FreeForCopies(ctx, dir, 1, Manifest{Bytes: info.Size(), SortBytes: sortBytesOf(path)})
+		r.FreeForCopies(ctx, dir, 1, Manifest{Bytes: info.Size(), SortBytes: SortBytesOf(path)})
 	}
 }
 
-// sortBytesOf returns the space for sorting that the manifest of the backup at path names, or 0.
-func sortBytesOf(path string) int64 {
+// SortBytesOf returns the space for sorting that the manifest of the backup at path names, or 0.
+func SortBytesOf(path string) int64 {
 	m, err := ReadManifest(path)
 	if err != nil { // the verification reports it
 		return 0
@@ -89,7 +98,7 @@ func (r *Reclaimer) FreeForBackup(ctx context.Context, src Source) (olderInBucke
 	if err != nil {
 		return false, err
 	}
-	d := r.free(ctx, r.Folder.existingDir(), func(disk int64) spaceNeed { return copySpace(size, disk) })
+	d := r.free(ctx, r.Folder.existingDir(), func(disk int64) space.Need { return space.ForCopy(size, disk) })
 	if d.need > 0 || d.goal <= 0 { // the backup fails or fits whatever the bucket has
 		return false, nil
 	}
@@ -103,7 +112,7 @@ func (r *Reclaimer) FreeForBackup(ctx context.Context, src Source) (olderInBucke
 // free drops copies until the goal of need is free in dir, and returns what is still lacking. It
 // drops none if even the least of need is out of reach. A failure is only logged, because the work
 // may fit anyway.
-func (r *Reclaimer) free(ctx context.Context, dir string, need func(disk int64) spaceNeed) spaceDeficit {
+func (r *Reclaimer) free(ctx context.Context, dir string, need func(disk int64) space.Need) spaceDeficit {
 	d, err := r.measure(dir, need)
 	if err == nil && d.goal > 0 && r.InBucket != nil {
 		d, err = r.dropFor(ctx, dir, need, d)
@@ -120,19 +129,19 @@ func (r *Reclaimer) free(ctx context.Context, dir string, need func(disk int64) 
 	return d
 }
 
-func (r *Reclaimer) measure(dir string, need func(disk int64) spaceNeed) (spaceDeficit, error) {
+func (r *Reclaimer) measure(dir string, need func(disk int64) space.Need) (spaceDeficit, error) {
 	free, disk, err := r.Folder.freeSpace(dir)
 	if err != nil {
 		return spaceDeficit{}, fmt.Errorf("check the free space in %s: %w", dir, err)
 	}
 	if r.DryRun {
-		free += totalSize(r.dropped) - r.unwritten
+		free += totalSize(r.dropped) - r.Unwritten
 	}
-	return need(disk).deficit(free), nil
+	return deficitOf(need(disk), free), nil
 }
 
 // dropFor is free, once it has found the deficit d.
-func (r *Reclaimer) dropFor(ctx context.Context, dir string, need func(disk int64) spaceNeed, d spaceDeficit) (spaceDeficit, error) {
+func (r *Reclaimer) dropFor(ctx context.Context, dir string, need func(disk int64) space.Need, d spaceDeficit) (spaceDeficit, error) {
 	list, err := r.listOn(ctx, dir)
 	if err != nil || len(list) == 0 {
 		return d, err
@@ -227,7 +236,7 @@ func (r *Reclaimer) drop(ctx context.Context, e Entry) error {
 			return nil, nil
 		}
 		switch err := r.Folder.removeBackup(e); {
-		case isNotExist(err): // pruned since it was listed
+		case fileio.IsNotExist(err): // pruned since it was listed
 			return nil, nil
 		case err != nil:
 			return nil, fmt.Errorf("remove %s: %w", e.Path, err)

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
+	"github.com/agentmbx/agentmbx/backup/internal/rollback"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -169,7 +170,7 @@ func TestAdviceNamesBackupsBeforeALargerVolume(t *testing.T) {
 
 func TestAdviceSparesWhatTheOperatorIsSaving(t *testing.T) {
 	v := newBucketVolume(t, 0)
-	dir := filepath.Join(v.StoreDir, rollbackFolder)
+	dir := filepath.Join(v.StoreDir, rollback.FolderName)
 	testkit.NoError(t, os.MkdirAll(dir, 0o700))
 	const withMail, source, spare = "relay-20200101T000000Z-a.db", "relay-20210101T000000Z-b.db", "relay-20220101T000000Z-c.db"
 	for _, name := range []string{withMail, source, spare} {

@@ -1,16 +1,9 @@
 package backup
 
 import (
-	"errors"
-	"fmt"
-	"os"
-	"path/filepath"
-	"slices"
-	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/util/safefile"
+	"github.com/agentmbx/agentmbx/backup/internal/rollback"
 )
 
 // keepRollbacks is the number of replaced stores that a restore keeps, unless more are protected.
@@ -54,7 +47,7 @@ func (job *restoreJob) surplusRollbacks() (paths []string, err error) {
 			kept[i] = true
 		}
 		isSource := ReplacedStore{Path: m.File}.IsAt(job.File)
-		if !kept[i] && !isSource && !needsMigration(m.Schema) && readMailMark(m.File) == 0 {
+		if !kept[i] && !isSource && !rollback.NeedsMigration(m.Schema) && rollback.ReadMailMark(m.File) == 0 {
 			paths = append(paths, m.File)
 		}
 	}
@@ -71,43 +64,4 @@ func (job *restoreJob) pruneRollbacks() error {
 		}
 	}
 	return nil
-}
-
-// IsAt reports whether path leads to s, perhaps through a link.
-func (s ReplacedStore) IsAt(path string) bool {
-	own, errOwn := os.Stat(s.Path)
-	other, errOther := os.Stat(path)
-	return errOwn == nil && errOther == nil && os.SameFile(own, other)
-}
-
-// Remove deletes s with its manifest, its side files and any age identity that was made for it.
-// The database goes first, so that an interruption never leaves it without a file that it needs.
-func (s ReplacedStore) Remove() error {
-	dir, name := filepath.Split(s.Path)
-	companions, err := sqlite.Sidecars(s.Path)
-	if err != nil {
-		return err
-	}
-	if id, ok := strings.CutPrefix(name, filepath.Base(sqlite.UpgradeCopyPrefix)); ok {
-		companions = append(companions, filepath.Join(dir, "identity-"+strings.TrimSuffix(id, ".db.age")+".txt"))
-	}
-	for _, path := range slices.Concat([]string{s.Path, s.Path + failedSuffix, s.Path + manifestSuffix, s.Path + mailMarkSuffix}, companions) {
-		if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return err
-		}
-	}
-	return safefile.Sync(dir)
-}
-
-// CheckNoRestore returns [ErrRefused] if a restore of the SQLite store in storeDir is running or
-// was interrupted. Call it before the store is opened, which removes the traces.
-func CheckNoRestore(storeDir string) error {
-	_, err := os.Lstat(filepath.Join(storeDir, restoreWorkDir))
-	switch {
-	case isNotExist(err):
-		return nil
-	case err != nil:
-		return err
-	}
-	return fmt.Errorf("%w: a restore into %s is running or was interrupted, and may need a replaced store: finish the restore, or start the relay, and try again", ErrRefused, storeDir)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
+	"github.com/agentmbx/agentmbx/backup/internal/rollback"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -65,7 +66,7 @@ func TestListAndRemoveReplaced(t *testing.T) {
 	t.Parallel()
 	dir, file := storeWithNewerChanges(t)
 	r := testkit.Must(restoreInto(t, dir, file, nil))
-	in := func(name string) string { return filepath.Join(dir, rollbackFolder, name) }
+	in := func(name string) string { return filepath.Join(dir, rollback.FolderName, name) }
 	newYear := func(year int) time.Time { return time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC) }
 	const damaged, lost, upgrade = "relay-20220101T000000Z-unread.db", "relay-20210101T000000Z-unread.db", "before-upgrade-schema8-0a.db.age"
 	for _, name := range []string{damaged, damaged + "-wal", lost + "-wal", upgrade, "identity-schema8-0a.txt", "mine.db"} {
@@ -82,5 +83,5 @@ func TestListAndRemoveReplaced(t *testing.T) {
 	for _, s := range list {
 		testkit.NoError(t, s.Remove())
 	}
-	testkit.EqualSlices(t, "left", namesIn(t, in("")), []string{"mine.db"})
+	testkit.EqualSlices(t, "left", backuptest.NamesIn(t, in("")), []string{"mine.db"})
 }

@@ -13,6 +13,7 @@ import (
 	"filippo.io/age"
 	"github.com/google/uuid"
 
+	"github.com/agentmbx/agentmbx/backup/internal/space"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -127,8 +128,7 @@ var ErrRestored = errors.New("the backup was restored")
 // Names of the folders that a restore uses.
 const (
 	restoreWorkDir = "restore.partial" // holds the restore's files; see SweepRestore
-	rollbackFolder = "rollback"
-	asideFolder    = "aside" // in the work folder; holds the side files of a store that was checkpointed in a copy
+	asideFolder    = "aside"           // in the work folder; holds the side files of a store that was checkpointed in a copy
 )
 
 // tryAnotherHint ends the error for a backup that cannot be restored.
@@ -138,7 +138,7 @@ const tryAnotherHint = "nothing was restored: choose another backup from agentmb
 // work folder inside the store's folder.
 type restoreJob struct {
 	RestoreOptions
-	checked         *checkResults // shared with the other jobs of the Restorer
+	checked         *CheckCache // shared with the other jobs of the Restorer
 	dryRun          bool
 	workDir         string
 	workHandle      *os.File // keeps workDir recognisable while the store is unlocked
@@ -158,7 +158,7 @@ type restoreJob struct {
 }
 
 // newRestoreJob checks the paths and creates the work folder. The caller must call end.
-func newRestoreJob(o RestoreOptions, checked *checkResults, dryRun bool) (*restoreJob, error) {
+func newRestoreJob(o RestoreOptions, checked *CheckCache, dryRun bool) (*restoreJob, error) {
 	job := &restoreJob{
 		RestoreOptions: o, checked: checked, dryRun: dryRun,
 		workDir: filepath.Join(o.currentDir(), restoreWorkDir), dbPath: filepath.Join(o.currentDir(), sqlite.FileName),
@@ -209,9 +209,9 @@ func (job *restoreJob) setDefaults() {
 	if job.Reclaimer == nil {
 		job.Reclaimer = &Reclaimer{Folder: &Folder{StoreDir: job.StoreDir, Free: job.Free, Log: job.Log}}
 	}
-	job.Reclaimer.Source, job.Reclaimer.unwritten = job.File, 0
+	job.Reclaimer.Source, job.Reclaimer.Unwritten = job.File, 0
 	if job.Stream != nil {
-		job.Reclaimer.unwritten = job.Stream.Manifest.Bytes
+		job.Reclaimer.Unwritten = job.Stream.Manifest.Bytes
 	}
 	if job.Free == nil {
 		job.Free = safefile.Free
@@ -250,7 +250,7 @@ func (job *restoreJob) explainFailure(err error) error {
 		return nil
 	case isInterrupted(err):
 		return interruptedError{err}
-	case isDiskFull(err):
+	case space.IsFull(err):
 		err = fmt.Errorf("%w in %s: the disk filled up during the restore; the store was not changed", ErrNoSpace, job.StoreDir)
 	case job.beganWriting:
 		err = fmt.Errorf("%w; the store was not changed", err)

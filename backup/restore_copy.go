@@ -10,6 +10,7 @@ import (
 	"os"
 	"sync"
 
+	"github.com/agentmbx/agentmbx/backup/internal/fileio"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
@@ -83,13 +84,13 @@ func (job *restoreJob) replaceCopy(ctx context.Context) error {
 }
 
 func checksumFile(ctx context.Context, path string) (uint32, error) {
-	f, _, err := openRegular(path)
+	f, _, err := fileio.OpenRegular(path)
 	if err != nil {
 		return 0, err
 	}
 	defer f.Close()
 	sum := crc32.NewIEEE()
-	_, err = copyStream(ctx, sum, f, nil)
+	_, err = fileio.CopyStream(ctx, sum, f, nil)
 	return sum.Sum32(), err
 }
 

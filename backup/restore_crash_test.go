@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
+	"github.com/agentmbx/agentmbx/backup/internal/rollback"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -19,7 +20,7 @@ import (
 // restoreChild runs a restore and dies at a step. Its arguments are the store's folder, the
 // backup, the step, and whether hard links work.
 func restoreChild(args []string) error {
-	kill := killAt(args[2], 1)
+	kill := backuptest.KillAt(args[2], 1)
 	err := childRestores(args[0], args[1], args[3] == "true", true, func(name string, done bool) error {
 		kill(fmt.Sprint(name, " ", done))
 		return nil
@@ -29,9 +30,9 @@ func restoreChild(args []string) error {
 
 // stagedRestoreChild is like restoreChild, but prepares beside the open store.
 func stagedRestoreChild(args []string) error {
-	ctx, kill := context.Background(), killAt(args[2], 1)
+	ctx, kill := context.Background(), backuptest.KillAt(args[2], 1)
 	s := testkit.Must(sqlite.Open(ctx, sqlite.Options{Dir: args[0]}))
-	o := RestoreOptions{File: args[1], StoreDir: args[0], Key: relayKey, Serving: s, Now: testkit.NewClock(day2).Now}
+	o := RestoreOptions{File: args[1], StoreDir: args[0], Key: backuptest.RelayKey, Serving: s, Now: testkit.NewClock(day2).Now}
 	o.onStep = func(name string, done bool) error {
 		kill(fmt.Sprint(name, " ", done))
 		return nil
@@ -52,7 +53,7 @@ func childRestores(dir, file string, links, force bool, step func(name string, d
 	if err != nil {
 		return err
 	}
-	o := RestoreOptions{File: file, StoreDir: dir, Key: relayKey, Lock: lock, HadLock: true, Force: force, Actor: "child", Version: "test",
+	o := RestoreOptions{File: file, StoreDir: dir, Key: backuptest.RelayKey, Lock: lock, HadLock: true, Force: force, Actor: "child", Version: "test",
 		Now: testkit.NewClock(day2).Now, onStep: step}
 	if !links {
 		o.link = noLinks
@@ -64,7 +65,7 @@ func childRestores(dir, file string, links, force bool, step func(name string, d
 // limitedRestore runs a restore with a file size limit. Its arguments are the store's
 // folder, the backup and the limit.
 func limitedRestore(args []string) error {
-	if err := limitFileSize(args[2]); err != nil {
+	if err := backuptest.LimitFileSize(args[2]); err != nil {
 		return err
 	}
 	_ = childRestores(args[0], args[1], false, false, nil) // the parent inspects the result
@@ -76,7 +77,7 @@ func noLinks(string, string) error { return errors.ErrUnsupported }
 // killRestore runs a restore in a child process that dies at the given step.
 func killRestore(t *testing.T, child, dir, file, at string, links bool) {
 	t.Helper()
-	if !runChild(t, child, dir, file, at, fmt.Sprint(links)) {
+	if !backuptest.RunChild(t, child, dir, file, at, fmt.Sprint(links)) {
 		t.Fatalf("the child was not killed at %q", at)
 	}
 }
@@ -115,7 +116,7 @@ func killAtEachStep(t *testing.T, child string) {
 					}
 					looked()
 					if round%2 == 1 { // open the store before the sweep
-						s := openStore(t, dir)
+						s := backuptest.OpenFixedStore(t, dir)
 						if err := s.Check(t.Context()); err != nil {
 							t.Error(err)
 						}
@@ -147,7 +148,7 @@ func TestRestoreWritesFail(t *testing.T) {
 	failed := 0
 	for _, limit := range []int{100, 8192, size / 2, size - 1, size, size + 8192, 4 * size} {
 		dir := copyDir(t, base)
-		runChild(t, "restore, limited", dir, file, fmt.Sprint(limit))
+		backuptest.RunChild(t, "restore, limited", dir, file, fmt.Sprint(limit))
 		now := readState(t, dir)
 		isNew := now.epoch != old.epoch
 		if isNew && now.contents != want.contents || !isNew && now != old {
@@ -200,12 +201,12 @@ func TestCrashRestoreSetsAside(t *testing.T) {
 				if st := readState(t, dir); st.restores != 1 {
 					t.Errorf("got %+v; want the new store", st)
 				}
-				kept := namesIn(t, filepath.Join(dir, rollbackFolder))
+				kept := backuptest.NamesIn(t, filepath.Join(dir, rollback.FolderName))
 				if len(kept) != 3 || len(now) != len(was)+1 { // the database and its two side files; relay.db is the new store
 					t.Errorf("got %q; want the three files set aside together", sortedNames(now))
 				}
 				for i, suffix := range []string{"", "-shm", "-wal"} {
-					if i < len(kept) && string(backuptest.ReadFile(t, filepath.Join(dir, rollbackFolder, kept[i]))) != was["relay.db"+suffix] {
+					if i < len(kept) && string(backuptest.ReadFile(t, filepath.Join(dir, rollback.FolderName, kept[i]))) != was["relay.db"+suffix] {
 						t.Errorf("%s is not what stood there", kept[i])
 					}
 				}
@@ -228,7 +229,7 @@ func TestSweepRestoreLeavesOthersAlone(t *testing.T) {
 	if err := SweepRestore(dir); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "move it away") {
 		t.Errorf("a link: got %v; want a refusal", err)
 	}
-	if namesIn(t, elsewhere)[0] != "mine" {
+	if backuptest.NamesIn(t, elsewhere)[0] != "mine" {
 		t.Error("the file behind the link is gone")
 	}
 }

@@ -13,6 +13,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/agentmbx/agentmbx/backup/internal/fileio"
+	"github.com/agentmbx/agentmbx/backup/internal/rollback"
+	"github.com/agentmbx/agentmbx/backup/internal/space"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
@@ -24,10 +27,10 @@ type currentStore struct {
 	exists  bool
 	path    string // the checkpointed file to read; "" if the store is unreadable
 	info    store.Info
-	damage  error                   // why it cannot be read or trusted
-	copied  bool                    // path is a copy, because the original could not be checkpointed
-	hash    func() (*digest, error) // hashes the file at path, once; nil in a dry run
-	salvage *sqlite.Salvage         // its readable rows if it is damaged; nil if there are none
+	damage  error                          // why it cannot be read or trusted
+	copied  bool                           // path is a copy, because the original could not be checkpointed
+	hash    func() (*fileio.Digest, error) // hashes the file at path, once; nil in a dry run
+	salvage *sqlite.Salvage                // its readable rows if it is damaged; nil if there are none
 
 	previewErr error // why a preview could not salvage a store that is being served
 	// checkedOpen is the store's file if that passed a full check while it was being served.
@@ -99,7 +102,7 @@ func (job *restoreJob) handleCurrentError(ctx context.Context, err error, path s
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, ErrNoSpace), isDiskFull(err), isInterrupted(err):
+	case errors.Is(err, ErrNoSpace), space.IsFull(err), isInterrupted(err):
 		return err
 	case sqlite.Damaged(err) && job.Force:
 		job.current.damage = err
@@ -124,7 +127,7 @@ func (job *restoreJob) handleCurrentError(ctx context.Context, err error, path s
 // salvageCurrent reads what it can of the damaged current store.
 func (job *restoreJob) salvageCurrent(ctx context.Context, path string) (err error) {
 	job.Progress("salvage the current store", 0, 0)
-	job.current.salvage, err = sqlite.OpenSalvage(ctx, path, job.startedAt, job.checked.checkRecord)
+	job.current.salvage, err = sqlite.OpenSalvage(ctx, path, job.startedAt, job.checked.CheckRecord)
 	if errors.Is(err, sqlite.ErrNotAStore) {
 		return nil
 	}
@@ -222,8 +225,8 @@ func (job *restoreJob) checkCurrent(ctx context.Context, path string) (err error
 	}
 	job.current.path = path
 	if !job.dryRun {
-		job.current.hash = sync.OnceValues(func() (*digest, error) {
-			return hashFile(ctx, path, io.Discard, func(done, total int64) { job.Progress("merge", done, total) })
+		job.current.hash = sync.OnceValues(func() (*fileio.Digest, error) {
+			return fileio.HashFile(ctx, path, io.Discard, func(done, total int64) { job.Progress("merge", done, total) })
 		})
 	}
 	check := f.CheckWhile
@@ -233,7 +236,7 @@ func (job *restoreJob) checkCurrent(ctx context.Context, path string) (err error
 	verified := true
 	var signedErr error
 	if err := check(ctx, func(ctx context.Context) {
-		signedErr = f.Signed(ctx, func(s sqlite.Signed) error { verified = verified && job.checked.checkRecord(s) == nil; return nil })
+		signedErr = f.Signed(ctx, func(s sqlite.Signed) error { verified = verified && job.checked.CheckRecord(s) == nil; return nil })
 	}); err != nil {
 		return err
 	}
@@ -260,8 +263,8 @@ func (job *restoreJob) copyCurrent(ctx context.Context) (string, error) {
 }
 
 // copyFile copies and syncs a file, and returns its digest.
-func (job *restoreJob) copyFile(ctx context.Context, from, to string) (_ *digest, err error) {
-	in, st, err := openRegular(from)
+func (job *restoreJob) copyFile(ctx context.Context, from, to string) (_ *fileio.Digest, err error) {
+	in, st, err := fileio.OpenRegular(from)
 	if err != nil {
 		return nil, err
 	}
@@ -271,8 +274,8 @@ func (job *restoreJob) copyFile(ctx context.Context, from, to string) (_ *digest
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, out.Close()) }()
-	sum := newDigest()
-	if _, err := copyStream(ctx, io.MultiWriter(out, sum), in, func(n int64) { job.Progress("copy the current store", n, st.Size()) }); err != nil {
+	sum := fileio.NewDigest()
+	if _, err := fileio.CopyStream(ctx, io.MultiWriter(out, sum), in, func(n int64) { job.Progress("copy the current store", n, st.Size()) }); err != nil {
 		return nil, err
 	}
 	return sum, out.Sync()
@@ -290,7 +293,7 @@ func (job *restoreJob) checkStoreDir() error {
 	if !st.IsDir() {
 		return fmt.Errorf("%w: %s is not a folder", ErrRefused, job.StoreDir)
 	}
-	old := filepath.Join(job.StoreDir, rollbackFolder)
+	old := filepath.Join(job.StoreDir, rollback.FolderName)
 	if st, err = os.Lstat(old); err == nil && !st.IsDir() {
 		return fmt.Errorf("%w: %s must be a folder, to keep the replaced store in: move it away", ErrRefused, old)
 	}

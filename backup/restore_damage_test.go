@@ -34,20 +34,20 @@ type refusals struct {
 func manyRefusals(t *testing.T) refusals {
 	t.Helper()
 	dir := t.TempDir()
-	s := filledStore(t, dir)
+	s := backuptest.FilledStore(t, dir)
 	host := func(i int) wire.PublicKey { return storetest.Key(fmt.Sprint("host", i)) }
 	backuptest.Update(t, s, func(tx store.Tx) (err error) {
 		for i := range 150 {
-			err = errors.Join(err, backuptest.Enrol(tx, host(i), fmt.Sprint("host", i), strings.Repeat("o", 40), day0))
+			err = errors.Join(err, backuptest.Enrol(tx, host(i), fmt.Sprint("host", i), strings.Repeat("o", 40), backuptest.Day0))
 		}
-		return errors.Join(err, tx.AddDenial(store.Denial{HostFP: host(1).Fingerprint(), Reason: "before", Source: "operator", AddedAt: day0}))
+		return errors.Join(err, tx.AddDenial(store.Denial{HostFP: host(1).Fingerprint(), Reason: "before", Source: "operator", AddedAt: backuptest.Day0}))
 	})
 	r := refusals{backup: filepath.Join(t.TempDir(), "backup.db")}
 	if _, err := folderOf(t, s).Create(t.Context(), s, r.backup, nil); err != nil {
 		t.Fatal(err)
 	}
-	alpha, beta, later := backuptest.Key("alpha").Public(), backuptest.Key("beta"), day0.Add(time.Hour)
-	putItem(t, s, beta.Public(), "newer", 20000)
+	alpha, beta, later := backuptest.Key("alpha").Public(), backuptest.Key("beta"), backuptest.Day0.Add(time.Hour)
+	backuptest.PutItem(t, s, beta.Public(), "newer", 20000)
 	enc, err := wire.GenerateEncKey()
 	if err != nil {
 		t.Fatal(err)
@@ -158,7 +158,7 @@ func TestRestoreNamesWhatItCouldNotRead(t *testing.T) {
 	without := func(names ...string) []byte {
 		db := slices.Clone(r.db)
 		for _, name := range names {
-			clear(db[(rootPage(t, path, name)-1)*pageBytes:][:pageBytes])
+			clear(db[(backuptest.RootPage(t, path, name)-1)*pageBytes:][:pageBytes])
 		}
 		return db
 	}
@@ -171,7 +171,7 @@ func TestRestoreNamesWhatItCouldNotRead(t *testing.T) {
 		}
 		preview, err := withLock(t, dir, r.backup, previewRestore, func(o *RestoreOptions) { o.Force = true })
 		receipt, got, _ := r.restore(t, without("items"))
-		want := fmt.Sprintf("table items of the replaced store could not be read in full (page %d)", rootPage(t, path, "items"))
+		want := fmt.Sprintf("table items of the replaced store could not be read in full (page %d)", backuptest.RootPage(t, path, "items"))
 		for _, w := range [][]string{preview.Warnings, receipt.Warnings} {
 			if err != nil || len(w) != 2 || !strings.HasPrefix(w[1], want) {
 				t.Errorf("got %q, %v; want the damage and %q", w, err, want)

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
+	"github.com/agentmbx/agentmbx/backup/internal/rollback"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
@@ -87,7 +89,7 @@ func wantRestorable(t *testing.T, dir, file string, want storeState, isNew bool)
 	files, rolled := sortedNames(snapshot(t, dir)), 0
 	for _, name := range files {
 		switch {
-		case strings.HasPrefix(name, rollbackFolder+"/"):
+		case strings.HasPrefix(name, rollback.FolderName+"/"):
 			rolled++
 		case !slices.Contains([]string{"relay.db", "relay.db-wal", "relay.db-shm", "relay.key", "relay.lock", "reserve"}, name):
 			t.Errorf("%s was left", name)
@@ -96,7 +98,7 @@ func wantRestorable(t *testing.T, dir, file string, want storeState, isNew bool)
 	if isNew && rolled != 2 || !isNew && rolled != 0 {
 		t.Errorf("got %q; want the replaced store and its receipt %v", files, isNew)
 	}
-	for _, name := range namesIn(t, dir) {
+	for _, name := range backuptest.NamesIn(t, dir) {
 		if strings.Contains(name, "partial") {
 			t.Errorf("%s was left", name)
 		}

@@ -16,7 +16,7 @@ import (
 )
 
 func setHostPolicy(tx store.Tx, kind, name, value string) error {
-	return tx.SetPolicy(store.Policy{Kind: kind, Subject: backuptest.Key(name).Public().String(), Value: []byte(value), ChangedAt: day0})
+	return tx.SetPolicy(store.Policy{Kind: kind, Subject: backuptest.Key(name).Public().String(), Value: []byte(value), ChangedAt: backuptest.Day0})
 }
 
 func approveHost(tx store.Tx, name string, at time.Time) error {
@@ -26,19 +26,19 @@ func approveHost(tx store.Tx, name string, at time.Time) error {
 func TestRecoveryNamesApprovedHostsThatTheBackupLacks(t *testing.T) {
 	t.Parallel()
 	lost, file := t.TempDir(), filepath.Join(t.TempDir(), "backup.db")
-	s := filledStore(t, lost)
+	s := backuptest.FilledStore(t, lost)
 	testkit.Must(folderOf(t, s).Create(t.Context(), s, file, nil))
 	backuptest.Update(t, s, func(tx store.Tx) error {
 		for i := range 22 {
-			testkit.NoError(t, approveHost(tx, fmt.Sprintf("build-%02d", i), day0.Add(time.Duration(i)*time.Minute)))
+			testkit.NoError(t, approveHost(tx, fmt.Sprintf("build-%02d", i), backuptest.Day0.Add(time.Duration(i)*time.Minute)))
 		}
 		for _, name := range []string{"alpha", "sold", "job"} { // the backup has alpha
-			testkit.NoError(t, approveHost(tx, name, day0.Add(time.Hour)))
+			testkit.NoError(t, approveHost(tx, name, backuptest.Day0.Add(time.Hour)))
 		}
-		testkit.NoError(t, backuptest.Enrol(tx, backuptest.Key("sold").Public(), "sold", "owner", day0),
+		testkit.NoError(t, backuptest.Enrol(tx, backuptest.Key("sold").Public(), "sold", "owner", backuptest.Day0),
 			setHostPolicy(tx, store.PolicyForgotten, "job", `{"routine":true}`),
 			setHostPolicy(tx, store.PolicyAdmission, "stranger", `{"state":"rejected","name":"stranger"}`))
-		_, err := tx.Revoke(backuptest.Key("sold").Public(), day0)
+		_, err := tx.Revoke(backuptest.Key("sold").Public(), backuptest.Day0)
 		return err
 	})
 	record := testkit.Must(s.RevocationRecord(t.Context()))
@@ -68,9 +68,9 @@ func TestRecoveryNamesApprovedHostsThatTheBackupLacks(t *testing.T) {
 
 func TestRestoreRecordsWhatTheLogLacks(t *testing.T) {
 	t.Parallel()
-	taken, recreated := day0.Add(time.Hour), day0.Add(2*time.Hour)
+	taken, recreated := backuptest.Day0.Add(time.Hour), backuptest.Day0.Add(2*time.Hour)
 	dir, file := t.TempDir(), filepath.Join(t.TempDir(), "backup.db")
-	s := filledStore(t, dir)
+	s := backuptest.FilledStore(t, dir)
 	stale := copyDir(t, dir)
 	backuptest.Update(t, s, func(tx store.Tx) error {
 		testkit.NoError(t, tx.SetHeartbeat(taken))
@@ -78,7 +78,7 @@ func TestRestoreRecordsWhatTheLogLacks(t *testing.T) {
 	})
 	testkit.Must(folderOf(t, s).Create(t.Context(), s, file, nil))
 	startedEmpty := t.TempDir()
-	empty := testkit.Must(sqlite.Open(t.Context(), sqlite.Options{Dir: startedEmpty, Key: relayKey, Now: testkit.NewClock(recreated).Now}))
+	empty := testkit.Must(sqlite.Open(t.Context(), sqlite.Options{Dir: startedEmpty, Key: backuptest.RelayKey, Now: testkit.NewClock(recreated).Now}))
 	unused := filepath.Join(t.TempDir(), "empty.db")
 	testkit.NoError(t, empty.Copy(t.Context(), unused, sqlite.CopyOptions{}), empty.Close())
 

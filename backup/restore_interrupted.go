@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/agentmbx/agentmbx/backup/internal/fileio"
+	"github.com/agentmbx/agentmbx/backup/internal/rollback"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
@@ -67,7 +69,7 @@ func oldStoreInPlace(work, db string) bool {
 	if err != nil {
 		return false
 	}
-	entries, _ := os.ReadDir(filepath.Join(work, rollbackFolder)) // finishRestore reports a read error
+	entries, _ := os.ReadDir(filepath.Join(work, rollback.FolderName)) // finishRestore reports a read error
 	aside, _ := os.ReadDir(filepath.Join(work, asideFolder))
 	entries = append(entries, aside...)
 	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
@@ -80,7 +82,7 @@ func oldStoreInPlace(work, db string) bool {
 // The new database is removed last, because SweepRestore concludes from its presence that the swap
 // never happened.
 func (job *restoreJob) discardWork() error {
-	for _, name := range []string{asideFolder, rollbackFolder} {
+	for _, name := range []string{asideFolder, rollback.FolderName} {
 		if err := job.restoreSidecars(filepath.Join(job.workDir, name)); err != nil {
 			return err
 		}
@@ -115,7 +117,7 @@ func (job *restoreJob) restoreSidecars(dir string) error {
 
 // finishRestore moves the replaced store into the rollback folder and removes the work folder.
 func finishRestore(work, storeDir string) error {
-	from, to := filepath.Join(work, rollbackFolder), filepath.Join(storeDir, rollbackFolder)
+	from, to := filepath.Join(work, rollback.FolderName), filepath.Join(storeDir, rollback.FolderName)
 	entries, err := os.ReadDir(from)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -143,4 +145,17 @@ func finishRestore(work, storeDir string) error {
 		return err
 	}
 	return safefile.Sync(storeDir)
+}
+
+// CheckNoRestore returns [ErrRefused] if a restore of the SQLite store in storeDir is running or
+// was interrupted. Call it before the store is opened, which removes the traces.
+func CheckNoRestore(storeDir string) error {
+	_, err := os.Lstat(filepath.Join(storeDir, restoreWorkDir))
+	switch {
+	case fileio.IsNotExist(err):
+		return nil
+	case err != nil:
+		return err
+	}
+	return fmt.Errorf("%w: a restore into %s is running or was interrupted, and may need a replaced store: finish the restore, or start the relay, and try again", ErrRefused, storeDir)
 }

@@ -24,12 +24,12 @@ func inviteAt(hour int, id string, i store.Invite) revocation.Policy {
 		i.ExpiresAt = day2.Add(time.Hour)
 	}
 	i.Hash = "hash-of-the-secret"
-	return revocation.Policy{Kind: store.PolicyInvite, Subject: id, Value: string(testkit.Must(json.Marshal(i))), ChangedAt: day0.Add(time.Duration(hour) * time.Hour)}
+	return revocation.Policy{Kind: store.PolicyInvite, Subject: id, Value: string(testkit.Must(json.Marshal(i))), ChangedAt: backuptest.Day0.Add(time.Duration(hour) * time.Hour)}
 }
 
 // backupWithInvites returns a backup, and the revocation record that its store had at the time.
 func backupWithInvites(t *testing.T, invites ...revocation.Policy) (file string, record revocation.Record) {
-	s, file := filledStore(t, t.TempDir()), filepath.Join(t.TempDir(), "backup.db")
+	s, file := backuptest.FilledStore(t, t.TempDir()), filepath.Join(t.TempDir(), "backup.db")
 	for _, p := range invites {
 		backuptest.Update(t, s, func(tx store.Tx) error {
 			return tx.SetPolicy(store.Policy{Kind: p.Kind, Subject: p.Subject, Value: []byte(p.Value), ChangedAt: p.ChangedAt})

@@ -24,19 +24,19 @@ func rekeyedTwice(t *testing.T, current wire.PrivateKey) (dir, file string) {
 	t.Helper()
 	dir, file = t.TempDir(), filepath.Join(t.TempDir(), "backup.db")
 	first, second, alpha := backuptest.Key("first key"), backuptest.Key("second key"), backuptest.Key("alpha").Public()
-	s := filledStore(t, dir)
+	s := backuptest.FilledStore(t, dir)
 	rekey := func(from wire.PublicKey, to wire.PrivateKey) {
-		if _, err := s.Rekey(t.Context(), from, to, day0, "test", "", nil); err != nil {
+		if _, err := s.Rekey(t.Context(), from, to, backuptest.Day0, "test", "", nil); err != nil {
 			t.Fatal(err)
 		}
 	}
-	rekey(relayKey, first)
+	rekey(backuptest.RelayKey, first)
 	var seq int64
 	backuptest.Update(t, s, func(tx store.Tx) (err error) {
 		for _, id := range []string{"queued", "held"} {
-			id, body := wire.MakeExpiryNotice(first, id, backuptest.Key("beta").Public(), day0, day0)
+			id, body := wire.MakeExpiryNotice(first, id, backuptest.Key("beta").Public(), backuptest.Day0, backuptest.Day0)
 			if seq, err = tx.Insert(store.Item{Target: alpha, Kind: store.KindExpired, ID: id, Sender: first.Public(),
-				Hash: wire.Hash(body), Size: int64(len(body)), AcceptedAt: day0, Wire: body}); err != nil {
+				Hash: wire.Hash(body), Size: int64(len(body)), AcceptedAt: backuptest.Day0, Wire: body}); err != nil {
 				return err
 			}
 		}
@@ -48,8 +48,8 @@ func rekeyedTwice(t *testing.T, current wire.PrivateKey) (dir, file string) {
 	rekey(first.Public(), second)
 	rekey(second.Public(), current)
 	backuptest.Update(t, s, func(tx store.Tx) error {
-		_, err := tx.Revoke(alpha, day0)
-		return errors.Join(err, tx.Hold(alpha, seq, day0, "test", "why"))
+		_, err := tx.Revoke(alpha, backuptest.Day0)
+		return errors.Join(err, tx.Hold(alpha, seq, backuptest.Day0, "test", "why"))
 	})
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
@@ -63,7 +63,7 @@ func TestRestoreFromBeforeARekey(t *testing.T) {
 	base, file := rekeyedTwice(t, key)
 	record, _ := restoredStore(t, base)
 	damaged := copyDir(t, base)
-	flip(t, filepath.Join(damaged, sqlite.FileName), 0, 200)
+	backuptest.Flip(t, filepath.Join(damaged, sqlite.FileName), 0, 200)
 	for _, tt := range []struct {
 		name, dir string
 		change    func(*RestoreOptions)
@@ -110,7 +110,7 @@ func TestRekeyAdmitsNoOtherBackup(t *testing.T) {
 	key := backuptest.Key("current key")
 	dir, file := rekeyedTwice(t, key)
 	other := filepath.Join(t.TempDir(), "other.db")
-	if err := otherStore(t, backuptest.Key("another relay").Public()).Copy(t.Context(), other, sqlite.CopyOptions{}); err != nil {
+	if err := backuptest.OtherStore(t, backuptest.Key("another relay").Public()).Copy(t.Context(), other, sqlite.CopyOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	was := readState(t, dir)
@@ -151,7 +151,7 @@ func TestRestoreByTheCurrentKey(t *testing.T) {
 		t.Errorf("got %+v, %v; want it restored", r.Carried, err)
 	}
 	_, err := restoreInto(t, t.TempDir(), file, noKey)
-	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), relayKey.Fingerprint()) {
+	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), backuptest.RelayKey.Fingerprint()) {
 		t.Errorf("no store: got %v; want a refusal that names the key to bring", err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/backup/internal/parallel"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
@@ -47,7 +48,7 @@ func (job *restoreJob) mergeIntoCopy(ctx context.Context) error {
 			return err
 		}
 		var result sqlite.MergeResult
-		runOnTwoCores(
+		parallel.Run(
 			func() { result, err = job.mergeCurrent(ctx, o) },
 			func() { _, _ = job.hashRollback() }) // finishReceipt takes the result
 		switch {

@@ -9,20 +9,21 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
+	"github.com/agentmbx/agentmbx/backup/internal/space"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // storeWithLargeMail creates a store in dir, and returns a backup that lacks a revocation and ten items of 1 MiB.
 func storeWithLargeMail(t *testing.T, dir string) (file string) {
-	s := filledStore(t, dir)
+	s := backuptest.FilledStore(t, dir)
 	file = filepath.Join(t.TempDir(), "backup.db")
 	testkit.Must(folderOf(t, s).Create(t.Context(), s, file, nil))
 	for i := range 10 {
-		putItem(t, s, backuptest.Key("beta").Public(), fmt.Sprint("large", i), 1<<20)
+		backuptest.PutItem(t, s, backuptest.Key("beta").Public(), fmt.Sprint("large", i), 1<<20)
 	}
 	backuptest.Update(t, s, func(tx store.Tx) error {
-		_, err := tx.Revoke(backuptest.Key("alpha").Public(), day0)
+		_, err := tx.Revoke(backuptest.Key("alpha").Public(), backuptest.Day0)
 		return err
 	})
 	testkit.NoError(t, s.Close())
@@ -44,9 +45,9 @@ func TestRestoreKeepsMailOnlyIfItFits(t *testing.T) {
 		name       string
 		free, kept int64
 	}{
-		{"enough space", reservedSpace(0) + 20<<20, 10},
-		{"hardly any new mail would fit", reservedSpace(0) + 12<<20, 0},
-		{"the relay would refuse mail", reservedSpace(0) + 5<<20, 0},
+		{"enough space", space.Reserved(0) + 20<<20, 10},
+		{"hardly any new mail would fit", space.Reserved(0) + 12<<20, 0},
+		{"the relay would refuse mail", space.Reserved(0) + 5<<20, 0},
 		{"the disk is full even without it", 5 << 20, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -57,7 +58,7 @@ func TestRestoreKeepsMailOnlyIfItFits(t *testing.T) {
 					o.Free = func(string) (int64, error) { return tt.free, nil }
 				}))
 				wantKeptMail(t, r, tt.kept)
-				testkit.Equal(t, "warned of a full disk", strings.Contains(fmt.Sprint(r.Warnings), "nearly full"), tt.free < reservedSpace(0))
+				testkit.Equal(t, "warned of a full disk", strings.Contains(fmt.Sprint(r.Warnings), "nearly full"), tt.free < space.Reserved(0))
 			}
 			undone := testkit.Must(restoreInto(t, dir, r.Rollback, nil))
 			testkit.Equal(t, "items after the undo", undone.After.Items, r.Before.Items)

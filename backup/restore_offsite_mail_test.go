@@ -18,7 +18,7 @@ import (
 func offsiteItem(to, id string, size int) store.Item {
 	body := []byte(id + strings.Repeat(" ", size))
 	return store.Item{Target: backuptest.Key(to).Public(), Kind: store.KindEnvelope, ID: id, Sender: backuptest.Key("alpha").Public(), SenderHost: "alpha",
-		Hash: wire.Hash(body), Size: int64(len(body)), AcceptedAt: day0, ExpiresAt: day0.AddDate(0, 0, 14), Wire: body}
+		Hash: wire.Hash(body), Size: int64(len(body)), AcceptedAt: backuptest.Day0, ExpiresAt: backuptest.Day0.AddDate(0, 0, 14), Wire: body}
 }
 
 // withOffsiteMail makes a restore find items in the first segment of the generation "g".
@@ -36,7 +36,7 @@ func withOffsiteMail(items ...store.Item) func(*RestoreOptions) {
 
 // segmentsIn returns which off-site mail the closed store in dir claims to have.
 func segmentsIn(t *testing.T, dir string) string {
-	s := openStore(t, dir)
+	s := backuptest.OpenFixedStore(t, dir)
 	row, err := store.View(t.Context(), s, func(r store.Reader) ([]byte, error) { return store.State(r, state.OffsiteMail) })
 	testkit.NoError(t, err, s.Close())
 	return string(row)
@@ -47,7 +47,7 @@ func TestRecoveryMergesOnlyTheOffsiteMailThatItLacks(t *testing.T) {
 	_, file := storeWithNewerChanges(t)
 	without := testkit.Must(restoreInto(t, t.TempDir(), file, nil))
 	expired := offsiteItem("beta", "expired", 0)
-	expired.ExpiresAt = day0
+	expired.ExpiresAt = backuptest.Day0
 	dir := t.TempDir()
 	r := testkit.Must(restoreInto(t, dir, file, withOffsiteMail(offsiteItem("beta", "new", 0), offsiteItem("beta", "new", 0),
 		offsiteItem("old beta", "new", 0), offsiteItem("unknown", "to a new host", 0), expired)))
@@ -65,7 +65,7 @@ func TestRecoveryAlertNamesTheHeldMail(t *testing.T) {
 	held.Held = true
 	dir := t.TempDir()
 	r := testkit.Must(restoreInto(t, dir, file, withOffsiteMail(held)))
-	s := openStore(t, dir)
+	s := backuptest.OpenFixedStore(t, dir)
 	var alerts []store.Alert
 	testkit.NoError(t, s.Update(t.Context(), func(tx store.Tx) (err error) {
 		alerts, err = tx.Alerts(9)
@@ -82,7 +82,7 @@ func TestRecoveryHoldsOnlyTheMailThatFollowedARotation(t *testing.T) {
 	t.Parallel()
 	source, file := storeWithNewerChanges(t)
 	formerKey := backuptest.Key("old beta").Public()
-	s := openStore(t, source)
+	s := backuptest.OpenFixedStore(t, source)
 	former, err := store.View(t.Context(), s, func(r store.Reader) (store.Enrolment, error) { return r.Enrolment(formerKey) })
 	testkit.NoError(t, err, s.Close())
 	without := testkit.Must(restoreInto(t, t.TempDir(), file, nil))
@@ -119,7 +119,7 @@ func TestRestoreClaimsTheReplacedStoresSegmentsOnlyWithItsMail(t *testing.T) {
 	t.Parallel()
 	base := t.TempDir()
 	file := storeWithLargeMail(t, base)
-	s := openStore(t, base)
+	s := backuptest.OpenFixedStore(t, base)
 	backuptest.Update(t, s, func(tx store.Tx) error { return tx.SetState(state.OffsiteMail, []byte(`{"g":7}`)) })
 	testkit.NoError(t, s.Close())
 	for free, want := range map[int64]string{1 << 30: `{"g":7}`, 5 << 20: ""} {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/backup/internal/rollback"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/display"
@@ -71,7 +72,7 @@ func (job *restoreJob) finishReceipt(c sqlite.MergeResult) ([]byte, error) {
 	if sum, err := job.hashRollback(); err != nil {
 		return nil, err
 	} else if sum != nil {
-		job.receipt.RollbackBytes, job.receipt.RollbackSHA = sum.n, sum.hex()
+		job.receipt.RollbackBytes, job.receipt.RollbackSHA = sum.Size, sum.Hex()
 	}
 	job.receipt.Warnings = slices.Clone(job.earlyWarnings) // it is called again when a merge is retried
 	job.receipt.Carried, job.receipt.After, job.receipt.NewerMail = c, c.After, c.NewerMail
@@ -100,7 +101,7 @@ func (job *restoreJob) finishReceipt(c sqlite.MergeResult) ([]byte, error) {
 	if job.receipt.Cutoff = job.findCutoff(c); job.receipt.Cutoff != nil {
 		job.addWarning("%s", job.receipt.Cutoff.describe())
 	}
-	if job.receipt.Undo != "" && needsMigration(job.current.info.Schema) {
+	if job.receipt.Undo != "" && rollback.NeedsMigration(job.current.info.Schema) {
 		job.addWarning("the restored store is migrated to a newer schema than the replaced one, schema %d: to roll back, move relay.db* away and restore %s with the previous release",
 			job.current.info.Schema, job.receipt.Rollback)
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
+	"github.com/agentmbx/agentmbx/backup/internal/space"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -22,9 +23,9 @@ func TestRestoreAlertCountsMailFromTheBucket(t *testing.T) {
 func TestMailThatDoesNotFitMayComeFromTheBucket(t *testing.T) {
 	t.Parallel()
 	dir, file := t.TempDir(), t.TempDir()+"/backup.db"
-	s := filledStore(t, dir)
+	s := backuptest.FilledStore(t, dir)
 	size := testkit.Must(folderOf(t, s).Create(t.Context(), s, file, nil)).Bytes
-	putItem(t, s, backuptest.Key("beta").Public(), "large", 1<<20)
+	backuptest.PutItem(t, s, backuptest.Key("beta").Public(), "large", 1<<20)
 	record := testkit.Must(s.RevocationRecord(t.Context()))
 	testkit.NoError(t, s.Close())
 	for want, records := range map[string][]revocation.Record{
@@ -32,7 +33,7 @@ func TestMailThatDoesNotFitMayComeFromTheBucket(t *testing.T) {
 		"store: the running relay merges that mail from the bucket": {record},
 	} {
 		o := besideStore(t, copyDir(t, dir), file)
-		o.Free = freeBeside(size + journalEstimate + reservedSpace(0))
+		o.Free = freeBeside(size + journalEstimate + space.Reserved(0))
 		o.Access = func(context.Context, store.Info) ([]revocation.Record, error) { return records, nil }
 		testkit.Contains(t, "the warnings", strings.Join(testkit.Must(previewRestore(t.Context(), o)).Warnings, "\n"), want)
 	}

@@ -14,18 +14,18 @@ import (
 func TestRestoreNamesLostHosts(t *testing.T) {
 	t.Parallel()
 	dir, file := t.TempDir(), filepath.Join(t.TempDir(), "backup.db")
-	s := filledStore(t, dir)
+	s := backuptest.FilledStore(t, dir)
 	testkit.Must(folderOf(t, s).Create(t.Context(), s, file, nil))
 	var names []string
 	backuptest.Update(t, s, func(tx store.Tx) error {
 		for i := range 25 {
 			name := fmt.Sprintf("build-%02d", i)
 			names = append(names, name)
-			if err := tx.PutEnrolment(store.Enrolment{Key: backuptest.Key(name).Public(), Name: name, AuthorizedBy: "test", EnrolledAt: day0}); err != nil {
+			if err := tx.PutEnrolment(store.Enrolment{Key: backuptest.Key(name).Public(), Name: name, AuthorizedBy: "test", EnrolledAt: backuptest.Day0}); err != nil {
 				return err
 			}
 		}
-		_, err := tx.Revoke(backuptest.Key(names[0]).Public(), day0)
+		_, err := tx.Revoke(backuptest.Key(names[0]).Public(), backuptest.Day0)
 		return err
 	})
 	r, err := restoreInto(t, copyDir(t, dir), file, nil)

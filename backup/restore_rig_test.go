@@ -16,38 +16,38 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-var day2 = day0.Add(48 * time.Hour)
+var day2 = backuptest.Day0.Add(48 * time.Hour)
 
 // storeWithNewerChanges returns a store as a kill leaves it, with its WAL, and an earlier backup. The
 // backup lacks a queued message, a revocation, a longer sender list and a held item.
 func storeWithNewerChanges(t testing.TB) (dir, file string) {
 	t.Helper()
 	dir, live := t.TempDir(), t.TempDir()
-	s := filledStore(t, live)
+	s := backuptest.FilledStore(t, live)
 	file = filepath.Join(t.TempDir(), "backup.db")
 	if _, err := folderOf(t, s).Create(t.Context(), s, file, nil); err != nil {
 		t.Fatal(err)
 	}
 	beta, alpha := backuptest.Key("beta").Public(), backuptest.Key("alpha")
-	putItem(t, s, beta, "m4", 500)
-	putItem(t, s, beta, "m5", 500)
+	backuptest.PutItem(t, s, beta, "m4", 500)
+	backuptest.PutItem(t, s, beta, "m5", 500)
 	backuptest.Update(t, s, func(tx store.Tx) error {
 		head, err := tx.Head(beta)
 		if err != nil {
 			return err
 		}
-		if err := tx.Hold(beta, head, day0, "op", "to look at"); err != nil {
+		if err := tx.Hold(beta, head, backuptest.Day0, "op", "to look at"); err != nil {
 			return err
 		}
-		if _, err := tx.Revoke(alpha.Public(), day0.Add(time.Hour)); err != nil {
+		if _, err := tx.Revoke(alpha.Public(), backuptest.Day0.Add(time.Hour)); err != nil {
 			return err
 		}
 		senders := []wire.PublicKey{alpha.Public(), backuptest.Key("delta").Public()}
-		record, sig := wire.MakeSenderList(backuptest.Key("beta"), senders, day0.Add(time.Hour))
-		if err := tx.PutSenderList(store.SenderList{Target: beta, Senders: senders, IAT: day0.Add(time.Hour), Record: record, Sig: sig}); err != nil {
+		record, sig := wire.MakeSenderList(backuptest.Key("beta"), senders, backuptest.Day0.Add(time.Hour))
+		if err := tx.PutSenderList(store.SenderList{Target: beta, Senders: senders, IAT: backuptest.Day0.Add(time.Hour), Record: record, Sig: sig}); err != nil {
 			return err
 		}
-		return tx.AppendLog(day0.Add(time.Hour), "backup", []byte(`{"n":1}`))
+		return tx.AppendLog(backuptest.Day0.Add(time.Hour), "backup", []byte(`{"n":1}`))
 	})
 	for _, name := range []string{"relay.db", "relay.db-wal", "relay.lock"} {
 		backuptest.WriteFile(t, filepath.Join(dir, name), backuptest.ReadFile(t, filepath.Join(live, name)))
@@ -112,7 +112,7 @@ func withLock(t testing.TB, dir, file string, do func(context.Context, RestoreOp
 			t.Error(err)
 		}
 	}()
-	o := RestoreOptions{File: file, StoreDir: dir, Key: relayKey, Lock: lock, HadLock: true, Actor: "test", Version: "test", Now: testkit.NewClock(day2).Now}
+	o := RestoreOptions{File: file, StoreDir: dir, Key: backuptest.RelayKey, Lock: lock, HadLock: true, Actor: "test", Version: "test", Now: testkit.NewClock(day2).Now}
 	if change != nil {
 		change(&o)
 	}

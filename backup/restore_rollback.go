@@ -8,23 +8,17 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
+	"github.com/agentmbx/agentmbx/backup/internal/fileio"
+	"github.com/agentmbx/agentmbx/backup/internal/rollback"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
-// rollbackTimeLayout formats the time in the name of a replaced store.
-const rollbackTimeLayout = "20060102T150405Z"
-
-// rollbackName matches the file names of replaced stores. nonAlphanumeric matches the
-// characters to drop from the epoch in such a name.
-var (
-	rollbackName    = lazyregexp.New(`^relay-\d{8}T\d{6}Z-[0-9A-Za-z]{1,8}(-\d+)?\.db$`)
-	nonAlphanumeric = lazyregexp.New(`[^0-9A-Za-z]`)
-)
+// nonAlphanumeric matches the characters to drop from the epoch in the name of a replaced store.
+var nonAlphanumeric = lazyregexp.New(`[^0-9A-Za-z]`)
 
 // nameRollback chooses the path of the replaced store, the command that undoes the restore,
 // and the older replaced stores to remove. It runs before the merge, which logs them.
@@ -42,8 +36,8 @@ func (job *restoreJob) nameRollback() error {
 	if job.current.path != "" {
 		epoch = cmp.Or(nonAlphanumeric().ReplaceAllString(job.current.info.Epoch, ""), epoch)
 	}
-	base := fmt.Sprintf("relay-%s-%.8s", job.startedAt.Format(rollbackTimeLayout), epoch)
-	dir := filepath.Join(job.StoreDir, rollbackFolder)
+	base := fmt.Sprintf("relay-%s-%.8s", job.startedAt.Format(rollback.TimeLayout), epoch)
+	dir := filepath.Join(job.StoreDir, rollback.FolderName)
 	for i := 1; ; i++ {
 		name := base
 		if i > 1 {
@@ -70,7 +64,7 @@ func (job *restoreJob) nameRollback() error {
 }
 
 // hashRollback returns the digest for the replaced store's manifest, or nil if it gets none.
-func (job *restoreJob) hashRollback() (*digest, error) {
+func (job *restoreJob) hashRollback() (*fileio.Digest, error) {
 	if job.dryRun || !job.current.isIntact() {
 		return nil, nil
 	}
@@ -84,7 +78,7 @@ func (job *restoreJob) saveRollback(ctx context.Context) error {
 	if job.receipt.Rollback == "" {
 		return nil
 	}
-	dir := filepath.Join(job.workDir, rollbackFolder)
+	dir := filepath.Join(job.workDir, rollback.FolderName)
 	if err := safefile.Mkdir(dir, 0o700); err != nil {
 		return err
 	}
@@ -103,7 +97,7 @@ func (job *restoreJob) saveRollback(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			if job.receipt.RollbackSHA != "" && sum.hex() != job.receipt.RollbackSHA {
+			if job.receipt.RollbackSHA != "" && sum.Hex() != job.receipt.RollbackSHA {
 				return fmt.Errorf("%s changed while it was being copied: stop the other program that is writing to it", job.dbPath)
 			}
 		}
@@ -114,7 +108,7 @@ func (job *restoreJob) saveRollback(ctx context.Context) error {
 		}
 	}
 	if n := job.receipt.leftOutMail(); n > 0 {
-		if err := writeMailMark(path, n); err != nil {
+		if err := rollback.WriteMailMark(path, n); err != nil {
 			return err
 		}
 	}
@@ -126,23 +120,11 @@ func (job *restoreJob) saveRollback(ctx context.Context) error {
 func (job *restoreJob) writeRollbackManifest(path string) error {
 	in := job.current.info
 	r := Manifest{
-		V: 1, Type: manifestType, At: job.startedAt, File: job.receipt.Rollback, Bytes: job.receipt.RollbackBytes, SHA256: job.receipt.RollbackSHA,
+		At: job.startedAt, File: job.receipt.Rollback, Bytes: job.receipt.RollbackBytes, SHA256: job.receipt.RollbackSHA,
 		RelayKey: in.RelayKey.String(), Fingerprint: in.RelayKey.Fingerprint(), Epoch: in.Epoch, Schema: in.Schema, Version: job.Version,
-		Items: job.receipt.Before.Items, ItemBytes: job.receipt.Before.Bytes, Enrolments: job.receipt.Before.Enrolments, Restore: job.receipt.Undo, N: 1,
+		Items: job.receipt.Before.Items, ItemBytes: job.receipt.Before.Bytes, Enrolments: job.receipt.Before.Enrolments, Restore: job.receipt.Undo,
 	}
-	list, err := ListRollbacks(job.StoreDir)
-	if err != nil {
-		return err
-	}
-	if len(list) > 0 {
-		r.N = min(list[0].N, maxBackupNumber-1) + 1
-		r.PreviousRestore = list[0].At
-	}
-	b, err := r.encode()
-	if err != nil {
-		return err
-	}
-	return writeNew(path+manifestSuffix, b)
+	return WriteRollbackManifest(job.StoreDir, path, r)
 }
 
 // keepsCheckpointedCopy reports whether the rollback file is a checkpointed copy instead of
@@ -165,7 +147,7 @@ func (job *restoreJob) moveSidecars() error {
 	if err != nil || len(sidecars) == 0 {
 		return err
 	}
-	dir, name := filepath.Join(job.workDir, rollbackFolder), filepath.Base(job.receipt.Rollback)
+	dir, name := filepath.Join(job.workDir, rollback.FolderName), filepath.Base(job.receipt.Rollback)
 	if job.keepsCheckpointedCopy() {
 		dir, name = filepath.Join(job.workDir, asideFolder), sqlite.FileName
 		if err := safefile.Mkdir(dir, 0o700); err != nil {
@@ -183,26 +165,4 @@ func (job *restoreJob) moveSidecars() error {
 		}
 	}
 	return errors.Join(safefile.Sync(dir), safefile.Sync(job.StoreDir))
-}
-
-// ListRollbacks returns the manifests of the replaced stores in storeDir, newest first.
-func ListRollbacks(storeDir string) (list []Manifest, err error) {
-	dir := filepath.Join(storeDir, rollbackFolder)
-	entries, err := os.ReadDir(dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
-	}
-	for _, e := range entries {
-		if !rollbackName().MatchString(e.Name()) || !e.Type().IsRegular() {
-			continue
-		}
-		r, err := ReadManifest(filepath.Join(dir, e.Name()))
-		if err != nil || filepath.Base(r.File) != e.Name() {
-			continue // leave files without a matching manifest alone
-		}
-		r.File = filepath.Join(dir, e.Name())
-		list = append(list, r)
-	}
-	slices.SortFunc(list, func(a, b Manifest) int { return cmp.Or(cmp.Compare(b.N, a.N), strings.Compare(b.File, a.File)) })
-	return list, nil
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
+	"github.com/agentmbx/agentmbx/backup/internal/rollback"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -40,7 +41,7 @@ func TestRestoreAndRollback(t *testing.T) {
 			t.Errorf("%s: got %v, %v; want mode %o", path, st.Mode(), err, mode)
 		}
 	}
-	rep, err := Verify(t.Context(), r.Rollback, VerifyOptions{Key: relayKey})
+	rep, err := Verify(t.Context(), r.Rollback, VerifyOptions{Key: backuptest.RelayKey})
 	if err != nil || !rep.Good || rep.SHA256 != r.RollbackSHA || rep.Bytes != r.RollbackBytes {
 		t.Errorf("rollback: got %v, %s, %v; want a good file with the hash that was told", rep.Fault(), rep.SHA256, err)
 	}
@@ -48,7 +49,7 @@ func TestRestoreAndRollback(t *testing.T) {
 		t.Errorf("undo: got %q; want %q", r.Undo, want)
 	}
 	// Use the restored store as a relay would, then roll back.
-	s := openStore(t, dir)
+	s := backuptest.OpenFixedStore(t, dir)
 	backuptest.Update(t, s, func(tx store.Tx) error { return tx.AppendLog(day2, "backup", []byte("{}")) })
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
@@ -70,9 +71,9 @@ func TestRollbacksAreBounded(t *testing.T) {
 	t.Parallel()
 	dir, file := storeWithNewerChanges(t)
 	var made []string
-	mustMkdir(t, filepath.Join(dir, rollbackFolder))
+	mustMkdir(t, filepath.Join(dir, rollback.FolderName))
 	for _, name := range []string{"relay-20200101T000000Z-abcdef01.db", "mine.db", "relay-20200101T000000Z-abcdef01.db.txt"} {
-		backuptest.WriteFile(t, filepath.Join(dir, rollbackFolder, name), []byte("of others"))
+		backuptest.WriteFile(t, filepath.Join(dir, rollback.FolderName, name), []byte("of others"))
 	}
 	for range keepRollbacks + 2 {
 		r, err := restoreInto(t, dir, file, nil) // names must differ although the clock is fixed
@@ -80,12 +81,12 @@ func TestRollbacksAreBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 		made = append(made, filepath.Base(r.Rollback))
-		if i := len(made) - keepRollbacks; i > 0 && !slices.Equal(r.Removed, []string{filepath.Join(dir, rollbackFolder, made[i])}) {
+		if i := len(made) - keepRollbacks; i > 0 && !slices.Equal(r.Removed, []string{filepath.Join(dir, rollback.FolderName, made[i])}) {
 			t.Errorf("removed: got %q; want %s", r.Removed, made[i])
 		}
 	}
 	var kept []string
-	for _, name := range namesIn(t, filepath.Join(dir, rollbackFolder)) {
+	for _, name := range backuptest.NamesIn(t, filepath.Join(dir, rollback.FolderName)) {
 		if slices.Contains(made, name) {
 			kept = append(kept, name)
 		}
@@ -95,7 +96,7 @@ func TestRollbacksAreBounded(t *testing.T) {
 	if !slices.Equal(kept, want) {
 		t.Errorf("kept: got %q; want the first and the newest: %q", kept, want)
 	}
-	if n := len(namesIn(t, filepath.Join(dir, rollbackFolder))); n != 3+2*keepRollbacks {
+	if n := len(backuptest.NamesIn(t, filepath.Join(dir, rollback.FolderName))); n != 3+2*keepRollbacks {
 		t.Errorf("got %d files; want those of others too", n)
 	}
 }
@@ -109,14 +110,14 @@ func TestRestoreWithoutLinks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if rep, err := Verify(t.Context(), r.Rollback, VerifyOptions{Key: relayKey}); err != nil || !rep.Good || rep.SHA256 != r.RollbackSHA || rep.Info.Epoch != was.epoch {
+	if rep, err := Verify(t.Context(), r.Rollback, VerifyOptions{Key: backuptest.RelayKey}); err != nil || !rep.Good || rep.SHA256 != r.RollbackSHA || rep.Info.Epoch != was.epoch {
 		t.Errorf("got %v, %s; want the replaced store", err, rep.Fault())
 	}
 	// A restored store that no relay has opened also yields a good rollback copy.
 	if r, err = restoreInto(t, dir, file, nil); err != nil {
 		t.Fatal(err)
 	}
-	if rep, err := Verify(t.Context(), r.Rollback, VerifyOptions{Key: relayKey}); err != nil || !rep.Good {
+	if rep, err := Verify(t.Context(), r.Rollback, VerifyOptions{Key: backuptest.RelayKey}); err != nil || !rep.Good {
 		t.Errorf("got %v, %s; want a good file", err, rep.Fault())
 	}
 }
@@ -139,7 +140,7 @@ func TestRollbackByAnotherPathIsKept(t *testing.T) {
 	if err := os.Symlink(dir, link); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := restoreInto(t, dir, filepath.Join(link, rollbackFolder, filepath.Base(second)), nil); err != nil {
+	if _, err := restoreInto(t, dir, filepath.Join(link, rollback.FolderName, filepath.Base(second)), nil); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Lstat(second); err != nil {

@@ -108,7 +108,7 @@ func (job *restoreJob) checkServing(ctx context.Context, file fs.FileInfo) error
 	}
 	job.current.path = job.dbPath
 	if err := job.Serving.Signed(ctx, func(s sqlite.Signed) error {
-		_ = job.checked.checkRecord(s) // checkCurrent deals with an invalid record
+		_ = job.checked.CheckRecord(s) // checkCurrent deals with an invalid record
 		return nil
 	}); err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
+	"github.com/agentmbx/agentmbx/backup/internal/space"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
@@ -23,13 +24,13 @@ func besideStore(t *testing.T, dir, file string) RestoreOptions {
 			testkit.NoError(t, err)
 		}
 	})
-	return RestoreOptions{File: file, StoreDir: dir, Key: relayKey, Serving: s, Now: testkit.NewClock(day2).Now}
+	return RestoreOptions{File: file, StoreDir: dir, Key: backuptest.RelayKey, Serving: s, Now: testkit.NewClock(day2).Now}
 }
 
 // freeBeside returns a Free function that has n bytes, less those in the work folder.
 func freeBeside(n int64) func(string) (int64, error) {
 	return func(dir string) (int64, error) {
-		used, err := folderBytes(filepath.Join(dir, restoreWorkDir))
+		used, err := backuptest.FolderBytes(filepath.Join(dir, restoreWorkDir))
 		return n - used, err
 	}
 }
@@ -63,10 +64,10 @@ func TestPreviewOfAnOpenStoreKnowsItsFormerKeys(t *testing.T) {
 func TestPreviewOfAnOpenStoreRequiresOneCopy(t *testing.T) {
 	t.Parallel()
 	dir, file := t.TempDir(), filepath.Join(t.TempDir(), "backup.db")
-	s := filledStore(t, dir)
+	s := backuptest.FilledStore(t, dir)
 	m, err := folderOf(t, s).Create(t.Context(), s, file, nil)
 	testkit.NoError(t, err)
-	putItem(t, s, backuptest.Key("beta").Public(), "large", 1<<20)
+	backuptest.PutItem(t, s, backuptest.Key("beta").Public(), "large", 1<<20)
 	testkit.NoError(t, s.Close())
 	damaged := copyDir(t, dir)
 	content := backuptest.ReadFile(t, filepath.Join(damaged, sqlite.FileName))
@@ -78,7 +79,7 @@ func TestPreviewOfAnOpenStoreRequiresOneCopy(t *testing.T) {
 		if _, err := previewRestore(t.Context(), o); !errors.Is(err, ErrNoSpace) {
 			t.Errorf("without space for mail: got %v; want ErrNoSpace", err)
 		}
-		o.Free = freeBeside(m.Bytes + journalEstimate + reservedSpace(0))
+		o.Free = freeBeside(m.Bytes + journalEstimate + space.Reserved(0))
 		r, err := previewRestore(t.Context(), o)
 		testkit.NoError(t, err)
 		testkit.Contains(t, "the warnings", strings.Join(r.Warnings, "\n"), warning)

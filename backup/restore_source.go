@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"filippo.io/age"
+
+	"github.com/agentmbx/agentmbx/backup/internal/fileio"
 )
 
 // checkSource refuses a source that is not a regular file or is the store itself. It reads
@@ -45,15 +47,14 @@ func (job *restoreJob) verifySource(ctx context.Context) (err error) {
 		job.report.File = job.Source
 		return nil
 	}
-	v := &verification{VerifyOptions: VerifyOptions{Name: job.Source, Identities: job.Identities, Scratch: job.workDir, Progress: job.Progress, Now: job.Now},
-		path: job.File, stream: job.Stream, checked: job.checked}
-	v.decryptTo = func(plain io.Writer) (string, error) {
-		if err := job.requireFree(ctx, v.result.Bytes); err != nil {
+	copying := Copying{Stream: job.Stream, Cache: job.checked}
+	copying.DecryptTo = func(r Report, plain io.Writer) (string, error) {
+		if err := job.requireFree(ctx, r.Bytes); err != nil {
 			return "", err
 		}
-		return job.newPath, job.copySource(ctx, v.result, plain)
+		return job.newPath, job.copySource(ctx, r, plain)
 	}
-	v.copyTo = func(size int64, read func(io.Writer) error) (string, error) {
+	copying.CopyTo = func(size int64, read func(io.Writer) error) (string, error) {
 		need := size + journalEstimate
 		if wal, err := os.Lstat(job.dbPath + "-wal"); err == nil { // not checkpointed yet
 			need += wal.Size()
@@ -65,7 +66,8 @@ func (job *restoreJob) verifySource(ctx context.Context) (err error) {
 		job.beganWriting = err != nil
 		return job.newPath, err
 	}
-	job.report, err = v.runAndReport(ctx)
+	o := VerifyOptions{Name: job.Source, Identities: job.Identities, Scratch: job.workDir, Progress: job.Progress, Now: job.Now}
+	job.report, err = VerifyCopy(ctx, job.File, o, copying)
 	job.report.File = job.Source
 	// Package sqlite puts the path of the file that it checked into its messages.
 	showSource := strings.NewReplacer(job.newPath, job.Source, job.File, job.Source)
@@ -75,7 +77,7 @@ func (job *restoreJob) verifySource(ctx context.Context) (err error) {
 	for i, c := range job.report.Inconclusive { // Report.Damage compares the two lists
 		job.report.Inconclusive[i].Text = showSource.Replace(c.Text)
 	}
-	job.checked.report = job.report
+	job.checked.Remember(job.report)
 	if job.Record != nil {
 		job.Record(job.report, err)
 	}
@@ -94,24 +96,36 @@ func (job *restoreJob) readSource(ctx context.Context, r Report, out io.Writer) 
 		return err
 	}
 	defer in.Close()
-	read := newDigest()
-	tee := &errorReader{r: io.TeeReader(in, read)}
-	from := &errorReader{r: tee}
+	read := fileio.NewDigest()
+	tee := &fileio.ErrorReader{Reader: io.TeeReader(in, read)}
+	from := &fileio.ErrorReader{Reader: tee}
 	if r.Encrypted {
-		if from.r, err = age.Decrypt(tee, job.Identities...); err != nil {
-			return fmt.Errorf("%s: %w", job.Source, tee.classifyError(err))
+		if from.Reader, err = age.Decrypt(tee, job.Identities...); err != nil {
+			return fmt.Errorf("%s: %w", job.Source, tee.ClassifyError(err))
 		}
 	}
-	if _, err := copyStream(ctx, out, from, func(n int64) { job.Progress("copy", n, size) }); r.Encrypted && from.err != nil {
-		return fmt.Errorf("%s: %w", job.Source, tee.classifyError(from.err))
+	if _, err := fileio.CopyStream(ctx, out, from, func(n int64) { job.Progress("copy", n, size) }); r.Encrypted && from.Err != nil {
+		return fmt.Errorf("%s: %w", job.Source, tee.ClassifyError(from.Err))
 	} else if err != nil {
 		return fmt.Errorf("copy %s: %w", job.Source, err)
 	}
-	if _, err := copyStream(ctx, io.Discard, tee, nil); err != nil { // hash any bytes after the end of the age payload
+	if _, err := fileio.CopyStream(ctx, io.Discard, tee, nil); err != nil { // hash any bytes after the end of the age payload
 		return err
 	}
-	if read.hex() != r.SHA256 {
+	if read.Hex() != r.SHA256 {
 		return fmt.Errorf("%s: %w: the file changed during the restore", job.Source, ErrBad)
 	}
 	return nil
+}
+
+// openSource opens the backup to restore, and returns its size.
+func (job *restoreJob) openSource(ctx context.Context) (io.ReadCloser, int64, error) {
+	if job.Stream != nil {
+		return job.Stream.Open(ctx), job.Stream.Manifest.Bytes, nil
+	}
+	file, info, err := fileio.OpenRegular(job.File)
+	if err != nil {
+		return nil, 0, err
+	}
+	return file, info.Size(), nil
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/agentmbx/agentmbx/backup/internal/space"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
@@ -45,7 +46,7 @@ func (job *restoreJob) warnIfFull() error {
 	if err == nil && free < reserved {
 		missing := 2*reserved - free
 		job.addWarning("the restore leaves the disk nearly full: free up %s, or new mail will be refused or displace older backups%s",
-			mebibytes(missing), job.Reclaimer.adviceFor(shortage{spaceDeficit{missing, missing}, job.StoreDir}))
+			space.Mebibytes(missing), job.Reclaimer.AdviceForMissing(job.StoreDir, missing))
 	}
 	return err
 }
@@ -56,7 +57,7 @@ func (job *restoreJob) measureSpace() (free, reserved int64, err error) {
 		return 0, 0, fmt.Errorf("check the free space in %s: %w", job.StoreDir, err)
 	}
 	_, disk, _ := safefile.Space(job.StoreDir) // an unknown size gives the largest reserve
-	return free, reservedSpace(disk), nil
+	return free, space.Reserved(disk), nil
 }
 
 // spaceForMail returns the bytes that the mail in the current store or the bucket may add to the new store.
@@ -95,12 +96,12 @@ const journalEstimate = 1 << 20
 func (job *restoreJob) requireFree(ctx context.Context, size int64) error {
 	var sort int64
 	if !job.copy.written {
-		sort = min(sortBytesOf(job.File), size)
+		sort = min(SortBytesOf(job.File), size)
 	}
-	job.Reclaimer.free(ctx, job.StoreDir, func(disk int64) spaceNeed {
-		need := spaceNeed{least: size, goal: copySpace(size+sort, disk).goal}
+	job.Reclaimer.FreeFor(ctx, job.StoreDir, func(disk int64) space.Need {
+		need := space.Need{Least: size, Goal: space.ForCopy(size+sort, disk).Goal}
 		if job.Serving != nil {
-			need.least = copySpace(size, disk).least
+			need.Least = space.ForCopy(size, disk).Least
 		}
 		return need
 	})
@@ -112,7 +113,7 @@ func (job *restoreJob) requireFree(ctx context.Context, size int64) error {
 		size += reserved
 	}
 	if free < size {
-		return noSpaceError(job.StoreDir, size, free, "for a restore")
+		return fmt.Errorf("%w in %s for a restore: %s", ErrNoSpace, job.StoreDir, space.Shortfall(size, free))
 	}
 	return nil
 }
@@ -125,7 +126,7 @@ func (job *restoreJob) freeForMail(ctx context.Context) {
 		const rowBytes = 1 << 10 // for an item's indexes and its dedup row
 		mail = min(mail, t.Bytes+t.Bytes/4+t.Items*rowBytes)
 	}
-	job.Reclaimer.free(ctx, job.StoreDir, func(disk int64) spaceNeed { return spaceNeed{goal: mail + mergeReserve(reservedSpace(disk))} })
+	job.Reclaimer.FreeFor(ctx, job.StoreDir, func(disk int64) space.Need { return space.Need{Goal: mail + mergeReserve(space.Reserved(disk))} })
 }
 
 // canLink reports whether the file system supports hard links.

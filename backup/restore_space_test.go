@@ -3,7 +3,6 @@ package backup
 import (
 	"context"
 	"errors"
-	"io/fs"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -14,36 +13,18 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// folderBytes is the size of the files under dir, except the link to the replaced store.
-func folderBytes(dir string) (n int64, err error) {
-	err = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
-		if err == nil && e.Name() == rollbackFolder {
-			return fs.SkipDir
-		}
-		if err != nil || e.IsDir() {
-			return err
-		}
-		st, err := e.Info()
-		if err == nil {
-			n += st.Size()
-		}
-		return err
-	})
-	return n, err
-}
-
 // A restore and its dry run require one copy of the backup and a journal, however
 // large the current store is.
 func TestRestoreRequiresOneCopy(t *testing.T) {
 	t.Parallel()
-	base, id := t.TempDir(), identity(t)
-	s := filledStore(t, base)
+	base, id := t.TempDir(), backuptest.NewIdentity(t)
+	s := backuptest.FilledStore(t, base)
 	f := folderOf(t, s)
 	f.Dir = filepath.Join(t.TempDir(), "backups")
 	plain := takeBackup(t, f, s)
 	f.Recipients = []age.Recipient{id.Recipient()}
 	encrypted := takeBackup(t, f, s)
-	putItem(t, s, backuptest.Key("beta").Public(), "large", 4<<20)
+	backuptest.PutItem(t, s, backuptest.Key("beta").Public(), "large", 4<<20)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -51,14 +32,14 @@ func TestRestoreRequiresOneCopy(t *testing.T) {
 		for _, do := range []func(context.Context, RestoreOptions) (RestoreReceipt, error){previewRestore, Restore} {
 			for free, want := range map[int64]error{backup.Bytes - 1: ErrNoSpace, backup.Bytes + journalEstimate: nil} {
 				dir := copyDir(t, base)
-				before, err := folderBytes(dir)
+				before, err := backuptest.FolderBytes(dir)
 				if err != nil {
 					t.Fatal(err)
 				}
 				var stages []string
 				var used int64
 				left := func(string) (int64, error) {
-					now, err := folderBytes(dir)
+					now, err := backuptest.FolderBytes(dir)
 					used = max(used, now-before)
 					return free - (now - before), err
 				}
@@ -82,7 +63,7 @@ func TestRestoreRequiresOneCopy(t *testing.T) {
 func TestRestoreRequiresSpaceForTheUpgrade(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "old.db")
-	execSQL(t, file, string(backuptest.ReadFile(t, "../relay/store/sqlite/testdata/schema_006.sql")), "PRAGMA application_id = 0x4d425852",
+	backuptest.ExecSQL(t, file, string(backuptest.ReadFile(t, "../relay/store/sqlite/testdata/schema_006.sql")), "PRAGMA application_id = 0x4d425852",
 		`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 10000)
 		INSERT INTO dedup SELECT zeroblob(32), format('%026d', i), zeroblob(32), zeroblob(32), i, i FROM n`,
 		"DELETE FROM sender_lists; DELETE FROM listed_senders; DELETE FROM enc_ads; DELETE FROM enc_ad_records; DELETE FROM rotations") // unsigned
@@ -96,9 +77,9 @@ func TestRestoreRequiresSpaceForTheUpgrade(t *testing.T) {
 		dir := t.TempDir()
 		_, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
 			o.Key = report.Info.RelayKey
-			o.Free = func(string) (int64, error) { used, err := folderBytes(dir); return free - used, err }
+			o.Free = func(string) (int64, error) { used, err := backuptest.FolderBytes(dir); return free - used, err }
 		})
-		if used, _ := folderBytes(dir); !errors.Is(err, want) || used > free {
+		if used, _ := backuptest.FolderBytes(dir); !errors.Is(err, want) || used > free {
 			t.Errorf("with %d bytes free: got %v after using %d; want %v", free, err, used, want)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 //
 // It remembers its checks, so a restore after a preview verifies the backup again only if the file
 // has changed. The zero value is ready to use. It is not safe for concurrent use.
-type Restorer struct{ checked checkResults }
+type Restorer struct{ checked CheckCache }
 
 // Preview prepares and merges, reports what would happen, and discards the result. It leaves the store unchanged.
 func (r *Restorer) Preview(ctx context.Context, o RestoreOptions) (RestoreReceipt, error) {

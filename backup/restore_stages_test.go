@@ -54,7 +54,7 @@ func (r *stagedRig) finish(p *PreparedRestore, meanwhile func()) (RestoreReceipt
 func (r *stagedRig) did(work string) bool { return slices.Contains(r.work, work) }
 
 func (r *stagedRig) hasWorkFolder() bool {
-	return slices.Contains(namesIn(r.t, r.o.StoreDir), restoreWorkDir)
+	return slices.Contains(backuptest.NamesIn(r.t, r.o.StoreDir), restoreWorkDir)
 }
 
 func TestStagedRestoreVerifiesOnceAndMergesUpToTheClose(t *testing.T) {
@@ -67,9 +67,9 @@ func TestStagedRestoreVerifiesOnceAndMergesUpToTheClose(t *testing.T) {
 	testkit.Equal(t, "the preparation copied the backup", r.did("copy"), true)
 
 	beta := backuptest.Key("beta").Public()
-	putItem(t, r.o.Serving, beta, "late", 500)
+	backuptest.PutItem(t, r.o.Serving, beta, "late", 500)
 	backuptest.Update(t, r.o.Serving, func(tx store.Tx) error {
-		_, err := tx.Revoke(beta, day0.Add(2*time.Hour))
+		_, err := tx.Revoke(beta, backuptest.Day0.Add(2*time.Hour))
 		return err
 	})
 	var want storeState
@@ -91,9 +91,9 @@ func TestPrepareFindsDamageAfterThePreview(t *testing.T) {
 		want   error
 		damage func(t *testing.T, db, file string)
 	}{
-		{"a bit of the backup", ErrBad, func(t *testing.T, _, file string) { flip(t, file, freeSpace(t, file), 1) }},
+		{"a bit of the backup", ErrBad, func(t *testing.T, _, file string) { backuptest.Flip(t, file, backuptest.UnusedOffset(t, file), 1) }},
 		{"a bit of a backup without a manifest", ErrBad, func(t *testing.T, _, file string) {
-			flip(t, file, freeSpace(t, file), 1)
+			backuptest.Flip(t, file, backuptest.UnusedOffset(t, file), 1)
 			testkit.NoError(t, os.Remove(file+manifestSuffix))
 		}},
 		{"the manifest's digest", ErrBad, func(t *testing.T, _, file string) {
@@ -102,14 +102,14 @@ func TestPrepareFindsDamageAfterThePreview(t *testing.T) {
 			backuptest.WriteFile(t, file+manifestSuffix, testkit.Must(m.encode()))
 		}},
 		{"a WAL beside the backup", ErrBad, func(t *testing.T, _, file string) { backuptest.WriteFile(t, file+"-wal", []byte("log")) }},
-		{"the store's dedup tables", ErrRefused, func(t *testing.T, db, _ string) { execSQL(t, db, strayPrefix) }},
+		{"the store's dedup tables", ErrRefused, func(t *testing.T, db, _ string) { backuptest.ExecSQL(t, db, strayPrefix) }},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			dir, file := storeWithNewerChanges(t)
 			r := previewBeside(t, dir, file)
 			tt.damage(t, filepath.Join(dir, sqlite.FileName), file)
 			if _, err := r.prepare(); !errors.Is(err, tt.want) || r.hasWorkFolder() {
-				t.Errorf("got %v and %q; want %v and no work folder", err, namesIn(t, dir), tt.want)
+				t.Errorf("got %v and %q; want %v and no work folder", err, backuptest.NamesIn(t, dir), tt.want)
 			}
 		})
 	}
@@ -121,15 +121,15 @@ const strayPrefix = "INSERT INTO dedup_prefixes VALUES (1, 'stray')"
 func TestFinishFindsDamageOfTheStore(t *testing.T) {
 	t.Parallel()
 	for name, damage := range map[string]func(t *testing.T, dir, db string){
-		"a merged table": func(t *testing.T, _, db string) { execSQL(t, db, "UPDATE enrolments SET host_fp = 'wrong'") },
+		"a merged table": func(t *testing.T, _, db string) { backuptest.ExecSQL(t, db, "UPDATE enrolments SET host_fp = 'wrong'") },
 		"another file in its place": func(t *testing.T, _, db string) {
 			backuptest.WriteFile(t, db+".new", backuptest.ReadFile(t, db))
 			testkit.NoError(t, os.Rename(db+".new", db))
-			execSQL(t, db, strayPrefix)
+			backuptest.ExecSQL(t, db, strayPrefix)
 		},
 		"after another command": func(t *testing.T, dir, db string) {
 			testkit.NoError(t, SweepRestore(dir))
-			execSQL(t, db, strayPrefix)
+			backuptest.ExecSQL(t, db, strayPrefix)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -137,7 +137,7 @@ func TestFinishFindsDamageOfTheStore(t *testing.T) {
 			r := previewBeside(t, dir, file)
 			_, err := r.finish(testkit.Must(r.prepare()), func() { damage(t, dir, filepath.Join(dir, sqlite.FileName)) })
 			if !errors.Is(err, ErrRefused) || r.hasWorkFolder() {
-				t.Errorf("got %v and %q; want a refusal and no work folder", err, namesIn(t, dir))
+				t.Errorf("got %v and %q; want a refusal and no work folder", err, backuptest.NamesIn(t, dir))
 			}
 		})
 	}
@@ -146,9 +146,11 @@ func TestFinishFindsDamageOfTheStore(t *testing.T) {
 func TestFinishReplacesACopyThatHasChanged(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(t *testing.T, dir, copy string){
-		"a flipped bit": func(t *testing.T, _, copy string) { flip(t, copy, find(t, copy, "item-30 item-30 item-30 item-30"), 1) },
-		"removed":       func(t *testing.T, _, copy string) { testkit.NoError(t, os.Remove(copy)) },
-		"swept":         func(t *testing.T, dir, _ string) { testkit.NoError(t, SweepRestore(dir)) },
+		"a flipped bit": func(t *testing.T, _, copy string) {
+			backuptest.Flip(t, copy, backuptest.Find(t, copy, "item-30 item-30 item-30 item-30"), 1)
+		},
+		"removed": func(t *testing.T, _, copy string) { testkit.NoError(t, os.Remove(copy)) },
+		"swept":   func(t *testing.T, dir, _ string) { testkit.NoError(t, SweepRestore(dir)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, file := storeWithNewerChanges(t)
@@ -181,7 +183,7 @@ func TestRestoreRefusesDedupRowsThatViolateAConstraint(t *testing.T) {
 	for _, change := range []string{"sender_pubkey = x'00'", "target_pubkey = x'00'", "wire_hash = x'00'", "outcome = 'other'"} {
 		file := filepath.Join(t.TempDir(), "backup.db")
 		backuptest.WriteFile(t, file, backuptest.ReadFile(t, good))
-		execSQL(t, file, `PRAGMA user_version = 0; PRAGMA ignore_check_constraints = on;
+		backuptest.ExecSQL(t, file, `PRAGMA user_version = 0; PRAGMA ignore_check_constraints = on;
 			INSERT INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at) VALUES (zeroblob(32), 'odd', zeroblob(32), zeroblob(32), 1, 1);
 			UPDATE dedup SET `+change+` WHERE item_id = 'odd'`)
 		if _, err := restoreInto(t, t.TempDir(), file, nil); !sqlite.Damaged(err) {
@@ -191,8 +193,8 @@ func TestRestoreRefusesDedupRowsThatViolateAConstraint(t *testing.T) {
 }
 
 func TestHashOfASignedRecordCoversEveryField(t *testing.T) {
-	records := []sqlite.Signed{{}, {What: "x"}, {Host: relayKey}, {Signers: []wire.PublicKey{relayKey}}, {Name: "x"},
-		{Record: []byte("x")}, {Sig: "x"}, {At: day0}, {New: relayKey}}
+	records := []sqlite.Signed{{}, {What: "x"}, {Host: backuptest.RelayKey}, {Signers: []wire.PublicKey{backuptest.RelayKey}}, {Name: "x"},
+		{Record: []byte("x")}, {Sig: "x"}, {At: backuptest.Day0}, {New: backuptest.RelayKey}}
 	hashes := map[[32]byte]bool{}
 	for _, s := range records {
 		hashes[hashRecord(s)] = true

@@ -48,7 +48,7 @@ func TestRestoreIntoANewFolder(t *testing.T) {
 					t.Errorf("the log: got %q; want it set aside", b)
 				}
 			}
-			if err := openStore(t, dir).Check(t.Context()); err != nil {
+			if err := backuptest.OpenFixedStore(t, dir).Check(t.Context()); err != nil {
 				t.Error(err)
 			}
 		})
@@ -59,15 +59,15 @@ func TestRestoreIntoANewFolder(t *testing.T) {
 func TestPreviewChangesNothing(t *testing.T) {
 	t.Parallel()
 	dir, file := storeWithNewerChanges(t)
-	was, entries := snapshot(t, dir), namesIn(t, dir)
+	was, entries := snapshot(t, dir), backuptest.NamesIn(t, dir)
 	r, err := withLock(t, dir, file, previewRestore, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	now := snapshot(t, dir)
 	now["relay.lock"] = was["relay.lock"] // the lock file names its current holder
-	if !slices.Equal(namesIn(t, dir), entries) {
-		t.Errorf("got %q in the folder; want %q", namesIn(t, dir), entries)
+	if !slices.Equal(backuptest.NamesIn(t, dir), entries) {
+		t.Errorf("got %q in the folder; want %q", backuptest.NamesIn(t, dir), entries)
 	}
 	for name, b := range was {
 		if now[name] != b {
@@ -100,20 +100,20 @@ func TestRestoreRefuses(t *testing.T) {
 	if err := os.Symlink(file, filepath.Join(bad, "link")); err != nil {
 		t.Fatal(err)
 	}
-	other := otherStore(t, backuptest.Key("another relay").Public())
+	other := backuptest.OtherStore(t, backuptest.Key("another relay").Public())
 	otherFile := filepath.Join(bad, "other.db")
 	if err := other.Copy(t.Context(), otherFile, sqlite.CopyOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	newer := at("newer.db", good)
-	execSQL(t, newer, "PRAGMA user_version = 0", "UPDATE meta SET v = 99 WHERE k = 'schema_version'")
+	backuptest.ExecSQL(t, newer, "PRAGMA user_version = 0", "UPDATE meta SET v = 99 WHERE k = 'schema_version'")
 	undated := at("undated.db", good)
-	execSQL(t, undated, "PRAGMA user_version = 0", "UPDATE meta SET v = 999999999999999 WHERE k = 'heartbeat'")
+	backuptest.ExecSQL(t, undated, "PRAGMA user_version = 0", "UPDATE meta SET v = 999999999999999 WHERE k = 'heartbeat'")
 	sealed := filepath.Join(bad, "sealed.age")
-	f := folderOf(t, openStore(t, t.TempDir()))
-	id := identity(t)
+	f := folderOf(t, backuptest.OpenFixedStore(t, t.TempDir()))
+	id := backuptest.NewIdentity(t)
 	f.Recipients = []age.Recipient{id.Recipient()}
-	enc := filledStore(t, t.TempDir())
+	enc := backuptest.FilledStore(t, t.TempDir())
 	if _, err := f.Create(t.Context(), enc, sealed, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -133,10 +133,10 @@ func TestRestoreRefuses(t *testing.T) {
 		{"a newer schema", newer, nil, ErrBad, "newer"},
 		{"the store itself", filepath.Join(dir, "relay.db"), nil, ErrRefused, "the store itself"},
 		{"encrypted, no identity", sealed, nil, ErrEncrypted, "identity"},
-		{"encrypted, another identity", sealed, func(o *RestoreOptions) { o.Identities = []age.Identity{identity(t)} }, ErrBad, "with these identities"},
+		{"encrypted, another identity", sealed, func(o *RestoreOptions) { o.Identities = []age.Identity{backuptest.NewIdentity(t)} }, ErrBad, "with these identities"},
 		{"no lock", file, func(o *RestoreOptions) { o.Lock = nil }, ErrRefused, "lock"},
 		{"no room", file, func(o *RestoreOptions) { o.Free = func(string) (int64, error) { return 1 << 20, nil } }, ErrNoSpace, "free up space"},
-		{"another relay's key", file, func(o *RestoreOptions) { o.Key = backuptest.Key("another relay").Public() }, sqlite.ErrOtherKey, relayKey.Fingerprint()},
+		{"another relay's key", file, func(o *RestoreOptions) { o.Key = backuptest.Key("another relay").Public() }, sqlite.ErrOtherKey, backuptest.RelayKey.Fingerprint()},
 		{"ended early", file, func(o *RestoreOptions) {
 			o.Progress = func(string, int64, int64) {}
 			o.onStep = func(name string, done bool) error {
@@ -180,7 +180,9 @@ func TestRestoreRefuses(t *testing.T) {
 func TestRestoreChecksCurrentStore(t *testing.T) {
 	t.Parallel()
 	base, file := storeWithNewerChanges(t)
-	fresh := func(o *RestoreOptions) { o.HadLock, o.Now = false, testkit.NewClock(day0.Add(time.Minute)).Now }
+	fresh := func(o *RestoreOptions) {
+		o.HadLock, o.Now = false, testkit.NewClock(backuptest.Day0.Add(time.Minute)).Now
+	}
 	junk := func(t *testing.T, dir string) {
 		backuptest.WriteFile(t, filepath.Join(dir, "relay.db"), []byte(strings.Repeat("junk", 4000)))
 		backuptest.WriteFile(t, filepath.Join(dir, "relay.db-shm"), []byte("index"))
@@ -190,7 +192,7 @@ func TestRestoreChecksCurrentStore(t *testing.T) {
 		if err := sqlite.Checkpoint(path); err != nil {
 			t.Fatal(err)
 		}
-		execSQL(t, path, "UPDATE totals SET value = value + 7 WHERE name = 'items'")
+		backuptest.ExecSQL(t, path, "UPDATE totals SET value = value + 7 WHERE name = 'items'")
 	}
 	holed := func(t *testing.T, dir string) { // overwrites pages with junk
 		path := filepath.Join(dir, "relay.db")
@@ -223,7 +225,7 @@ func TestRestoreChecksCurrentStore(t *testing.T) {
 		{"holes", holed, nil, ErrRefused, nil, "--force", true},
 		{"a fresh heartbeat, no lock file", func(*testing.T, string) {}, fresh, ErrRefused, nil, "may still be serving", true},
 		{"another relay's store", func(t *testing.T, dir string) {
-			o := otherStore(t, backuptest.Key("another relay").Public())
+			o := backuptest.OtherStore(t, backuptest.Key("another relay").Public())
 			backuptest.WriteFile(t, filepath.Join(dir, "relay.db-wal"), nil)
 			if err := os.Remove(filepath.Join(dir, "relay.db")); err != nil {
 				t.Fatal(err)
@@ -236,7 +238,7 @@ func TestRestoreChecksCurrentStore(t *testing.T) {
 			if err := sqlite.Checkpoint(filepath.Join(dir, "relay.db")); err != nil {
 				t.Fatal(err)
 			}
-			execSQL(t, filepath.Join(dir, "relay.db"), "UPDATE meta SET v = 99 WHERE k = 'schema_version'")
+			backuptest.ExecSQL(t, filepath.Join(dir, "relay.db"), "UPDATE meta SET v = 99 WHERE k = 'schema_version'")
 		}, nil, sqlite.ErrNewerSchema, sqlite.ErrNewerSchema, "newer binary", false},
 		{"a link", func(t *testing.T, dir string) {
 			if err := errors.Join(os.Remove(filepath.Join(dir, "relay.db")), os.Symlink(file, filepath.Join(dir, "relay.db"))); err != nil {
@@ -310,7 +312,7 @@ func TestRestoreConsumesItsPath(t *testing.T) {
 func TestRestoreFromTheFuture(t *testing.T) {
 	t.Parallel()
 	dir, file := storeWithNewerChanges(t)
-	r, err := restoreInto(t, dir, file, func(o *RestoreOptions) { o.Now = testkit.NewClock(day0.Add(-2 * time.Hour)).Now })
+	r, err := restoreInto(t, dir, file, func(o *RestoreOptions) { o.Now = testkit.NewClock(backuptest.Day0.Add(-2 * time.Hour)).Now })
 	if err != nil || !slices.ContainsFunc(r.Warnings, func(w string) bool { return strings.Contains(w, "in the future") }) {
 		t.Errorf("got %v, %v; want a warning and no more", r.Warnings, err)
 	}
@@ -332,7 +334,7 @@ func TestRestoreOfAFileThatChanges(t *testing.T) {
 		_, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
 			o.onStep = func(name string, done bool) error {
 				if name == "copy" && done == afterCopy {
-					flip(t, file, find(t, file, "item-30 item-30 item-30 item-30"), 1)
+					backuptest.Flip(t, file, backuptest.Find(t, file, "item-30 item-30 item-30 item-30"), 1)
 				}
 				return nil
 			}
@@ -379,8 +381,8 @@ func TestRestoreRaisesAlert(t *testing.T) {
 	t.Parallel()
 	for _, redact := range []bool{false, true} {
 		dir := t.TempDir()
-		s := filledStore(t, dir)
-		addAlerts(t, s)
+		s := backuptest.FilledStore(t, dir)
+		backuptest.AddAlerts(t, s)
 		f := folderOf(t, s)
 		f.Redact = redact
 		file := filepath.Join(t.TempDir(), "backup.db")
@@ -405,7 +407,7 @@ func TestRestoreRaisesAlert(t *testing.T) {
 			if warned := strings.Contains(strings.Join(r.Warnings, "\n"), "redacted"); warned != redact {
 				t.Errorf("redact %v: got the warnings %q", redact, r.Warnings)
 			}
-			backuptest.Update(t, openStore(t, c.into), func(tx store.Tx) error {
+			backuptest.Update(t, backuptest.OpenFixedStore(t, c.into), func(tx store.Tx) error {
 				alerts, err := tx.Alerts(9)
 				if err != nil || len(alerts) == 0 {
 					t.Fatalf("got %v, %v; want an alert of the restore", alerts, err)

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
+	"github.com/agentmbx/agentmbx/backup/internal/rollback"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
@@ -68,11 +69,11 @@ func TestRestoreOverAStoreThatCannotBeWritten(t *testing.T) {
 // wantRollback verifies the rollback copy and restores it.
 func wantRollback(t *testing.T, dir string, r RestoreReceipt, old storeState) {
 	t.Helper()
-	name := rollbackFolder + "/" + filepath.Base(r.Rollback)
+	name := rollback.FolderName + "/" + filepath.Base(r.Rollback)
 	if got := sortedNames(snapshot(t, dir)); !slices.Equal(got, []string{"relay.db", "relay.key", "relay.lock", "reserve", name, name + manifestSuffix}) {
 		t.Errorf("got %q in the folder; want the store and the replaced one", got)
 	}
-	rep, err := Verify(t.Context(), r.Rollback, VerifyOptions{Key: relayKey})
+	rep, err := Verify(t.Context(), r.Rollback, VerifyOptions{Key: backuptest.RelayKey})
 	if err != nil || !rep.Good || rep.SHA256 != r.RollbackSHA || rep.Info.Epoch != old.epoch || Contents(rep.Read) != old.contents {
 		t.Errorf("rollback: got %v, %s; want the replaced store, whole", err, rep.Fault())
 	}
@@ -149,7 +150,7 @@ func wantOldOrNewStore(t *testing.T, dir string, was map[string]string, isNew bo
 
 // unwritableRestoreChild is like restoreChild, for a store that cannot be written.
 func unwritableRestoreChild(args []string) error {
-	kill := killAt(args[2], 1)
+	kill := backuptest.KillAt(args[2], 1)
 	o := RestoreOptions{}
 	failCheckpoint(syscall.EIO, func(name string, done bool) error { kill(fmt.Sprint(name, " ", done)); return nil })(&o)
 	return fmt.Errorf("the restore ended: %w", childRestores(args[0], args[1], args[3] == "true", false, o.onStep))
@@ -168,7 +169,7 @@ func TestCrashRestoreOverUnwritableStore(t *testing.T) {
 			t.Parallel()
 			for round := range backuptest.Rounds() {
 				dir := copyDir(t, base)
-				if !runChild(t, "restore, unfolded", dir, file, at, fmt.Sprint(round%2 == 0)) {
+				if !backuptest.RunChild(t, "restore, unfolded", dir, file, at, fmt.Sprint(round%2 == 0)) {
 					t.Fatal("the child was not killed")
 				}
 				wantOldOrNewStore(t, dir, was, slices.Contains(unwritableStepsAfterSwap, at))
@@ -213,7 +214,7 @@ func TestForceReplacesOnlyDamagedStores(t *testing.T) {
 	if err := sqlite.Checkpoint(filepath.Join(dir, "relay.db")); err != nil {
 		t.Fatal(err)
 	}
-	execSQL(t, filepath.Join(dir, "relay.db"), "UPDATE totals SET value = value + 7 WHERE name = 'items'")
+	backuptest.ExecSQL(t, filepath.Join(dir, "relay.db"), "UPDATE totals SET value = value + 7 WHERE name = 'items'")
 	stood, tries := snapshot(t, dir), 0
 	_, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
 		o.Force = true
@@ -238,7 +239,7 @@ func TestRestoreOverAnUndecodableState(t *testing.T) {
 	if err := sqlite.Checkpoint(path); err != nil {
 		t.Fatal(err)
 	}
-	execSQL(t, path, "INSERT OR REPLACE INTO state (name, value) VALUES ('restored_paths', '[1]')")
+	backuptest.ExecSQL(t, path, "INSERT OR REPLACE INTO state (name, value) VALUES ('restored_paths', '[1]')")
 	was := string(backuptest.ReadFile(t, path))
 	if _, err := restoreInto(t, dir, file, nil); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "to restore anyway, use --force") {
 		t.Errorf("got %v; want a refusal", err)
@@ -315,7 +316,7 @@ func TestRestoreOverFilesWithoutPermission(t *testing.T) {
 				t.Fatal(err)
 			}
 			chownToChild(t, dir, filepath.Dir(from))
-			runChild(t, "restore, as another", dir, from, c.force, c.says)
+			backuptest.RunChild(t, "restore, as another", dir, from, c.force, c.says)
 			if c.says != "" {
 				if err := os.Chmod(filepath.Join(dir, c.file), 0o600); err != nil {
 					t.Fatal(err)

@@ -1,7 +1,9 @@
 package backup
 
 import (
+	"bytes"
 	"errors"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -32,7 +34,7 @@ func TestRestoreOfAVerifiedBackup(t *testing.T) {
 	if err := restore(good); err != nil || slices.Contains(stages, "items") {
 		t.Errorf("got %v after the stages %q; want a restore without a second verification", err, stages)
 	}
-	flip(t, file, freeSpace(t, file), 1)
+	backuptest.Flip(t, file, backuptest.UnusedOffset(t, file), 1)
 	if err := restore(good); !errors.Is(err, ErrBad) || !strings.Contains(err.Error(), "changed during the restore") {
 		t.Errorf("changed after the report: got %v; want ErrBad", err)
 	}
@@ -46,16 +48,16 @@ func TestRestoreOfAVerifiedBackup(t *testing.T) {
 //test:slow
 func TestRestoreRefusesEachBadFile(t *testing.T) {
 	t.Parallel()
-	s := filledStore(t, t.TempDir())
+	s := backuptest.FilledStore(t, t.TempDir())
 	good := takeBackup(t, folderOf(t, s), s)
-	for _, c := range badFiles {
-		if c.without == "" || c.without == "file" || c.without == "relay key" { // not the content's fault
+	for _, c := range backuptest.BadFiles {
+		if c.Without == "" || c.Without == "file" || c.Without == "relay key" { // not the content's fault
 			continue
 		}
-		t.Run(c.name, func(t *testing.T) {
+		t.Run(c.Name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "backup.db")
 			backuptest.WriteFile(t, path, backuptest.ReadFile(t, good.File))
-			c.spoil(t, path)
+			c.Spoil(t, path)
 			report, err := Verify(t.Context(), path, VerifyOptions{})
 			if err != nil || report.Good {
 				t.Fatalf("got good %v, %v; want a bad file", report.Good, err)
@@ -64,7 +66,7 @@ func TestRestoreRefusesEachBadFile(t *testing.T) {
 				dir := t.TempDir()
 				_, err := restoreInto(t, dir, path, func(o *RestoreOptions) { o.Free = func(string) (int64, error) { return free, nil } })
 				if !errors.Is(err, ErrBad) || !strings.Contains(err.Error(), report.Fault()) || len(snapshot(t, dir)) != 1 {
-					t.Errorf("with %d bytes free: got %v and %q; want %q and only the lock file", free, err, namesIn(t, dir), report.Fault())
+					t.Errorf("with %d bytes free: got %v and %q; want %q and only the lock file", free, err, backuptest.NamesIn(t, dir), report.Fault())
 				}
 			}
 		})
@@ -82,7 +84,7 @@ func TestRestoreRetriesFromAFreshCopy(t *testing.T) {
 		_, err := restoreInto(t, dir, file, func(o *RestoreOptions) {
 			o.Force, o.onStep = force, func(name string, done bool) error {
 				if name == "renew" && !done {
-					execSQL(t, filepath.Join(dir, restoreWorkDir, "relay.db"), "UPDATE shares SET bytes = bytes + 1")
+					backuptest.ExecSQL(t, filepath.Join(dir, restoreWorkDir, "relay.db"), "UPDATE shares SET bytes = bytes + 1")
 				}
 				return nil
 			}
@@ -90,6 +92,34 @@ func TestRestoreRetriesFromAFreshCopy(t *testing.T) {
 		after := readState(t, dir)
 		if force && (err != nil || after.restores != 1) || !force && (!errors.Is(err, ErrRefused) || after != before) {
 			t.Errorf("force %v: got %v and %+v; want one restore if forced, and otherwise a refusal", force, err, after)
+		}
+	}
+}
+
+func TestUnusableBackupIsNotDamaged(t *testing.T) {
+	s := backuptest.FilledStore(t, t.TempDir())
+	for name, change := range map[string]func(file string){
+		"a program has it open": func(file string) { backuptest.WriteFile(t, file+"-shm", nil) },
+		"newer manifest": func(file string) {
+			backuptest.WriteFile(t, file+".json", bytes.Replace(backuptest.ReadFile(t, file+".json"), []byte(`"v": 1`), []byte(`"v": 2`), 1))
+		},
+		"newer schema": func(file string) {
+			backuptest.ExecSQL(t, file, "UPDATE meta SET v = 999 WHERE k = 'schema_version'")
+			if err := os.Remove(file + ".json"); err != nil {
+				t.Fatal(err)
+			}
+		},
+	} {
+		f := folderOf(t, s)
+		f.Dir = t.TempDir()
+		file := takeBackup(t, f, s).File
+		change(file)
+		r, err := Verify(t.Context(), file, VerifyOptions{})
+		if err != nil || r.Good || r.Damage() != "" || r.Verdict() != "could not be checked" {
+			t.Errorf("%s: got %v, damage %q, %q; want that it could not be checked", name, err, r.Damage(), r.Verdict())
+		}
+		if _, err := restoreInto(t, t.TempDir(), file, nil); !errors.Is(err, ErrUnchecked) || Damaged(err) {
+			t.Errorf("%s: restore: got %v; want that it could not be checked", name, err)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -24,8 +25,8 @@ func TestBackupForNewHostsIsTheFirstToMakeSpace(t *testing.T) {
 
 func TestBackupForNewHostsOutlastsARestore(t *testing.T) {
 	t.Parallel()
-	forHosts := Manifest{At: day0, Unscheduled: true, NewHosts: true}
-	restored := day0.Add(time.Hour)
+	forHosts := Manifest{At: backuptest.Day0, Unscheduled: true, NewHosts: true}
+	restored := backuptest.Day0.Add(time.Hour)
 	rule := Retention{Keep: 1}
 	rule.Count(Manifest{At: restored, Unscheduled: true, AfterRestore: true, StoreRestored: restored})
 	expired, _ := rule.Decide(forHosts)

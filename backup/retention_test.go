@@ -24,7 +24,7 @@ func TestGeneratedRetention(t *testing.T) {
 				f.KeepDaily = 1 + random.IntN(5)
 			}
 			f.Zone = time.FixedZone("", (random.IntN(25)-12)*3600)
-			history, at := backuptest.History{KeepDaily: f.KeepDaily}, day0.In(f.Zone)
+			history, at := backuptest.History{KeepDaily: f.KeepDaily}, backuptest.Day0.In(f.Zone)
 			for n := int64(1); n <= 16; n++ {
 				unscheduled := random.Float64() < shareUnscheduled
 				at = at.Add([]time.Duration{1, 1, 5, 9, 13, 1000}[random.IntN(6)] * time.Hour)
@@ -76,7 +76,7 @@ func TestRetentionRemaining(t *testing.T) {
 }
 
 func TestFailedBackupNamesWhatItRemoved(t *testing.T) {
-	s, f := openStore(t, t.TempDir()), volume(t, 2, 4*mib, 40*mib)
+	s, f := backuptest.OpenFixedStore(t, t.TempDir()), volume(t, 2, 4*mib, 40*mib)
 	before, _ := listed(t, f)
 	f.onStep = func(step string) {
 		if step == "copy" {

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/agentmbx/agentmbx/backup/internal/space"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/backoff"
 )
@@ -104,7 +105,7 @@ func (f *Folder) ScratchClaimed() bool {
 // all the space down to the level at which mail is refused.
 func (f *Folder) watchMailSpace() func() bool {
 	freeAtStart, disk, startErr := f.freeSpace(f.StoreDir)
-	sizeAtStart, reserved := f.storeBytes(), reservedSpace(disk)
+	sizeAtStart, reserved := f.storeBytes(), space.Reserved(disk)
 	return func() bool {
 		free, _, err := f.freeSpace(f.StoreDir)
 		switch {

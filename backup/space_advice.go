@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/agentmbx/agentmbx/backup/internal/space"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
@@ -34,6 +35,11 @@ func (r *Reclaimer) Explain(err error) error {
 // Advice returns a clause about how to make the space that was lacking, to append to a message.
 func (r *Reclaimer) Advice() string { return r.adviceFor(r.short) }
 
+// AdviceForMissing is like Advice, for a number of bytes that dir lacks.
+func (r *Reclaimer) AdviceForMissing(dir string, missing int64) string {
+	return r.adviceFor(shortage{spaceDeficit{missing, missing}, dir})
+}
+
 func (r *Reclaimer) adviceFor(short shortage) string {
 	if r.DryRun && len(r.dropped) > 0 && short.need <= 0 {
 		return "; a dry run drops nothing, but the restore itself first drops these local copies, which the bucket has too: " + joinNames(r.dropped, ", ")
@@ -41,9 +47,9 @@ func (r *Reclaimer) adviceFor(short shortage) string {
 	short.dir = cmp.Or(short.dir, r.Folder.StoreDir)
 	_, disk, _ := r.Folder.freeSpace(short.dir) // an unknown size gives the largest reserve
 	if short.need <= 0 {                        // the disk filled up although the estimate did fit
-		short.need = max(short.goal, reservedSpace(disk))
+		short.need = max(short.goal, space.Reserved(disk))
 	}
-	advice := "; free up space, or enlarge the volume by " + mebibytes(enlargement(max(short.need, short.goal), disk))
+	advice := "; free up space, or enlarge the volume by " + space.Mebibytes(enlargement(max(short.need, short.goal), disk))
 	older := r.pickToRemove(short)
 	if len(older) > 0 {
 		advice = "; to make space, remove " + display.Plural(len(older), "older backup") + ": agentmbx relay backups prune " + joinNames(older, " ")
@@ -179,7 +185,7 @@ func (f *Folder) explainSpace(err error) error {
 	return err
 }
 
-func isAboutSpace(err error) bool { return errors.Is(err, ErrNoSpace) || isDiskFull(err) }
+func isAboutSpace(err error) bool { return errors.Is(err, ErrNoSpace) || space.IsFull(err) }
 
 type spaceError struct {
 	err     error

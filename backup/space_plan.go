@@ -3,53 +3,28 @@ package backup
 import (
 	"context"
 	"fmt"
-	"math"
 
-	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/backup/internal/space"
 )
 
 // This file calculates the disk space that work on backups needs. Pruning, the forecast, the
-// [Reclaimer] and the manual's size of a volume all follow from copySpace and workSpace.
-
-// spaceNeed is an amount of free disk space. Work is refused with less than least. With goal, its
-// temporary files fit too, and no backup has to make way for mail.
-type spaceNeed struct{ least, goal int64 }
-
-func (n spaceNeed) deficit(free int64) spaceDeficit {
-	return spaceDeficit{n.least - free, n.goal - free}
-}
-
-// copySpace returns the space for writing size bytes beside a running relay. disk is the size of
-// the device, 0 if unknown.
-func copySpace(size, disk int64) spaceNeed {
-	return spaceNeed{size + reservedSpace(disk), size + MailSpace(disk)}
-}
+// [Reclaimer] and the manual's size of a volume all follow from space.ForCopy and workSpace.
 
 // workSpace returns the space for a drill or a restore that writes size bytes, and sorts in
 // temporary files of sort bytes.
-func workSpace(size, sort, disk int64) spaceNeed {
-	need := copySpace(restoreSpace(size), disk)
-	need.goal += sort
+func workSpace(size, sort, disk int64) space.Need {
+	need := space.ForCopy(restoreSpace(size), disk)
+	need.Goal += sort
 	return need
 }
 
 // DrillSpace is the free space required to drill a backup of size bytes without mail
 // being refused meanwhile. disk is the size of the device, 0 if unknown.
-func DrillSpace(size, disk int64) int64 { return workSpace(size, 0, disk).least }
+func DrillSpace(size, disk int64) int64 { return workSpace(size, 0, disk).Least }
 
 // MailSpace is the free space below which old backups on the store's device are
 // removed: twice the level at which mail is refused.
-func MailSpace(disk int64) int64 { return 2 * reservedSpace(disk) }
-
-// reservedSpace returns the bytes that a backup must leave free on a device of the given
-// size, so that the store keeps accepting mail. A size of 0 means unknown, and gives the
-// largest reserve.
-func reservedSpace(size int64) int64 {
-	if size <= 0 {
-		size = math.MaxInt64
-	}
-	return store.LeastFree(size)
-}
+func MailSpace(disk int64) int64 { return space.ForCopy(0, disk).Goal }
 
 // journalAllowance is for the journal of a restore and the write-ahead log of a drill.
 const journalAllowance = 4 << 20
@@ -100,10 +75,10 @@ func (f *Folder) Device(list []Entry) (d Device, err error) {
 // drilling them. With less than minimum, not even the newest can be replaced or drilled.
 func (d Device) SpaceFor(keep int, size, dedupRows int64) (all, minimum int64) {
 	if !d.HasStore { // drills run beside the store, and the oldest backup makes way for the next
-		return int64(max(keep, 2))*size + reservedSpace(d.Size), 2*size + reservedSpace(d.Size)
+		return int64(max(keep, 2))*size + space.Reserved(d.Size), 2*size + space.Reserved(d.Size)
 	}
 	work := workSpace(size, sortSpace(map[string]int64{"dedup": dedupRows}), d.Size)
-	return int64(keep)*size + work.goal, size + work.least
+	return int64(keep)*size + work.Goal, size + work.Least
 }
 
 // SpaceForUndo returns the space on the store's device d for restoring any backup of size bytes,
@@ -118,5 +93,5 @@ func (d Device) SpaceForUndo(keep int, size, dedupRows int64, hasBucket bool) in
 	if !d.HasStore {
 		backups = 0
 	}
-	return (restores+backups)*size + workSpace(working*size, sortSpace(map[string]int64{"dedup": dedupRows}), d.Size).goal
+	return (restores+backups)*size + workSpace(working*size, sortSpace(map[string]int64{"dedup": dedupRows}), d.Size).Goal
 }

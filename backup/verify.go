@@ -16,6 +16,7 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/agentmbx/agentmbx/backup/internal/fileio"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/display"
@@ -80,24 +81,16 @@ func (v *verification) runAndReport(ctx context.Context) (Report, error) {
 
 type verification struct {
 	VerifyOptions
-	path      string  // the path that the caller gave
-	stream    *Stream // if set, there is no file at path
+	Copying          // zero, except for a restore
+	path      string // the path that the caller gave
 	result    Report
 	encrypted bool
 	checksum  sqlite.Checksum // computed over the unencrypted bytes
-	// decryptTo, if set, decrypts the backup into a file that it keeps, and to plain
-	// as well. It returns the file's path.
-	decryptTo func(plain io.Writer) (string, error)
-	// copyTo, if set, calls read once to read an unencrypted backup of size bytes. If it
-	// keeps a copy, it returns the copy's path, and the remaining checks read that.
-	copyTo   func(size int64, read func(io.Writer) error) (string, error)
-	copyPath string
+	copyPath  string          // the result of CopyTo
 	// oneCore runs the checks one after another, to leave CPU time to a relay.
 	oneCore bool
 	// beforeSorting, if set, is called with the disk space that the remaining checks need.
 	beforeSorting func(size int64) error
-	// checked, if set, has the results that a restore need not compute again.
-	checked *checkResults
 }
 
 // errStopChecks ends a verification after a failure that makes the remaining checks pointless.
@@ -120,8 +113,8 @@ func (v *verification) failInconclusive(name, format string, args ...any) error 
 }
 
 func (v *verification) runChecks(ctx context.Context) error {
-	if v.stream != nil {
-		return v.checkStream(ctx, v.stream.Manifest)
+	if v.Stream != nil {
+		return v.checkStream(ctx, v.Stream.Manifest)
 	}
 	if err := v.checkFile(); err != nil {
 		return err
@@ -135,9 +128,9 @@ func (v *verification) runChecks(ctx context.Context) error {
 	if !v.encrypted {
 		return v.openStore(ctx, cmp.Or(v.copyPath, v.path), func() {})
 	}
-	if v.decryptTo != nil {
+	if v.DecryptTo != nil {
 		var kept string
-		if err := v.checkDecryption(func(w io.Writer) (err error) { kept, err = v.decryptTo(w); return err }); err != nil {
+		if err := v.checkDecryption(func(w io.Writer) (err error) { kept, err = v.DecryptTo(v.result, w); return err }); err != nil {
 			return err
 		}
 		return v.openStore(ctx, kept, func() {})
@@ -218,7 +211,7 @@ func (v *verification) checkManifest() error {
 
 // checkHash hashes the file as it is stored and compares it with the manifest.
 func (v *verification) checkHash(ctx context.Context) error {
-	f, st, err := openRegular(v.path)
+	f, st, err := fileio.OpenRegular(v.path)
 	if err != nil {
 		return err
 	}
@@ -229,28 +222,28 @@ func (v *verification) checkHash(ctx context.Context) error {
 		return err
 	}
 	v.encrypted = bytes.HasPrefix(intro[:n], []byte(ageHeader))
-	sum := newDigest()
+	sum := fileio.NewDigest()
 	read := func(to io.Writer) error {
-		_, err := copyStream(ctx, io.MultiWriter(sum, &v.checksum, to), f, func(n int64) { v.Progress("read", n, st.Size()) })
+		_, err := fileio.CopyStream(ctx, io.MultiWriter(sum, &v.checksum, to), f, func(n int64) { v.Progress("read", n, st.Size()) })
 		return err
 	}
-	if v.copyTo != nil && !v.encrypted {
-		v.copyPath, err = v.copyTo(st.Size(), read)
+	if v.CopyTo != nil && !v.encrypted {
+		v.copyPath, err = v.CopyTo(st.Size(), read)
 	} else {
 		err = read(io.Discard)
 	}
 	if err != nil {
 		return err
 	}
-	v.result.Bytes, v.result.SHA256, v.result.Encrypted = sum.n, sum.hex(), v.encrypted
+	v.result.Bytes, v.result.SHA256, v.result.Encrypted = sum.Size, sum.Hex(), v.encrypted
 	r := v.result.Receipt
 	switch {
-	case sum.n != st.Size():
-		return v.failInconclusive(CheckFile, "it changed while it was read: %d bytes, then %d", st.Size(), sum.n)
+	case sum.Size != st.Size():
+		return v.failInconclusive(CheckFile, "it changed while it was read: %d bytes, then %d", st.Size(), sum.Size)
 	case r == nil:
 		v.passCheck(CheckSHA256, "%s", v.result.SHA256)
-	case r.Bytes != sum.n:
-		_ = v.failCheck(CheckSHA256, "%d bytes; the manifest says %d: %s", sum.n, r.Bytes, describeSizeChange(sum.n, r.Bytes))
+	case r.Bytes != sum.Size:
+		_ = v.failCheck(CheckSHA256, "%d bytes; the manifest says %d: %s", sum.Size, r.Bytes, describeSizeChange(sum.Size, r.Bytes))
 	case r.SHA256 != v.result.SHA256:
 		_ = v.failCheck(CheckSHA256, "%s; the manifest says %s: the file has changed", v.result.SHA256, r.SHA256)
 	default:
@@ -275,20 +268,20 @@ func (v *verification) checkDecryption(open func(plain io.Writer) error) error {
 		return fmt.Errorf("%s: %w", v.Name, ErrEncrypted)
 	}
 	v.checksum = sqlite.Checksum{}
-	sum := newDigest()
+	sum := fileio.NewDigest()
 	err := open(io.MultiWriter(sum, &v.checksum))
-	var bad *decryptError
+	var bad *fileio.DecryptError
 	switch {
 	case errors.As(err, &bad):
-		v.result.Unopened = bad.forOtherIdentity()
+		v.result.Unopened = bad.ForOtherIdentity()
 		return v.failCheck(CheckDecrypt, "%v", bad)
 	case err != nil:
 		return err
 	}
-	if r := v.result.Receipt; r != nil && r.Encrypted && r.PlainSHA256 != sum.hex() {
-		_ = v.failCheck(CheckDecrypt, "the decrypted file has SHA-256 %s; the manifest says %s", sum.hex(), r.PlainSHA256)
+	if r := v.result.Receipt; r != nil && r.Encrypted && r.PlainSHA256 != sum.Hex() {
+		_ = v.failCheck(CheckDecrypt, "the decrypted file has SHA-256 %s; the manifest says %s", sum.Hex(), r.PlainSHA256)
 	} else {
-		v.passCheck(CheckDecrypt, "%s", display.Size(sum.n))
+		v.passCheck(CheckDecrypt, "%s", display.Size(sum.Size))
 	}
 	return nil
 }
@@ -296,8 +289,8 @@ func (v *verification) checkDecryption(open func(plain io.Writer) error) error {
 // openStore checks the store in the file plain. It calls opened once it no longer needs the
 // file's name.
 func (v *verification) openStore(ctx context.Context, plain string, opened func()) error {
-	if v.checked.covers(v.result) {
-		v.result = v.checked.report
+	if v.Cache.covers(v.result) {
+		v.result = v.Cache.report
 		return nil
 	}
 	f, err := sqlite.OpenFileWithScratch(plain, v.Scratch)

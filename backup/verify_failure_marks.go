@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/agentmbx/agentmbx/backup/internal/fileio"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
@@ -143,7 +144,7 @@ func (f *Folder) readFailure(path, sum string) (Failure, bool) {
 			continue
 		}
 		var failure Failure
-		if b, err := readSmall(name, maxManifestBytes); err != nil || json.Unmarshal(b, &failure) != nil || failure.At.IsZero() {
+		if b, err := fileio.ReadSmall(name, maxManifestBytes); err != nil || json.Unmarshal(b, &failure) != nil || failure.At.IsZero() {
 			return Failure{sum, st.ModTime().UTC(), "run agentmbx relay verify FILE for details"}, true
 		}
 		if failure.SHA256 == sum {

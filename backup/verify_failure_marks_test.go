@@ -32,7 +32,7 @@ func verifyAndRecord(ctx context.Context, t *testing.T, f *Folder, path string, 
 }
 
 func TestFailureIsRecordedByAnyPath(t *testing.T) {
-	s := filledStore(t, t.TempDir())
+	s := backuptest.FilledStore(t, t.TempDir())
 	f := folderOf(t, s)
 	file := takeBackup(t, f, s).File
 	other := t.TempDir()
@@ -52,9 +52,9 @@ func TestFailureIsRecordedByAnyPath(t *testing.T) {
 }
 
 func TestInconclusiveVerificationMarksNothing(t *testing.T) {
-	s := filledStore(t, t.TempDir())
+	s := backuptest.FilledStore(t, t.TempDir())
 	f := folderOf(t, s)
-	id := identity(t)
+	id := backuptest.NewIdentity(t)
 	f.Recipients = []age.Recipient{id.Recipient()}
 	file := takeBackup(t, f, s).File
 	damagedCopy := filepath.Join(t.TempDir(), filepath.Base(file))
@@ -70,7 +70,7 @@ func TestInconclusiveVerificationMarksNothing(t *testing.T) {
 		want VerifyOptions
 	}{
 		{"no identity", t.Context(), file, VerifyOptions{}},
-		{"another identity", t.Context(), file, VerifyOptions{Identities: []age.Identity{identity(t)}}},
+		{"another identity", t.Context(), file, VerifyOptions{Identities: []age.Identity{backuptest.NewIdentity(t)}}},
 		{"another relay's key", t.Context(), file, VerifyOptions{Identities: ids, Key: backuptest.Key("another").Public()}},
 		{"no scratch folder", t.Context(), file, VerifyOptions{Identities: ids, Scratch: file}},
 		{"interrupted", cancelled, file, VerifyOptions{Identities: ids}},
@@ -104,16 +104,16 @@ func TestFailedBackupDoesNotCountForRetention(t *testing.T) {
 		}
 		f.addFake(t, int64(next+4), nil)
 	}
-	if got := namesIn(t, f.Dir); len(got) != 6 {
+	if got := backuptest.NamesIn(t, f.Dir); len(got) != 6 {
 		t.Errorf("got %v; want three backups and no failure record", got)
 	}
 }
 
 func TestVerificationReportsAClearedMark(t *testing.T) {
-	s := filledStore(t, t.TempDir())
+	s := backuptest.FilledStore(t, t.TempDir())
 	f := folderOf(t, s)
 	m := takeBackup(t, f, s)
-	if err := f.RecordFailure(m.File, Failure{m.SHA256, day0, "items: disk I/O error (6410)"}); err != nil {
+	if err := f.RecordFailure(m.File, Failure{m.SHA256, backuptest.Day0, "items: disk I/O error (6410)"}); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []bool{true, false} {

@@ -13,6 +13,7 @@ import (
 	"filippo.io/age"
 	"golang.org/x/sys/unix"
 
+	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
@@ -25,7 +26,7 @@ func failReads(t *testing.T, dir string) {
 		t.Skip(err)
 	}
 	defer mem.Close()
-	for _, name := range namesIn(t, "/proc/self/fd") {
+	for _, name := range backuptest.NamesIn(t, "/proc/self/fd") {
 		fd, _ := strconv.Atoi(name)
 		if target, _ := os.Readlink("/proc/self/fd/" + name); strings.HasPrefix(target, dir+"/") && !strings.HasSuffix(target, ".lock") {
 			if err := unix.Dup3(int(mem.Fd()), fd, unix.O_CLOEXEC); err != nil {
@@ -51,9 +52,9 @@ func exhaustDescriptors(t *testing.T) (undo func()) {
 // Each fault strikes at each point at which a verification reports progress.
 func TestSystemErrorsAreNotDamage(t *testing.T) {
 	for _, encrypted := range []bool{false, true} {
-		s := filledStore(t, t.TempDir())
-		putItem(t, s, relayKey, "large", 600<<10) // no page of its body is read before the integrity check
-		f, id := folderOf(t, s), identity(t)
+		s := backuptest.FilledStore(t, t.TempDir())
+		backuptest.PutItem(t, s, backuptest.RelayKey, "large", 600<<10) // no page of its body is read before the integrity check
+		f, id := folderOf(t, s), backuptest.NewIdentity(t)
 		f.Dir = filepath.Join(t.TempDir(), "backups")
 		if encrypted {
 			f.Recipients = []age.Recipient{id.Recipient()}
@@ -103,7 +104,7 @@ func TestSystemErrorsAreNotDamage(t *testing.T) {
 
 // SQLite calls an unread page malformed, both in a query and in its integrity check.
 func TestUnreadPagesAreNotDamage(t *testing.T) {
-	s := filledStore(t, t.TempDir())
+	s := backuptest.FilledStore(t, t.TempDir())
 	f := folderOf(t, s)
 	file := takeBackup(t, f, s).File
 	for name, read := range map[string]func(*sqlite.File) error{

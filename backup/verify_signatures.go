@@ -5,9 +5,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
+	"github.com/agentmbx/agentmbx/backup/internal/parallel"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -20,7 +20,7 @@ const OmittedRotation = "{}"
 // checkRecords verifies every record that a host signed. The restored relay serves these
 // records again, and a restore compares their contents when it merges.
 func (v *verification) checkRecords(ctx context.Context, f *sqlite.File) error {
-	tally := recordTally{known: v.checked, oneCore: v.oneCore}
+	tally := recordTally{known: v.Cache, oneCore: v.oneCore}
 	if err := f.Signed(ctx, tally.addRecord); err != nil {
 		return err
 	}
@@ -42,7 +42,7 @@ const (
 
 // recordTally checks records in batches, and counts the results in the order of the records.
 type recordTally struct {
-	known        *checkResults // may be nil
+	known        *CheckCache // may be nil
 	oneCore      bool
 	pending      []sqlite.Signed
 	pendingBytes int
@@ -64,7 +64,7 @@ func (t *recordTally) checkPending() {
 	if half := len(t.pending) / 2; t.oneCore {
 		faults = t.known.checkBatch(t.pending)
 	} else {
-		runOnTwoCores(
+		parallel.Run(
 			func() { faults = t.known.checkBatch(t.pending[:half]) },
 			func() { more = t.known.checkBatch(t.pending[half:]) })
 	}
@@ -79,17 +79,6 @@ func (t *recordTally) checkPending() {
 	}
 	t.checked += len(t.pending)
 	t.pending, t.pendingBytes = nil, 0
-}
-
-// runOnTwoCores calls two functions at once and waits for both. A panic reaches the caller.
-func runOnTwoCores(first, second func()) {
-	second = sync.OnceFunc(second)
-	go func() {
-		defer func() { _ = recover() }() // the deferred call below repeats it
-		second()
-	}()
-	defer second()
-	first()
 }
 
 // checkRecord verifies a record as of its own time, because it may have expired since.

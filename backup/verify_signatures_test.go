@@ -39,8 +39,8 @@ func TestBatchOfRecordsAgreesWithSeparateChecks(t *testing.T) {
 	t.Parallel()
 	from, to := backuptest.Key("alpha"), backuptest.Key("beta")
 	good := sqlite.Signed{What: sqlite.SignedRotation, Host: from.Public(), New: to.Public(),
-		Record: wire.MakeRotation(from, to, "alpha", wire.EncPublicKey{9}, day0)}
-	for _, known := range []*checkResults{nil, {}} {
+		Record: wire.MakeRotation(from, to, "alpha", wire.EncPublicKey{9}, backuptest.Day0)}
+	for _, known := range []*CheckCache{nil, {}} {
 		for i := range good.Record {
 			changed := good
 			changed.Record = slices.Clone(good.Record)

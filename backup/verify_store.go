@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/backup/internal/space"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/display"
@@ -139,7 +140,7 @@ func (v *verification) failIfDamaged(ctx context.Context, check string, err erro
 	case sqlite.Damaged(err):
 		return v.failCheck(check, "%s", display.FirstLine(err))
 	case errors.Is(err, store.ErrFull): // checks write only temporary files
-		return fmt.Errorf("%w for the %s of temporary files that sorting it needs", ErrNoSpace, mebibytes(max(sortSpace(v.result.Rows), 1)))
+		return fmt.Errorf("%w for the %s of temporary files that sorting it needs", ErrNoSpace, space.Mebibytes(max(sortSpace(v.result.Rows), 1)))
 	}
 	return err
 }

@@ -2,8 +2,10 @@ package backuptest
 
 import (
 	"os"
+	"os/signal"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
@@ -47,9 +49,6 @@ func SkipUnlessCrashRun(t *testing.T) {
 // Rounds returns how many times a crash test repeats.
 func Rounds() int { return positiveEnv("MBX_TORTURE_ROUNDS", 2) }
 
-// BenchMiB returns the size of a benchmark's store.
-func BenchMiB() int { return positiveEnv("MBX_BENCH_MIB", 64) }
-
 func positiveEnv(name string, fallback int) int {
 	if n, err := strconv.Atoi(os.Getenv(name)); err == nil && n > 0 {
 		return n
@@ -57,17 +56,35 @@ func positiveEnv(name string, fallback int) int {
 	return fallback
 }
 
-// PeakMemoryKiB returns this process's peak resident memory, or 0 if the system does not
-// report it. Only Linux does.
-func PeakMemoryKiB() int {
-	status, err := os.ReadFile("/proc/self/status")
-	if err != nil {
-		return 0
-	}
-	for line := range strings.Lines(string(status)) {
-		if fields := strings.Fields(line); len(fields) > 1 && fields[0] == "VmHWM:" {
-			return testkit.Must(strconv.Atoi(fields[1]))
+// RunChild runs one of children and reports whether it was killed. Any other unsuccessful exit
+// fails the test.
+func RunChild(t testing.TB, args ...string) (killed bool) {
+	t.Helper()
+	_, killed = StartChild(t, args...).Wait()
+	return killed
+}
+
+// KillAt returns a hook that kills this process with SIGKILL when it reaches step for the
+// nth time.
+func KillAt(step string, n int) func(string) {
+	return func(name string) {
+		if name != step {
+			return
+		}
+		n--
+		if n == 0 {
+			testkit.KillSelf()
 		}
 	}
-	return 0
+}
+
+// LimitFileSize makes this process's writes fail beyond the given number of bytes. A full
+// disk fails the same calls.
+func LimitFileSize(bytes string) error {
+	limit, err := strconv.ParseUint(bytes, 10, 63)
+	if err != nil {
+		return err
+	}
+	signal.Ignore(syscall.SIGXFSZ) // so that the write returns an error instead
+	return syscall.Setrlimit(syscall.RLIMIT_FSIZE, &syscall.Rlimit{Cur: limit, Max: limit})
 }

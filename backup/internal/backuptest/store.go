@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
-	"os"
 	"testing"
 	"time"
 
@@ -57,18 +56,4 @@ func PublishEncKey(tx store.Tx, key wire.PrivateKey, name string, enc wire.EncPu
 		return err
 	}
 	return tx.PutEncKey(key.Public(), name, store.EncKey{EncPub: enc.String(), Sig: key.Sign(wire.EncKeyV1Payload(name, enc)), At: at})
-}
-
-// WriteFile writes a private file, and ends the test if that fails.
-func WriteFile(t testing.TB, path string, b []byte) {
-	t.Helper()
-	testkit.NoError(t, os.WriteFile(path, b, 0o600))
-}
-
-// ReadFile reads a file, and ends the test if that fails.
-func ReadFile(t testing.TB, path string) []byte {
-	t.Helper()
-	b, err := os.ReadFile(path)
-	testkit.NoError(t, err)
-	return b
 }

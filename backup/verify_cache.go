@@ -10,16 +10,20 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// checkResults has what a [Restorer] has already checked. A nil one remembers nothing.
-type checkResults struct {
+// CheckCache has what a restore or its preview has already checked, so that a backup is verified
+// again only if the file has changed. The zero value is ready to use.
+type CheckCache struct {
 	report Report // of the last backup
 	// validRecords has the hashes of signed records. A store shares most of them with its backup.
 	validRecords sync.Map
 }
 
+// Remember records the result of verifying a backup.
+func (c *CheckCache) Remember(r Report) { c.report = r }
+
 // covers reports whether an unfinished verification has found the bytes and the manifest of a
 // backup that is known to be good.
-func (c *checkResults) covers(r Report) bool {
+func (c *CheckCache) covers(r Report) bool {
 	if c == nil || !c.report.Good || r.Fault() != "" {
 		return false
 	}
@@ -28,7 +32,7 @@ func (c *checkResults) covers(r Report) bool {
 
 // checkBatch returns the result of checkRecord for each record, without verifying those that are
 // known to be valid. It is safe for concurrent use.
-func (c *checkResults) checkBatch(records []sqlite.Signed) []error {
+func (c *CheckCache) checkBatch(records []sqlite.Signed) []error {
 	faults := make([]error, len(records))
 	var rotations wire.RotationBatch
 	var unknown []int
@@ -50,10 +54,10 @@ func (c *checkResults) checkBatch(records []sqlite.Signed) []error {
 	return faults
 }
 
-// checkRecord is checkBatch for one record.
-func (c *checkResults) checkRecord(s sqlite.Signed) error { return c.checkBatch([]sqlite.Signed{s})[0] }
+// CheckRecord verifies a signed record, unless it is known to be valid.
+func (c *CheckCache) CheckRecord(s sqlite.Signed) error { return c.checkBatch([]sqlite.Signed{s})[0] }
 
-func (c *checkResults) isValid(s sqlite.Signed) bool {
+func (c *CheckCache) isValid(s sqlite.Signed) bool {
 	if c == nil {
 		return false
 	}
