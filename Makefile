@@ -56,7 +56,7 @@ run: build ## build, then serve a relay on the store ./data (STORE=DIR)
 	bin/agentmbx relay serve --store-dir $(STORE)
 
 # Slow packages start first, so that no processor is idle at the end.
-PACKAGES = ./cmd/agentmbx/internal/e2e ./relay/host ./backup ./relay/store/sqlite ./relay ./relay/server ./admin/service ./docs/internal ./relay/store/postgres ./tui ./...
+PACKAGES = ./cmd/agentmbx/internal/e2e ./relay/host ./backup/restore ./backup ./relay/store/sqlite ./relay ./relay/server ./admin/service ./docs/internal ./relay/store/postgres ./tui ./...
 CPUS    ?= $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
 PARALLEL = -p $$(($(CPUS) + 1)) -parallel $$(($(CPUS) + 2))
 

@@ -6,7 +6,7 @@ import (
 	"encoding/hex"
 	"time"
 
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay"
 )
 
@@ -92,7 +92,7 @@ type TokenTheft struct {
 	Omitted map[string]int `json:"omitted,omitempty"`
 
 	// LogGaps are the periods in the token's life for which Changes may be incomplete.
-	LogGaps []backup.LogGap `json:"log_gaps,omitempty"`
+	LogGaps []restore.LogGap `json:"log_gaps,omitempty"`
 	// Unattributed are the blocks and revocations of those periods, newest first. The token may have made any of them.
 	Unattributed []UnloggedChange `json:"unattributed,omitempty"`
 	// UnattributedOmitted counts the older ones of each kind that Unattributed leaves out.

@@ -2,14 +2,10 @@ package admin
 
 import (
 	"context"
-	"fmt"
 	"io"
-	"path/filepath"
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 )
 
 // BackupReader has the reads that concern backups.
@@ -39,56 +35,13 @@ type BackupWriter interface {
 // DownloadAction selects a backup to download.
 type DownloadAction struct {
 	Action
-	Name string `json:"name"` // see FindBackup
+	Name string `json:"name"` // see restore.Find
 	// Offset skips that many bytes, to continue an interrupted download. Compare the result with
 	// the manifest's SHA-256.
 	Offset int64 `json:"offset,omitempty"`
 	// RefusePlain refuses an unencrypted backup if the relay encrypts its backups.
 	RefusePlain bool `json:"refuse_plain,omitempty"`
 }
-
-// FindBackup returns the entry that has name as its path, URL or file name. It prefers a
-// verified one, and then a local one. A folder and the bucket number their backups separately,
-// so a file name also finds the bucket's only backup of that second. The error is ErrNotFound.
-//
-// Unless a backup has that name, [LatestBackup] finds the newest one. That has another error
-// if the list is incomplete, or the newest backup cannot be read from here.
-func FindBackup(list []backup.Entry, name string) (found backup.Entry, err error) {
-	var copies []backup.Entry
-	hint := "list them with agentmbx relay admin backups"
-	for _, e := range list {
-		named := e.Path == name || filepath.Base(e.Path) == name
-		usable := e.Ours && e.Receipt.SHA256 != ""
-		mayConcernIt := named || e.Receipt.File == "" // an unreadable location may have the backup
-		switch {
-		case usable && named && isPreferred(e, found):
-			found = e
-		case usable && offsite.IsURL(e.Path) && backupNumber().ReplaceAllString(filepath.Base(e.Path), "") == backupNumber().ReplaceAllString(name, ""):
-			copies = append(copies, e)
-		case e.Problem != "" && mayConcernIt:
-			hint = e.Problem
-		}
-	}
-	switch {
-	case found.Path != "":
-		return found, nil
-	case IsLatest(name):
-		return findLatest(list)
-	case len(copies) == 1:
-		return copies[0], nil
-	}
-	return found, fmt.Errorf("%w: this relay has no backup %.200q: %s", ErrNotFound, name, hint)
-}
-
-// isPreferred reports whether e is a better match than found, which is zero if there is none yet.
-func isPreferred(e, found backup.Entry) bool {
-	if found.Path == "" {
-		return true
-	}
-	return e.Verified && !found.Verified
-}
-
-var backupNumber = lazyregexp.New(`-\d+\.db`)
 
 // RemoveBackupsAction selects backups in the backup folder by their file names.
 type RemoveBackupsAction struct {
@@ -130,7 +83,7 @@ type DrillArgs struct {
 }
 
 // VerifyArgs are the arguments of [JobVerify]. File is the name of a backup,
-// [LatestBackup], an absolute path or an s3:// URL. Identity is the path of an age
+// restore.Latest, an absolute path or an s3:// URL. Identity is the path of an age
 // identity file.
 type VerifyArgs struct {
 	File     string `json:"file"`

@@ -7,6 +7,7 @@ import (
 	"io"
 
 	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay"
 )
 
@@ -86,7 +87,7 @@ func (b backupAccess) listedDrillArgs(ctx context.Context, name string) (json.Ra
 	if err != nil {
 		return nil, err
 	}
-	e, err := FindBackup(list, name)
+	e, err := restore.Find(list, name)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %v", refuseBackupAccess("drill a file that the relay does not list"), err)
 	}

@@ -8,24 +8,24 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 // LogGaps returns the periods for which the relay log may lack entries, oldest first. It omits those
 // outside f.Since and f.Until. They follow from the log's own entries, so every backup preserves them.
-func LogGaps(ctx context.Context, svc API, f LogFilter) ([]backup.LogGap, error) {
+func LogGaps(ctx context.Context, svc API, f LogFilter) ([]restore.LogGap, error) {
 	gaps, err := readGaps(ctx, svc)
 	if err != nil {
 		return nil, fmt.Errorf("check the log for gaps: %w", err)
 	}
-	return slices.DeleteFunc(joinGaps(gaps), func(g backup.LogGap) bool {
+	return slices.DeleteFunc(joinGaps(gaps), func(g restore.LogGap) bool {
 		tooLate := !f.Until.IsZero() && !g.From.Before(f.Until)
 		return tooLate || !g.Until.After(f.Since)
 	}), nil
 }
 
-func readGaps(ctx context.Context, svc API) (gaps []backup.LogGap, err error) {
+func readGaps(ctx context.Context, svc API) (gaps []restore.LogGap, err error) {
 	restores, err := entriesOfKind(ctx, svc, "restore")
 	if err != nil {
 		return nil, err
@@ -66,8 +66,8 @@ func entriesOfKind(ctx context.Context, svc API, op string) (entries []LogEntry,
 
 // applyRestore adds a restore's gap to the earlier ones. A backup that was taken during one of
 // those has brought back its entries up to that time.
-func applyRestore(gaps []backup.LogGap, entry LogEntry) []backup.LogGap {
-	var r backup.RestoreReceipt
+func applyRestore(gaps []restore.LogGap, entry LogEntry) []restore.LogGap {
+	var r restore.Receipt
 	if json.Unmarshal(entry.Receipt, &r) != nil { // an imported entry may have another form
 		return gaps
 	}
@@ -91,9 +91,9 @@ var opsBeforeMerge = []string{"start", "stop", "crash", "rotate-epoch", "clock-j
 // gapBeforeMerge returns the gap of a store that went back in time without a restore, as after a
 // snapshot of its volume was put back. The snapshot's time is unknown, so it begins after the last entry
 // that the snapshot must have had.
-func gapBeforeMerge(ctx context.Context, svc API, merge LogEntry) (backup.LogGap, error) {
+func gapBeforeMerge(ctx context.Context, svc API, merge LogEntry) (restore.LogGap, error) {
 	earlier, err := svc.Log(ctx, LogFilter{Before: merge.ID, Limit: LogBatch})
-	gap := backup.LogGap{Until: merge.At}
+	gap := restore.LogGap{Until: merge.At}
 	for _, e := range earlier {
 		if !slices.Contains(opsBeforeMerge, e.Op) {
 			gap.From = e.At.Add(time.Millisecond)
@@ -107,8 +107,8 @@ func gapBeforeMerge(ctx context.Context, svc API, merge LogEntry) (backup.LogGap
 }
 
 // joinGaps sorts gaps, drops the empty ones, and joins those that overlap.
-func joinGaps(gaps []backup.LogGap) (joined []backup.LogGap) {
-	slices.SortFunc(gaps, func(a, b backup.LogGap) int { return a.From.Compare(b.From) })
+func joinGaps(gaps []restore.LogGap) (joined []restore.LogGap) {
+	slices.SortFunc(gaps, func(a, b restore.LogGap) int { return a.From.Compare(b.From) })
 	for _, g := range gaps {
 		switch last := len(joined) - 1; {
 		case !g.From.Before(g.Until):

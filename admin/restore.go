@@ -5,7 +5,7 @@ import (
 	"errors"
 	"io"
 
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
@@ -37,7 +37,7 @@ type RestoreWriter interface {
 // RestoreAction selects the backup to restore, by one of Name, File and Upload.
 type RestoreAction struct {
 	Action
-	Name string `json:"name,omitempty"` // see FindBackup; or a rollback copy
+	Name string `json:"name,omitempty"` // see restore.Find; or a rollback copy
 	// File is any absolute path or s3:// URL. If it is a temporary copy, CopyOf names the
 	// original. The admin API accepts them only on its socket.
 	File   string `json:"file,omitempty"`
@@ -73,7 +73,7 @@ type RestoreState struct {
 	Done  int64  `json:"done,omitempty"`
 	Total int64  `json:"total,omitempty"`
 	// Receipt is the plan and, once the restore is done, its result.
-	Receipt *backup.RestoreReceipt `json:"receipt,omitempty"`
+	Receipt *restore.Receipt `json:"receipt,omitempty"`
 	// Error and Code say why it failed; see ErrorOfKind.
 	Error string `json:"error,omitempty"`
 	Code  string `json:"code,omitempty"`

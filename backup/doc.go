@@ -1,4 +1,5 @@
-// Package backup creates, verifies, prunes and restores backups of a relay's store.
+// Package backup creates, verifies and prunes backups of a relay's store. Package restore
+// restores them.
 //
 // A backup is one self-contained SQLite file, optionally encrypted with age. It has
 // mode 0600, in a folder of mode 0700. Its [Manifest] is stored next to
@@ -12,15 +13,4 @@
 //
 // Free space goes first to the newest good backup, then to mail, then to drilling or
 // restoring that backup, and last to older backups.
-//
-// # Restore
-//
-// [Restore] builds the new store next to the current one. It copies the backup and
-// verifies the copy, runs one transaction ([sqlite.PrepareRestore]) that sets a new epoch and
-// merges the changes that must not be undone, and checks the result. It checkpoints the
-// current store's WAL and keeps that file in the rollback folder. One rename then
-// replaces the store. After a crash, [SweepRestore] completes or undoes the restore.
-// A [Restorer] does the long part of that work while the relay still serves.
-//
-// docs/reference/recovery.md lists what is merged.
 package backup

@@ -8,17 +8,11 @@ import (
 )
 
 var children = backuptest.Children{
-	"create":              createChild,
-	"limited":             limitedChild,
-	"prune":               pruneChild,
-	"restore":             restoreChild,
-	"restore, staged":     stagedRestoreChild,
-	"restore, limited":    limitedRestore,
-	"restore, unfolded":   unwritableRestoreChild,
-	"restore, as another": unprivilegedRestoreChild,
-	"restore and measure": measuredRestore,
-	"verify":              verifyChild,
-	"verify and measure":  measureChild,
+	"create":             createChild,
+	"limited":            limitedChild,
+	"prune":              pruneChild,
+	"verify":             verifyChild,
+	"verify and measure": measureChild,
 }
 
 func TestMain(m *testing.M) {

@@ -177,10 +177,7 @@ func TestAdviceSparesWhatTheOperatorIsSaving(t *testing.T) {
 		backuptest.WriteFile(t, filepath.Join(dir, name), []byte("12345"))
 	}
 	testkit.Contains(t, "without mail", ReplacedNote(v.StoreDir)+"$", "backups prune --replaced$")
-	leftOut := RestoreReceipt{Rollback: "/elsewhere/" + withMail, NewerMail: 70}
-	undone := []RestoreReceipt{{Source: spare}, {Rollback: spare, NewerMail: 3}}
-	testkit.NoError(t, MarkLeftOutMail(v.StoreDir, undone[1:]))
-	testkit.NoError(t, MarkLeftOutMail(v.StoreDir, append(undone, leftOut)))
+	testkit.NoError(t, rollback.WriteMailMark(filepath.Join(dir, withMail), 70))
 
 	const keep = "; keep " + withMail + ": it may have the only copy of 70 queued items that a restore left out"
 	testkit.Contains(t, "note", ReplacedNote(v.StoreDir), "prune --replaced "+spare+" "+source+keep)

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -51,4 +52,14 @@ func TestBatchOfRecordsAgreesWithSeparateChecks(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestHashOfASignedRecordCoversEveryField(t *testing.T) {
+	records := []sqlite.Signed{{}, {What: "x"}, {Host: backuptest.RelayKey}, {Signers: []wire.PublicKey{backuptest.RelayKey}}, {Name: "x"},
+		{Record: []byte("x")}, {Sig: "x"}, {At: backuptest.Day0}, {New: backuptest.RelayKey}}
+	hashes := map[[32]byte]bool{}
+	for _, s := range records {
+		hashes[hashRecord(s)] = true
+	}
+	testkit.Equal(t, "different hashes", len(hashes), 1+reflect.TypeFor[sqlite.Signed]().NumField())
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/service"
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -89,7 +89,7 @@ func TestOverviewReachesEveryLink(t *testing.T) {
 func newDegradedRelay(t *testing.T) *realRelay {
 	r := newRealRelay(t)
 	err := r.store.Update(t.Context(), func(tx store.Tx) error {
-		return tx.AppendLog(r.now, "restore", mustJSON(backup.RestoreReceipt{To: "epoch", Degraded: []string{"revocations are missing"}}))
+		return tx.AppendLog(r.now, "restore", mustJSON(restore.Receipt{To: "epoch", Degraded: []string{"revocations are missing"}}))
 	})
 	testkit.NoError(t, err)
 	return r

@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -147,7 +148,7 @@ func TestDamagedStoreIsRestoredFromItsAlarm(t *testing.T) {
 	for _, keys := range []string{"1 enter", "1 o ! enter", "3 ! d n"} {
 		d := newDriver(t, damagedRelay{s.local}).press(strings.Fields(keys)...)
 		d.sees("Restore the latest backup", "this restore is forced", "confirm: ▏", "Backups (5)").fits()
-		if a := <-s.planned; !a.Force || a.Name != admin.LatestBackup {
+		if a := <-s.planned; !a.Force || a.Name != restore.Latest {
 			t.Errorf("%s: got %+v; want a forced restore of the latest backup", keys, a)
 		}
 		d.press("enter", "enter", "y", "enter").sees("to confirm, or press esc").press("esc")
@@ -194,7 +195,7 @@ func TestAlarmOfADamagedStoreSaysWhatARestoreNeeds(t *testing.T) {
 	identity := testkit.AgeIdentity()
 	s = newScriptedRestore(t, func(o *service.Options) { o.Backups.Recipients = []age.Recipient{identity.Recipient()} })
 	enter(damagedRelay{s.local}).sees("The backup is encrypted").press("enter").types(identity.String()).press("enter", "y").sees("this restore is forced")
-	if a := <-s.planned; a.Name != admin.LatestBackup || !strings.Contains(a.Identity, identity.String()) {
+	if a := <-s.planned; a.Name != restore.Latest || !strings.Contains(a.Identity, identity.String()) {
 		t.Errorf("got a plan for %q; want one for the latest backup, with the identity", a.Name)
 	}
 }

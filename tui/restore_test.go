@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -26,13 +27,13 @@ type scriptedRestore struct {
 	*realRelay
 	planned   chan admin.RestoreAction
 	planErr   error
-	preview   *backup.RestoreReceipt // nil means a small one
-	restarted chan func(backup.RestoreReceipt, error)
+	preview   *restore.Receipt // nil means a small one
+	restarted chan func(restore.Receipt, error)
 	discarded chan struct{}
 }
 
 func newScriptedRestore(t *testing.T, change ...func(*service.Options)) *scriptedRestore {
-	s := &scriptedRestore{planned: make(chan admin.RestoreAction, 9), restarted: make(chan func(backup.RestoreReceipt, error), 9), discarded: make(chan struct{}, 9)}
+	s := &scriptedRestore{planned: make(chan admin.RestoreAction, 9), restarted: make(chan func(restore.Receipt, error), 9), discarded: make(chan struct{}, 9)}
 	s.realRelay = newRealRelay(t, append([]func(*service.Options){func(o *service.Options) {
 		o.Setup, o.Restores = showcaseSetup, &service.Restores{}
 		o.PlanRestore = func(_ context.Context, _ string, a admin.RestoreAction, _ func(string, int64, int64)) (service.RestorePlan, error) {
@@ -44,26 +45,26 @@ func newScriptedRestore(t *testing.T, change ...func(*service.Options)) *scripte
 	return s
 }
 
-func (s *scriptedRestore) Preview() backup.RestoreReceipt {
+func (s *scriptedRestore) Preview() restore.Receipt {
 	if s.preview != nil {
 		return *s.preview
 	}
-	return backup.RestoreReceipt{Source: "the-backup.db", NewerMail: 7, Warnings: []string{"the bucket was not reached"}}
+	return restore.Receipt{Source: "the-backup.db", NewerMail: 7, Warnings: []string{"the bucket was not reached"}}
 }
 func (s *scriptedRestore) Check(context.Context) error { return nil }
 func (s *scriptedRestore) Discard()                    { s.discarded <- struct{}{} }
-func (s *scriptedRestore) Restart(_ string, done func(backup.RestoreReceipt, error)) {
+func (s *scriptedRestore) Restart(_ string, done func(restore.Receipt, error)) {
 	s.restarted <- done
 }
 
 // confirm types the relay's name, and returns once the relay is restarting. finish ends the
 // restart, and lets the TUI see its outcome.
-func (s *scriptedRestore) confirm() (finish func(backup.RestoreReceipt, error)) {
+func (s *scriptedRestore) confirm() (finish func(restore.Receipt, error)) {
 	s.t.Helper()
 	write, outcome := s.press("up").types("bad deploy").press("enter").types("relay.example.org").pressLate("enter"), make(chan tea.Msg)
 	go func() { outcome <- write() }()
 	done := testkit.Receive(s.t, "the restart", s.restarted)
-	return func(r backup.RestoreReceipt, err error) {
+	return func(r restore.Receipt, err error) {
 		done(r, err)
 		s.send(testkit.Receive(s.t, "the outcome", outcome))
 	}
@@ -88,7 +89,7 @@ func TestRestore(t *testing.T) {
 		t.Error("q ended the program during the restore")
 	}
 	s.sees("still restoring")
-	finish(backup.RestoreReceipt{Source: "the-backup.db", To: "new-epoch", Rollback: "/data/before.db", Undo: "the relay's own command"}, nil)
+	finish(restore.Receipt{Source: "the-backup.db", To: "new-epoch", Rollback: "/data/before.db", Undo: "the relay's own command"}, nil)
 	var copied string
 	copyTo(&copied)(&s.app.options)
 	s.lacks("new-epoch").press("ctrl+o").sees("new-epoch").lacks("own command").press("ctrl+o")
@@ -120,7 +121,7 @@ func TestRestoreThatFails(t *testing.T) {
 
 	s.planErr, s.app.options.Unsent = nil, func(err error) bool { return admin.Kind(err) != "" }
 	s.press("R")
-	s.confirm()(backup.RestoreReceipt{}, admin.ErrorOfKind(admin.Kind(admin.ErrRefused), "the disk is full"))
+	s.confirm()(restore.Receipt{}, admin.ErrorOfKind(admin.Kind(admin.ErrRefused), "the disk is full"))
 	s.sees("The restore failed", "the disk is full; the relay serves its old store").lacks("nothing was changed").lacks("✓")
 }
 
@@ -128,7 +129,7 @@ func TestRestoreWithWarnings(t *testing.T) {
 	t.Parallel()
 	s := newScriptedRestore(t)
 	s.press("R")
-	s.confirm()(backup.RestoreReceipt{Source: "the-backup.db", Warnings: []string{"revocations may be missing"}}, nil)
+	s.confirm()(restore.Receipt{Source: "the-backup.db", Warnings: []string{"revocations may be missing"}}, nil)
 	s.inOrder("! restored, with 1 warning", "revocations may be missing").lacks("✓").lacks("To go back")
 }
 
@@ -201,7 +202,7 @@ func TestRestoreOverADamagedStore(t *testing.T) {
 func TestRestorePlanWithManyWarningsFits(t *testing.T) {
 	t.Parallel()
 	s := newScriptedRestore(t)
-	s.preview = &backup.RestoreReceipt{Rollback: "old.db", LostHosts: new(int64(900)), LostHostNames: []string{strings.Repeat("全\x1b[2J", 50)}}
+	s.preview = &restore.Receipt{Rollback: "old.db", LostHosts: new(int64(900)), LostHostNames: []string{strings.Repeat("全\x1b[2J", 50)}}
 	texts := []string{"899 more", "not possible", "ALL hosts"}
 	for i := range 6 {
 		texts = append(texts, fmt.Sprint("! problem-", i))

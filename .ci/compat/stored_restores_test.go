@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
@@ -69,7 +70,7 @@ func (d *deployment) wantWholeRestore() {
 	t, written := d.t, at(d.json("relay log --op restore"), "0.receipt")
 	encoded, err := json.Marshal(written)
 	check(t, err)
-	var receipt backup.RestoreReceipt
+	var receipt restore.Receipt
 	check(t, json.Unmarshal(encoded, &receipt))
 	wantWhole(t, "the last restore", receipt, written)
 }

@@ -12,11 +12,16 @@ import (
 
 const module = "github.com/agentmbx/agentmbx/"
 
+const backupOrder = "imports point from drill to restore, offsite and backup, in that order"
+
 // forbiddenImports states the rules of docs/develop/architecture.md. They apply outside tests.
 // Each field lists packages; "/..." includes those below.
 var forbiddenImports = []struct{ from, to, rule string }{
 	{from: "relay/...", to: "backup/... admin/... tui/... railway/... cmd/...", rule: "imports point from cmd towards relay"},
 	{from: "backup/...", to: "admin/... tui/... railway/... cmd/...", rule: "imports point from cmd towards relay"},
+	{from: "backup", to: "backup/offsite backup/restore backup/drill", rule: backupOrder},
+	{from: "backup/offsite", to: "backup/restore backup/drill", rule: backupOrder},
+	{from: "backup/restore", to: "backup/drill", rule: backupOrder},
 	{from: "admin/...", to: "tui/... railway/... cmd/...", rule: "imports point from cmd towards relay"},
 	{
 		from: "admin admin/api admin/describe admin/workflow admin/health admin/jobs admin/alert tui/...", to: "admin/service/...",

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
@@ -15,7 +15,7 @@ import (
 const shownGaps = 5
 
 // LogGaps returns a line for each period that the relay log lacks. gaps is ordered oldest first.
-func LogGaps(gaps []backup.LogGap) (lines []string) {
+func LogGaps(gaps []restore.LogGap) (lines []string) {
 	older := max(len(gaps)-shownGaps, 0)
 	if older > 0 {
 		lines = append(lines, fmt.Sprintf("The log lacks %s: see agentmbx relay admin log --json", display.Plural(older, "earlier period")))

@@ -9,20 +9,20 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // RestorePlan describes the result of a dry run.
-func RestorePlan(r backup.RestoreReceipt) Facts {
+func RestorePlan(r restore.Receipt) Facts {
 	return planFacts(r, "would restore (nothing was changed)")
 }
 
 // PendingRestore describes what a restore will do once it is confirmed.
-func PendingRestore(r backup.RestoreReceipt) Facts { return planFacts(r, "would restore") }
+func PendingRestore(r restore.Receipt) Facts { return planFacts(r, "would restore") }
 
-func planFacts(r backup.RestoreReceipt, heading string) Facts {
+func planFacts(r restore.Receipt, heading string) Facts {
 	list := restoreFacts(r, heading, "a new one")
 	for _, path := range r.Removed {
 		list.addAs(admin.SeverityWarning, "would remove", "the replaced store "+path)
@@ -32,7 +32,7 @@ func planFacts(r backup.RestoreReceipt, heading string) Facts {
 }
 
 // Restored describes a restore, and how to undo it.
-func Restored(r backup.RestoreReceipt) Facts {
+func Restored(r restore.Receipt) Facts {
 	list := restoreFacts(r, "restored", r.To)
 	if r.Rollback != "" {
 		list.add("rollback", r.Rollback+", "+display.Size(r.RollbackBytes))
@@ -46,7 +46,7 @@ func Restored(r backup.RestoreReceipt) Facts {
 }
 
 // addDropped lists the local copies of backups that make way for a restore.
-func addDropped(list *Facts, r backup.RestoreReceipt) {
+func addDropped(list *Facts, r restore.Receipt) {
 	const format = "the local copy %s; the bucket has that backup"
 	for _, path := range r.Dropped {
 		list.add("dropped", fmt.Sprintf(format, filepath.Base(path)))
@@ -56,7 +56,7 @@ func addDropped(list *Facts, r backup.RestoreReceipt) {
 	}
 }
 
-func restoreFacts(r backup.RestoreReceipt, heading, epoch string) (list Facts) {
+func restoreFacts(r restore.Receipt, heading, epoch string) (list Facts) {
 	list.add(heading, r.Source)
 	list.add("taken", display.Time(r.TakenAt)+", "+display.Ago(time.Duration(r.AgeSeconds)*time.Second))
 	list.add("epoch", fmt.Sprintf("%s -> %s (the backup's: %s)", cmp.Or(r.From, "none"), epoch, r.BackupEpoch))
@@ -86,7 +86,7 @@ func storeContents(t *store.Totals) string {
 	return fmt.Sprintf("%s, %s, %s", display.Plural(t.Enrolments, "host"), display.Plural(t.Items, "item"), display.Size(t.Bytes))
 }
 
-func newerMail(r backup.RestoreReceipt) string {
+func newerMail(r restore.Receipt) string {
 	kept := display.Plural(r.Carried.Mail, "queued item") + " kept"
 	switch {
 	case r.Carried.OffsiteMail > 0:
@@ -104,6 +104,6 @@ func newerMail(r backup.RestoreReceipt) string {
 }
 
 // mailFromBucket follows a count of items. It omits r.NewerMail, because the bucket may have supplied those.
-func mailFromBucket(r backup.RestoreReceipt) string {
+func mailFromBucket(r restore.Receipt) string {
 	return ", " + humanize.Comma(r.Carried.OffsiteMail) + " from the bucket; senders must resend only what it lacked"
 }

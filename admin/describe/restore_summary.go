@@ -11,15 +11,15 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 )
 
 // RestorePlanSummary says what a restore of the named relay would change. Its title is a question,
 // except in a dry run.
-func RestorePlanSummary(r backup.RestoreReceipt, relay string, dryRun bool) Summary {
+func RestorePlanSummary(r restore.Receipt, relay string, dryRun bool) Summary {
 	s := summariseRestore(r, PendingRestore(r))
 	s.Title = "Restore " + relay + " to " + restorePoint(r) + "?"
 	if dryRun {
@@ -35,7 +35,7 @@ func RestorePlanSummary(r backup.RestoreReceipt, relay string, dryRun bool) Summ
 }
 
 // RestoredSummary says what a restore has changed. The caller adds how to undo it.
-func RestoredSummary(r backup.RestoreReceipt, relay string) Summary {
+func RestoredSummary(r restore.Receipt, relay string) Summary {
 	withoutCommand := r
 	withoutCommand.Undo = ""
 	s := summariseRestore(r, Restored(withoutCommand))
@@ -46,7 +46,7 @@ func RestoredSummary(r backup.RestoreReceipt, relay string) Summary {
 }
 
 // summariseRestore returns what is the same in a plan and in its result.
-func summariseRestore(r backup.RestoreReceipt, details Facts) Summary {
+func summariseRestore(r restore.Receipt, details Facts) Summary {
 	s := Summary{Details: details}
 	lost := countLostHosts(r)
 	s.Rows.addAs(warningIf(lost > 0), "hosts", hostChanges(r))
@@ -77,7 +77,7 @@ func summariseRestore(r backup.RestoreReceipt, details Facts) Summary {
 }
 
 // restorePoint returns "the backup of 03:17 UTC today (9 hours ago)", by the relay's clock.
-func restorePoint(r backup.RestoreReceipt) string {
+func restorePoint(r restore.Receipt) string {
 	noun := "the backup"
 	if filepath.Base(filepath.Dir(r.Source)) == "rollback" {
 		noun = "its store"
@@ -94,7 +94,7 @@ func restorePoint(r backup.RestoreReceipt) string {
 }
 
 // countLostHosts returns how many hosts must enrol again. An older relay reports only totals.
-func countLostHosts(r backup.RestoreReceipt) int64 {
+func countLostHosts(r restore.Receipt) int64 {
 	switch {
 	case r.LostHosts != nil:
 		return *r.LostHosts
@@ -104,7 +104,7 @@ func countLostHosts(r backup.RestoreReceipt) int64 {
 	return 0
 }
 
-func mostHostsWarning(r backup.RestoreReceipt) string {
+func mostHostsWarning(r restore.Receipt) string {
 	lost := countLostHosts(r)
 	before := lost + r.After.Enrolments // a damaged store may have readable hosts, but no totals
 	if r.Before != nil {
@@ -119,7 +119,7 @@ func mostHostsWarning(r backup.RestoreReceipt) string {
 	return fmt.Sprintf("MOST hosts (%s of %s) are lost until they enrol again. Wrong backup?", humanize.Comma(lost), humanize.Comma(before))
 }
 
-func hostChanges(r backup.RestoreReceipt) string {
+func hostChanges(r restore.Receipt) string {
 	lost, count := countLostHosts(r), countOrNone(r.After.Enrolments)
 	switch {
 	case r.Before == nil && lost == 0:
@@ -190,7 +190,7 @@ func listSome(first []string, total int64) string {
 }
 
 // mailChanges says that all mail is kept only if the replaced store could be read in full.
-func mailChanges(r backup.RestoreReceipt) (text string, allKept bool) {
+func mailChanges(r restore.Receipt) (text string, allKept bool) {
 	queued := countOrNone(r.After.Items) + " queued"
 	if r.After.Held > 0 {
 		queued += " (" + humanize.Comma(r.After.Held) + " held)"
@@ -218,7 +218,7 @@ func mailChanges(r backup.RestoreReceipt) (text string, allKept bool) {
 	return queued + ", all kept", true
 }
 
-func keptAccess(r backup.RestoreReceipt) string {
+func keptAccess(r restore.Receipt) string {
 	var kinds []string
 	total := 0
 	count := func(n int, noun string) {

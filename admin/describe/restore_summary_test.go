@@ -5,21 +5,21 @@ import (
 	"testing"
 	"time"
 
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
-func ordinaryRestore() backup.RestoreReceipt {
+func ordinaryRestore() restore.Receipt {
 	taken := time.Date(2027, 1, 5, 3, 17, 0, 0, time.UTC)
-	r := backup.RestoreReceipt{At: taken.Add(9 * time.Hour), TakenAt: taken, Rollback: "old.db", Undo: "a command",
+	r := restore.Receipt{At: taken.Add(9 * time.Hour), TakenAt: taken, Rollback: "old.db", Undo: "a command",
 		Before: &store.Totals{Enrolments: 42, Items: 18}, After: store.Totals{Enrolments: 41, Items: 18},
 		LostHosts: new(int64(1)), LostHostNames: []string{"build-7"}}
 	r.Carried.Revocations = 2
 	return r
 }
 
-func planText(r backup.RestoreReceipt) string {
+func planText(r restore.Receipt) string {
 	s := RestorePlanSummary(r, "relay.example", false)
 	rows, warnings := s.Lines(Layout{Width: 80, Wrap: func(text string, _ int) []string { return []string{text} }})
 	text := s.Title
@@ -36,7 +36,7 @@ mail     18 queued, all kept
 access   2 later revocations are kept
 undo     the present store is kept`)
 
-	type receipt = backup.RestoreReceipt
+	type receipt = restore.Receipt
 	for _, tt := range []struct {
 		name        string
 		change      func(*receipt)
@@ -65,7 +65,7 @@ undo     the present store is kept`)
 }
 
 func TestRestorePlanCountsMailFromTheBucket(t *testing.T) {
-	var r backup.RestoreReceipt
+	var r restore.Receipt
 	r.Carried.Mail, r.Carried.OffsiteMail, r.NewerMail = 9, 7, 2
 	testkit.Equal(t, "newer mail", RestorePlan(r).Value("newer mail"), "9 queued items kept, 7 from the bucket; senders must resend only what it lacked")
 }

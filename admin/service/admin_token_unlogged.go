@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
@@ -21,7 +21,7 @@ func readUnloggedChanges(theft *admin.TokenTheft, snap *snapshot) error {
 		return nil
 	}
 	isInGap := func(at time.Time) bool {
-		return slices.ContainsFunc(theft.LogGaps, func(g backup.LogGap) bool { return g.Contains(at) })
+		return slices.ContainsFunc(theft.LogGaps, func(g restore.LogGap) bool { return g.Contains(at) })
 	}
 	blocks, errBlocks := snap.blocksDuring(isInGap)
 	accounts, errAccounts := snap.accountBlocksDuring(isInGap)

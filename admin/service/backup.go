@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/admin/service/internal/backupjobs"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
@@ -61,7 +62,7 @@ func (l *Local) drillBackup(ctx context.Context, t *jobs.Task, a admin.DrillArgs
 	switch {
 	case err == nil:
 		a.File = path
-	case admin.IsLatest(a.File), !errors.Is(err, admin.ErrNotFound): // DrillFile rejects any other relative path
+	case restore.IsLatest(a.File), !errors.Is(err, admin.ErrNotFound): // DrillFile rejects any other relative path
 		return o, err
 	}
 	return l.backups.DrillFile(ctx, t, a)
@@ -82,7 +83,7 @@ func (l *Local) locateBackup(ctx context.Context, name string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	e, err := admin.FindBackup(list, name)
+	e, err := restore.Find(list, name)
 	return e.Path, err
 }
 
@@ -91,7 +92,7 @@ func (l *Local) locateBackup(ctx context.Context, name string) (string, error) {
 func (l *Local) planBackupJob(ctx context.Context, q jobs.Request) (effect string, err error) {
 	var a admin.VerifyArgs
 	readsFile := q.Job == admin.JobVerify || q.Job == admin.JobDrillFile
-	if readsFile && json.Unmarshal(q.Args, &a) == nil && admin.IsLatest(a.File) {
+	if readsFile && json.Unmarshal(q.Args, &a) == nil && restore.IsLatest(a.File) {
 		if a.File, err = l.locateBackup(ctx, a.File); err != nil {
 			return "", err
 		}

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/backup/restore"
 )
 
 const opDownload = "backup-download"
@@ -28,7 +29,7 @@ func (l *Local) DownloadBackup(ctx context.Context, a admin.DownloadAction, w io
 	if err != nil {
 		return err
 	}
-	e, err := admin.FindBackup(list, a.Name)
+	e, err := restore.Find(list, a.Name)
 	if err != nil {
 		return err
 	}

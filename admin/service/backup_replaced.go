@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
@@ -111,11 +112,11 @@ func (s *Restores) withPendingSource(fn func(source string) error) error {
 
 // markLeftOutMail protects the replaced stores that have mail which an older release left out.
 func (l *Local) markLeftOutMail(ctx context.Context) {
-	receipts, err := store.View(ctx, l.store, func(r store.Reader) ([]backup.RestoreReceipt, error) {
-		return readLogEntries[backup.RestoreReceipt](r, "restore")
+	receipts, err := store.View(ctx, l.store, func(r store.Reader) ([]restore.Receipt, error) {
+		return readLogEntries[restore.Receipt](r, "restore")
 	})
 	if err == nil && len(receipts) > 0 {
-		err = backup.MarkLeftOutMail(l.o.Backups.StoreDir, receipts)
+		err = restore.MarkLeftOutMail(l.o.Backups.StoreDir, receipts)
 	}
 	if err != nil {
 		l.log.Warn("cannot mark the replaced stores that have left-out mail; the next start tries again", "err", err)

@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/admin/service"
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
@@ -80,8 +80,8 @@ func TestDrillRemovesNoBackup(t *testing.T) {
 
 type emptyPlan struct{ service.RestorePlan }
 
-func (emptyPlan) Preview() backup.RestoreReceipt { return backup.RestoreReceipt{} }
-func (emptyPlan) Discard()                       {}
+func (emptyPlan) Preview() restore.Receipt { return restore.Receipt{} }
+func (emptyPlan) Discard()                 {}
 
 func TestPlanGivesWayToMailBeforeABackupDoes(t *testing.T) {
 	t.Parallel()

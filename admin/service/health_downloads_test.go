@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -24,7 +25,7 @@ func newDownloadRig(t *testing.T) *rig {
 }
 
 func (r *rig) downloadTo(w io.Writer, offset int64) error {
-	return r.DownloadBackup(r.T.Context(), admin.DownloadAction{Action: byAnn, Name: admin.LatestBackup, Offset: offset}, w)
+	return r.DownloadBackup(r.T.Context(), admin.DownloadAction{Action: byAnn, Name: restore.Latest, Offset: offset}, w)
 }
 
 // download downloads the backup now, and after each interval.

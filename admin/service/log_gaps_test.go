@@ -9,7 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
@@ -17,24 +17,24 @@ import (
 
 func afterHours(n int) time.Time { return admintest.Start.Add(time.Duration(n) * time.Hour) }
 
-func (r *rig) logRestore(receipt backup.RestoreReceipt) {
+func (r *rig) logRestore(receipt restore.Receipt) {
 	r.Update(func(tx store.Tx) error { return store.AppendLog(tx, receipt.At, "restore", receipt) })
 }
 
 func TestLogGapsFollowFromRestores(t *testing.T) {
 	t.Parallel()
-	recovery := func(taken, at int) backup.RestoreReceipt { // as 0.12.0 logs it
-		return backup.RestoreReceipt{TakenAt: afterHours(taken), At: afterHours(at)}
+	recovery := func(taken, at int) restore.Receipt { // as 0.12.0 logs it
+		return restore.Receipt{TakenAt: afterHours(taken), At: afterHours(at)}
 	}
-	intact := func(taken, at int) backup.RestoreReceipt {
-		return backup.RestoreReceipt{TakenAt: afterHours(taken), At: afterHours(at), From: "epoch"}
+	intact := func(taken, at int) restore.Receipt {
+		return restore.Receipt{TakenAt: afterHours(taken), At: afterHours(at), From: "epoch"}
 	}
-	damaged := func(taken, at int) backup.RestoreReceipt {
+	damaged := func(taken, at int) restore.Receipt {
 		r := intact(taken, at)
-		r.LogGap = &backup.LogGap{From: r.TakenAt, Until: r.At}
+		r.LogGap = &restore.LogGap{From: r.TakenAt, Until: r.At}
 		return r
 	}
-	type restores = []backup.RestoreReceipt
+	type restores = []restore.Receipt
 	for _, c := range []struct {
 		name     string
 		restores restores
@@ -67,7 +67,7 @@ func TestStoreThatWentBackInTimeHasALogGap(t *testing.T) {
 	r.Clock.Advance(time.Hour)
 	testkit.NoError(t, r.Relay.MergeAccess(t.Context(), func(store.Tx) (int, []string, error) { return 1, nil, nil }))
 	got := testkit.Must(admin.LogGaps(t.Context(), r.Local, admin.LogFilter{}))
-	testkit.Equal(t, "gaps", fmt.Sprint(got), fmt.Sprint([]backup.LogGap{{From: admintest.Start.Add(time.Millisecond), Until: afterHours(1)}}))
+	testkit.Equal(t, "gaps", fmt.Sprint(got), fmt.Sprint([]restore.LogGap{{From: admintest.Start.Add(time.Millisecond), Until: afterHours(1)}}))
 }
 
 func TestStolenTokenListsTheChangesThatTheLogLacks(t *testing.T) {
@@ -92,7 +92,7 @@ func TestStolenTokenListsTheChangesThatTheLogLacks(t *testing.T) {
 	r.Clock.Advance(2 * time.Hour)
 	testkit.Must(r.BlockAccount(t.Context(), admin.AccountAction{Action: admin.Action{Actor: "ann", Reason: "unpaid"}, Account: "acme"}))
 	r.Clock.Advance(2 * time.Hour)
-	r.logRestore(backup.RestoreReceipt{TakenAt: afterHours(1), At: afterHours(3)})
+	r.logRestore(restore.Receipt{TakenAt: afterHours(1), At: afterHours(3)})
 
 	action := admin.RevokeTokenAction{Action: byAnn, Name: "laptop", Stolen: true}
 	text := strings.Join(describe.RevokedToken(testkit.Must(r.RevokeToken(t.Context(), action)), action), "\n")

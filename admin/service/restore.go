@@ -8,6 +8,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -73,7 +74,7 @@ func (l *Local) findRestorable(ctx context.Context, name string) (string, error)
 	if err != nil {
 		return "", err
 	}
-	found, err := admin.FindBackup(list, name)
+	found, err := restore.Find(list, name)
 	if filepath.Base(found.Path) == filepath.Base(name) {
 		return found.Path, err
 	}
@@ -140,8 +141,8 @@ func (l *Local) RestoreState(ctx context.Context, id string) (admin.RestoreState
 			return state, nil
 		}
 	}
-	receipts, err := store.View(ctx, l.store, func(r store.Reader) ([]backup.RestoreReceipt, error) {
-		return readLogEntries[backup.RestoreReceipt](r, "restore")
+	receipts, err := store.View(ctx, l.store, func(r store.Reader) ([]restore.Receipt, error) {
+		return readLogEntries[restore.Receipt](r, "restore")
 	})
 	if err != nil && !sqlite.Damaged(err) { // a damaged store is still the old one
 		return admin.RestoreState{}, err

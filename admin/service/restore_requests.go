@@ -14,7 +14,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 )
 
 // restorePlanLife is how long a plan, and any download, is kept for its confirmation.
@@ -30,12 +30,12 @@ const planAbandonedAfter = 5 * time.Second
 // RestorePlan is a restore that the serving process has checked; see Options.PlanRestore.
 type RestorePlan interface {
 	// Preview returns what the restore would do.
-	Preview() backup.RestoreReceipt
+	Preview() restore.Receipt
 	// Check returns why the plan can no longer be carried out.
 	Check(ctx context.Context) error
 	// Restart makes the process stop its relay, restore, call done, and start the relay again.
 	// It does not wait for that.
-	Restart(actor string, done func(backup.RestoreReceipt, error))
+	Restart(actor string, done func(restore.Receipt, error))
 	// Discard removes the files of a plan that will not be carried out.
 	Discard()
 }
@@ -248,7 +248,7 @@ func (s *Restores) confirm(ctx context.Context, a admin.RestoreDecision, record 
 
 func (s *Restores) restart(r *restoreRequest, plan RestorePlan) {
 	r.log.Info("restarting to restore a backup", "actor", r.action.Actor, "file", r.state.Receipt.Source)
-	plan.Restart(r.action.Actor, func(receipt backup.RestoreReceipt, err error) {
+	plan.Restart(r.action.Actor, func(receipt restore.Receipt, err error) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		r.clearProgress()

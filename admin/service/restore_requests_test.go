@@ -12,16 +12,17 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // countingPlan counts what the serving process is asked to do.
 type countingPlan struct{ restarts, discards atomic.Int32 }
 
-func (*countingPlan) Preview() backup.RestoreReceipt                       { return backup.RestoreReceipt{} }
-func (*countingPlan) Check(context.Context) error                          { return nil }
-func (p *countingPlan) Discard()                                           { p.discards.Add(1) }
-func (p *countingPlan) Restart(string, func(backup.RestoreReceipt, error)) { p.restarts.Add(1) }
+func (*countingPlan) Preview() restore.Receipt                       { return restore.Receipt{} }
+func (*countingPlan) Check(context.Context) error                    { return nil }
+func (p *countingPlan) Discard()                                     { p.discards.Add(1) }
+func (p *countingPlan) Restart(string, func(restore.Receipt, error)) { p.restarts.Add(1) }
 
 func (p *countingPlan) beginIn(s *Restores, a admin.RestoreAction) (admin.RestoreState, error) {
 	defer synctest.Wait()

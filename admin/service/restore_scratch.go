@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 )
 
 // claimedPlan is a plan that holds a claim from backup.Folder.ClaimScratch for its files.
@@ -66,8 +67,8 @@ func (p claimedPlan) Discard() {
 	_ = p.release(nil) // it has no error of its own
 }
 
-func (p claimedPlan) Restart(actor string, done func(backup.RestoreReceipt, error)) {
-	p.RestorePlan.Restart(actor, func(receipt backup.RestoreReceipt, err error) {
+func (p claimedPlan) Restart(actor string, done func(restore.Receipt, error)) {
+	p.RestorePlan.Restart(actor, func(receipt restore.Receipt, err error) {
 		_ = p.release(nil) // mail cannot stop the restore itself, so err stays
 		done(receipt, err)
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -45,7 +46,7 @@ func TestBackupTokenTakesDownloadsAndDrills(t *testing.T) {
 	}
 	m := manifestOf(t, run(admin.JobBackup, nil))
 	run(admin.JobDrill, admin.DrillArgs{})
-	for _, name := range []string{m.File, filepath.Base(m.File), admin.LatestBackup} {
+	for _, name := range []string{m.File, filepath.Base(m.File), restore.Latest} {
 		run(admin.JobDrillFile, admin.DrillArgs{File: name})
 	}
 	whole := testkit.Must(os.ReadFile(m.File))
@@ -98,7 +99,7 @@ func TestBackupTokenReachesNoOtherFileOrJob(t *testing.T) {
 		testkit.ErrorIs(t, "plan "+q.Job+string(q.Args), planErr, admin.ErrRefused)
 		testkit.ErrorIs(t, "start "+q.Job+string(q.Args), startErr, admin.ErrRefused)
 	}
-	for name, want := range map[string]error{plain: admin.ErrRefused, admin.LatestBackup: admin.ErrRefused, unlisted: admin.ErrNotFound} {
+	for name, want := range map[string]error{plain: admin.ErrRefused, restore.Latest: admin.ErrRefused, unlisted: admin.ErrNotFound} {
 		testkit.ErrorIs(t, "download "+name, c.DownloadBackup(t.Context(), admin.DownloadAction{Action: byAnn, Name: name}, io.Discard), want)
 	}
 	testkit.NoError(t, r.DownloadBackup(t.Context(), admin.DownloadAction{Action: byAnn, Name: plain}, io.Discard))

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/admin/health"
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -31,8 +31,8 @@ const recentRestores = 10
 // returns their epochs. It reads only the relay log, which backups and restores preserve.
 func degradedRecovery(r store.Reader) (c health.Condition, epochs []string, err error) {
 	c = health.RecoveryDegraded.If(false)
-	restores, err := readLogEntries[backup.RestoreReceipt](r, "restore")
-	restores = slices.DeleteFunc(restores, func(x backup.RestoreReceipt) bool { return len(x.Degraded) == 0 })
+	restores, err := readLogEntries[restore.Receipt](r, "restore")
+	restores = slices.DeleteFunc(restores, func(x restore.Receipt) bool { return len(x.Degraded) == 0 })
 	if err != nil || len(restores) == 0 {
 		return c, nil, err
 	}

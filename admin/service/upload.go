@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/admin/service/internal/backupjobs"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
@@ -166,8 +167,8 @@ func (p uploadedPlan) Discard() {
 	p.release()
 }
 
-func (p uploadedPlan) Restart(actor string, done func(backup.RestoreReceipt, error)) {
-	p.RestorePlan.Restart(actor, func(receipt backup.RestoreReceipt, err error) {
+func (p uploadedPlan) Restart(actor string, done func(restore.Receipt, error)) {
+	p.RestorePlan.Restart(actor, func(receipt restore.Receipt, err error) {
 		p.release() // the backup after the restore needs the space
 		done(receipt, err)
 	})

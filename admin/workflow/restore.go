@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/backoff"
 )
@@ -31,21 +31,21 @@ var ErrRestoreUnknown = errors.New("the restore was requested, and may have happ
 // returns the plan instead. After any error but ErrRestoreUnknown, the store is unchanged.
 //
 // svc must keep working after the restart, as a client of the admin API does.
-func Restore(ctx context.Context, svc admin.API, a admin.RestoreAction, confirm func(plan backup.RestoreReceipt) error, progress func(stage string, done, total int64)) (backup.RestoreReceipt, error) {
+func Restore(ctx context.Context, svc admin.API, a admin.RestoreAction, confirm func(plan restore.Receipt) error, progress func(stage string, done, total int64)) (restore.Receipt, error) {
 	planned, err := PlanRestore(ctx, svc, a, progress)
 	if err != nil || a.DryRun {
 		return planned.Receipt, err
 	}
 	if err := confirm(planned.Receipt); err != nil {
 		planned.Cancel(ctx)
-		return backup.RestoreReceipt{}, err
+		return restore.Receipt{}, err
 	}
 	return planned.Confirm(ctx, a.Action)
 }
 
 // PlannedRestore is a restore that the relay has checked, and that waits for Confirm or Cancel.
 type PlannedRestore struct {
-	Receipt backup.RestoreReceipt // the result of a dry run
+	Receipt restore.Receipt // the result of a dry run
 
 	run  restoreRun
 	took time.Duration
@@ -72,7 +72,7 @@ func PlanRestore(ctx context.Context, svc admin.API, a admin.RestoreAction, prog
 }
 
 // Confirm is the second half of [Restore]. The relay log records a with the request.
-func (p PlannedRestore) Confirm(ctx context.Context, a admin.Action) (backup.RestoreReceipt, error) {
+func (p PlannedRestore) Confirm(ctx context.Context, a admin.Action) (restore.Receipt, error) {
 	p.run.decision.Action = a
 	return p.run.restart(ctx, p.Receipt, restartSilence+restartFactor*p.took)
 }
@@ -89,7 +89,7 @@ type restoreRun struct {
 
 var errRestoreForgotten = errors.New("the relay was stopped or crashed before it had restored the backup, and serves its old store: repeat the restore")
 
-func (r restoreRun) awaitPlan(ctx context.Context) (backup.RestoreReceipt, error) {
+func (r restoreRun) awaitPlan(ctx context.Context) (restore.Receipt, error) {
 	for heard := time.Now(); backoff.Sleep(ctx, restorePoll) == nil; {
 		state, err := r.svc.RestoreState(ctx, r.decision.ID)
 		switch {
@@ -99,16 +99,16 @@ func (r restoreRun) awaitPlan(ctx context.Context) (backup.RestoreReceipt, error
 			heard = time.Now()
 			r.progress(state.Stage, state.Done, state.Total)
 		case errors.Is(err, admin.ErrNotFound):
-			return backup.RestoreReceipt{}, errRestoreForgotten
+			return restore.Receipt{}, errRestoreForgotten
 		case errors.Is(err, admin.ErrRefused), time.Since(heard) > planSilence:
-			return backup.RestoreReceipt{}, fmt.Errorf("%w; nothing was restored", err)
+			return restore.Receipt{}, fmt.Errorf("%w; nothing was restored", err)
 		}
 	}
-	return backup.RestoreReceipt{}, errors.New("interrupted; nothing was restored")
+	return restore.Receipt{}, errors.New("interrupted; nothing was restored")
 }
 
 // restart confirms the plan, and waits for the outcome.
-func (r restoreRun) restart(ctx context.Context, plan backup.RestoreReceipt, timeout time.Duration) (none backup.RestoreReceipt, _ error) {
+func (r restoreRun) restart(ctx context.Context, plan restore.Receipt, timeout time.Duration) (none restore.Receipt, _ error) {
 	state, err := r.svc.ConfirmRestore(ctx, r.decision)
 	if errors.Is(err, admin.ErrNotFound) {
 		return none, errRestoreForgotten
@@ -156,12 +156,12 @@ func (r restoreRun) cancel(ctx context.Context) {
 	_, _ = r.svc.CancelRestore(ctx, r.decision) // otherwise the plan expires
 }
 
-func restoreResult(state admin.RestoreState) (backup.RestoreReceipt, error) {
+func restoreResult(state admin.RestoreState) (restore.Receipt, error) {
 	switch {
 	case state.Phase == admin.RestoreFailed:
-		return backup.RestoreReceipt{}, admin.ErrorOfKind(state.Code, state.Error)
+		return restore.Receipt{}, admin.ErrorOfKind(state.Code, state.Error)
 	case state.Receipt == nil:
-		return backup.RestoreReceipt{}, fmt.Errorf("the relay reports the restore as %q, without details", state.Phase)
+		return restore.Receipt{}, fmt.Errorf("the relay reports the restore as %q, without details", state.Phase)
 	}
 	return *state.Receipt, nil
 }

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -30,9 +30,9 @@ func (r *lossyRelay) ConfirmRestore(context.Context, admin.RestoreDecision) (adm
 
 func (r *lossyRelay) RestoreState(context.Context, string) (admin.RestoreState, error) {
 	if r.lost >= 0 {
-		return admin.RestoreState{Phase: admin.RestorePlanned, Receipt: &backup.RestoreReceipt{}}, nil
+		return admin.RestoreState{Phase: admin.RestorePlanned, Receipt: &restore.Receipt{}}, nil
 	}
-	return admin.RestoreState{Phase: admin.RestoreDone, Receipt: &backup.RestoreReceipt{}}, r.afterwards
+	return admin.RestoreState{Phase: admin.RestoreDone, Receipt: &restore.Receipt{}}, r.afterwards
 }
 
 func TestRestoreOverALossyConnection(t *testing.T) {
@@ -48,7 +48,7 @@ func TestRestoreOverALossyConnection(t *testing.T) {
 		{"the token is revoked", &lossyRelay{afterwards: admin.ErrRefused}, ErrRestoreUnknown},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			_, err := Restore(t.Context(), tt.relay, admin.RestoreAction{}, func(backup.RestoreReceipt) error { return nil }, nil)
+			_, err := Restore(t.Context(), tt.relay, admin.RestoreAction{}, func(restore.Receipt) error { return nil }, nil)
 			if !errors.Is(err, tt.want) || tt.relay.lost != -1 {
 				t.Errorf("%s: got %v after %d confirmations; want %v after one", tt.name, err, -tt.relay.lost, tt.want)
 			}

@@ -21,6 +21,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -86,7 +87,7 @@ type drill struct {
 	scratchDir string
 
 	report   backup.Report // result of the verification
-	restored backup.RestoreReceipt
+	restored restore.Receipt
 
 	dedupCheckIndex int // where the receipt lists the comparison of the dedup rows
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -38,10 +39,10 @@ func (r *testRelay) backup(file string) backup.Manifest {
 }
 
 // restoreFile restores a backup. The relay must be stopped.
-func (r *testRelay) restoreFile(file string) backup.RestoreReceipt {
+func (r *testRelay) restoreFile(file string) restore.Receipt {
 	r.w.t.Helper()
 	lock := testkit.Must(sqlite.AcquireLock(context.Background(), r.Dir, 0, nil))
-	receipt, err := backup.Restore(context.Background(), backup.RestoreOptions{
+	receipt, err := restore.Restore(context.Background(), restore.Options{
 		File: file, StoreDir: r.Dir, Key: r.Key.Public(), Lock: lock, HadLock: true, Actor: "test", Version: "test", Now: r.w.clock.Now,
 	})
 	testkit.NoError(r.w.t, err)

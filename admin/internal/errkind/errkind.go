@@ -2,12 +2,16 @@
 // internal packages can return them too.
 package errkind
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
+)
 
 // Package admin documents each kind.
 var (
 	ErrBadRequest = errors.New("bad request")
 	ErrRefused    = errors.New("refused")
-	ErrNotFound   = errors.New("not found")
+	ErrNotFound   = errkind.ErrNotFound
 	ErrUnhealthy  = errors.New("unhealthy")
 )

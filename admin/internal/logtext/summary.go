@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
@@ -77,7 +78,7 @@ func knownSummary(kind string, raw json.RawMessage) []string {
 			return []string{display.Size(b.Bytes) + ", " + countItems(b.Items), path.Base(b.File)}
 		}
 	case "relay-restore":
-		var r backup.RestoreReceipt
+		var r restore.Receipt
 		if json.Unmarshal(raw, &r) == nil && r.Source != "" {
 			return append([]string{path.Base(r.Source), "taken " + display.Time(r.TakenAt), countItems(r.After.Items),
 				countItems(r.Carried.Mail+r.NewerMail) + " newer than the backup"}, r.Warnings...)

@@ -7,6 +7,9 @@ package errkind
 
 import "errors"
 
+// ErrNotFound is admin.ErrNotFound, for the packages that admin imports.
+var ErrNotFound = errors.New("not found")
+
 // Kind says why a command failed.
 type Kind int
 

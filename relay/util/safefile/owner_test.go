@@ -150,7 +150,7 @@ func TestStoresAreWrittenByOwner(t *testing.T) {
 	// A preview and an inspection, which are outside the store's folder.
 	allowed := map[string]string{"sqlite/import.go": `os.MkdirTemp("", `, "dbfile/inspect.go": `os.MkdirTemp("", `}
 	seen := 0
-	for _, dir := range []string{"../..", "../../store/sqlite", "../../store/sqlite/internal/*", "../../../backup", "../../../backup/drill",
+	for _, dir := range []string{"../..", "../../store/sqlite", "../../store/sqlite/internal/*", "../../../backup", "../../../backup/drill", "../../../backup/restore",
 		"../../../backup/internal/fileio", "../../../backup/internal/rollback"} {
 		files, err := filepath.Glob(filepath.Join(dir, "*.go"))
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/alert"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
@@ -110,16 +111,16 @@ func openLatestRestore(e kit.Env) kit.Effect {
 		if err != nil {
 			return kit.Effect{}, err
 		}
-		latest, err := admin.FindBackup(list, admin.LatestBackup)
+		latest, err := restore.Find(list, restore.Latest)
 		switch {
 		case errors.Is(err, admin.ErrNotFound): // it advises a backup, which a damaged store cannot give
 			return kit.Effect{Open: newBackups(), Named: true, Hint: noBackupHint(e)}, nil
 		case err != nil:
 			return kit.Effect{Open: newBackups(), Named: true, Hint: err.Error()}, nil
 		case st.Setup == nil || !st.Setup.RestoresByRestart:
-			return kit.Effect{Open: newBackup(groupBackups(append(admin.OtherCopies(list, latest), latest), nil)[0]), Named: true}, nil
+			return kit.Effect{Open: newBackup(groupBackups(append(restore.OtherCopies(list, latest), latest), nil)[0]), Named: true}, nil
 		}
-		latest.Path = admin.LatestBackup // only this name lets the relay go on to an older backup, if this one is damaged
+		latest.Path = restore.Latest // only this name lets the relay go on to an older backup, if this one is damaged
 		return kit.Effect{Dialog: new(beginRestore(current, latest, latest.Receipt.Encrypted)), Hint: "to choose another backup, press esc and open Backups (5)"}, nil
 	})
 }

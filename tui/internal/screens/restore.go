@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/input"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
@@ -49,7 +50,7 @@ func beginRestore(e kit.Env, b backup.Entry, needsIdentity bool) kit.Dialog {
 }
 
 func backupTitle(b backup.Entry) string {
-	if b.Path == admin.LatestBackup {
+	if b.Path == restore.Latest {
 		return "the latest backup"
 	}
 	return filepath.Base(b.Path)
@@ -111,8 +112,8 @@ func readIdentity(f kit.Form) (string, error) {
 	return backup.IdentityText(text), err
 }
 
-// restore is one restore of a running relay, from its plan to its outcome.
-type restore struct {
+// restoreFlow is one restore of a running relay, from its plan to its outcome.
+type restoreFlow struct {
 	kit.Env
 	action   admin.RestoreAction
 	task     *kit.Task
@@ -122,7 +123,7 @@ type restore struct {
 
 // restoreDialog has the relay check a backup, shows the plan, and restores once it is confirmed.
 func restoreDialog(e kit.Env, b backup.Entry, identity string) kit.Dialog {
-	r := &restore{Env: e, action: admin.RestoreAction{Action: admin.Action{Actor: e.Actor}, Name: b.Path, Identity: identity}, task: kit.NewTask("restoring")}
+	r := &restoreFlow{Env: e, action: admin.RestoreAction{Action: admin.Action{Actor: e.Actor}, Name: b.Path, Identity: identity}, task: kit.NewTask("restoring")}
 	word := "restore"
 	if isNamed := e.ContextFlag != "" || e.RelayLabel != e.RelayName; isNamed { // a folder or a tunnel's address tells no two relays apart
 		word = typeable(e.RelayLabel, word)
@@ -134,7 +135,7 @@ func restoreDialog(e kit.Env, b backup.Entry, identity string) kit.Dialog {
 }
 
 // plan has the relay make the plan. It returns no lines, because planSummary describes it.
-func (r *restore) plan(ctx context.Context) ([]string, error) {
+func (r *restoreFlow) plan(ctx context.Context) ([]string, error) {
 	r.task.Report("starting", 0, 0)
 	st, err := r.Service.Status(ctx)
 	if err != nil {
@@ -155,7 +156,7 @@ func (r *restore) plan(ctx context.Context) ([]string, error) {
 	return nil, nil
 }
 
-func (r *restore) planSummary() describe.Summary {
+func (r *restoreFlow) planSummary() describe.Summary {
 	s := describe.RestorePlanSummary(r.planned.Receipt, r.RelayLabel, false)
 	if r.action.Force {
 		forced := alarmIf(true, "", "the store is damaged, so this restore is forced: revocations that cannot be read from it or from a bucket are lost")
@@ -164,7 +165,7 @@ func (r *restore) planSummary() describe.Summary {
 	return s
 }
 
-func (r *restore) apply(ctx context.Context, a admin.Action, _ kit.Form) (kit.Result, error) {
+func (r *restoreFlow) apply(ctx context.Context, a admin.Action, _ kit.Form) (kit.Result, error) {
 	r.keepPlan()
 	r.task.Report("asking the relay to restart", 0, 0)
 	receipt, err := r.planned.Confirm(ctx, a)
@@ -180,7 +181,7 @@ func (r *restore) apply(ctx context.Context, a admin.Action, _ kit.Form) (kit.Re
 }
 
 // result describes a restore that has happened. Its value is the command that undoes it.
-func (r *restore) result(receipt backup.RestoreReceipt) kit.Result {
+func (r *restoreFlow) result(receipt restore.Receipt) kit.Result {
 	result := kit.Result{Text: "✓ restored", Summary: new(describe.RestoredSummary(receipt, r.RelayLabel))}
 	if n := len(receipt.Warnings); n > 0 {
 		result.Text = "! restored, with " + display.Plural(n, "warning")

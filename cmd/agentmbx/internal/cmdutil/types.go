@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/util/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -36,7 +36,7 @@ var (
 	Folder    = Type{parse: input.Path, isPath: true, isDir: true}
 
 	// Backup is a File, an s3:// URL or the name of a backup.
-	Backup = Type{parse: parseBackup, isPath: true, words: []string{admin.LatestBackup}}
+	Backup = Type{parse: parseBackup, isPath: true, words: []string{restore.Latest}}
 )
 
 // Choice returns the type of a value that must be one of words, in any case.

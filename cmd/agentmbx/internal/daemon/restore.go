@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
@@ -26,8 +27,8 @@ type restorePlan struct {
 	relay   *liveRelay
 	restore *storage.PlannedRestore
 
-	actor string                             // who confirmed it
-	done  func(backup.RestoreReceipt, error) // nil until then
+	actor string                       // who confirmed it
+	done  func(restore.Receipt, error) // nil until then
 }
 
 var _ service.RestorePreparer = (*restorePlan)(nil)
@@ -96,7 +97,7 @@ func (lr *liveRelay) canServe(restored store.Reader) error {
 	return nil
 }
 
-func (p *restorePlan) Preview() backup.RestoreReceipt { return p.restore.Preview }
+func (p *restorePlan) Preview() restore.Receipt { return p.restore.Preview }
 
 func (p *restorePlan) Check(ctx context.Context) error {
 	return toAdminError(errors.Join(p.restore.Check(ctx), p.relay.checkRestart()))
@@ -109,7 +110,7 @@ func (p *restorePlan) Prepare(ctx context.Context, actor string) error {
 	return toAdminError(p.relay.checkRestart()) // the preparation may have taken minutes
 }
 
-func (p *restorePlan) Restart(actor string, done func(backup.RestoreReceipt, error)) {
+func (p *restorePlan) Restart(actor string, done func(restore.Receipt, error)) {
 	p.actor, p.done = actor, done
 	p.relay.process.confirmed.Store(p)
 	p.relay.stop()
@@ -152,7 +153,7 @@ func (s *starter) restoreAsPlanned(ctx context.Context) error {
 	defer p.Discard()
 	s.reportProgress("a backup is being restored")
 	receipt, err := p.restore.Finish(ctx)
-	if err != nil && !errors.Is(err, backup.ErrRestored) {
+	if err != nil && !errors.Is(err, restore.ErrRestored) {
 		s.log.Error("the requested restore failed; keeping the old store", "actor", p.actor, "err", display.OneLine(err))
 		p.done(receipt, toAdminError(err))
 		return ctx.Err()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/host"
 )
 
@@ -88,7 +89,7 @@ func (d *demo) loseStore(ctx context.Context) error {
 		}
 	}
 	d.printDetail("kill -9 of the relay; rm relay.db relay.db-wal relay.db-shm")
-	var r backup.RestoreReceipt
+	var r restore.Receipt
 	if err := d.runCommand(ctx, &r, "relay", "restore", "--store-dir", d.relay.dir, "--json", d.relay.backup); err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -152,7 +153,7 @@ func (v *filledVolume) drillAny() { v.run(nil, "drill", v.pickBackup()) }
 
 func (v *filledVolume) tryDryRun(source string) {
 	before := v.listBackups()
-	plan := decode[backup.RestoreReceipt](v.t, v.run(nil, "restore", source, "--dry-run", "--json"))
+	plan := decode[restore.Receipt](v.t, v.run(nil, "restore", source, "--dry-run", "--json"))
 	testkit.EqualSlices(v.t, "backups after a dry run", v.listBackups(), before)
 	if len(plan.WouldDrop) > 0 {
 		v.reach(dropForeseen)
@@ -161,7 +162,7 @@ func (v *filledVolume) tryDryRun(source string) {
 
 // restore returns the replaced store.
 func (v *filledVolume) restore(source string) string {
-	r := decode[backup.RestoreReceipt](v.t, v.run([]string{"--restart", "--yes"}, "restore", source, "--json"))
+	r := decode[restore.Receipt](v.t, v.run([]string{"--restart", "--yes"}, "restore", source, "--json"))
 	v.noteRestore(r, mailPreserved)
 	if warnings := strings.Join(r.Warnings, "\n"); strings.Contains(warnings, "disk") {
 		v.t.Fatalf("got a warning about space:\n%s", warnings)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -332,7 +333,7 @@ func (in *incident) restoreFile(file string) bool {
 	if !in.succeeded(file, got) {
 		return false
 	}
-	in.noteRestore(decode[backup.RestoreReceipt](in.t, got), mailPreserved)
+	in.noteRestore(decode[restore.Receipt](in.t, got), mailPreserved)
 	return true
 }
 
@@ -345,14 +346,14 @@ func (in *incident) restoreOverDamage() bool {
 	in.logf("damage %s, and restore %s", table, filepath.Base(file))
 	in.stop()
 	eraseTables(in.t, filepath.Join(in.relay.dir, "relay.db"), table)
-	receipt := decode[backup.RestoreReceipt](in.t, in.relay.offline("restore", file, "--force", "--json"))
+	receipt := decode[restore.Receipt](in.t, in.relay.offline("restore", file, "--force", "--json"))
 	in.launchAndSettle()
 	in.noteRestore(receipt, mailSalvaged)
 	return true
 }
 
 // noteRestore excuses the mail for which a restore had no space. It reaches situation if mail was kept.
-func (in *incident) noteRestore(r backup.RestoreReceipt, situation string) {
+func (in *incident) noteRestore(r restore.Receipt, situation string) {
 	if r.Undo != "" {
 		in.replaced = r.Rollback
 	}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -79,7 +79,7 @@ func (l *lossScenario) wakeSleepers() bool {
 }
 
 // checkLostHosts requires that a recovery names exactly the approved hosts that must enrol again.
-func (l *lossScenario) checkLostHosts(receipt backup.RestoreReceipt) {
+func (l *lossScenario) checkLostHosts(receipt restore.Receipt) {
 	named := receipt.LostHostNames
 	namesAll := receipt.LostHosts == nil || *receipt.LostHosts == int64(len(named))
 	for _, h := range l.approved {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -323,7 +323,7 @@ func (l *lossScenario) loseRelease() bool {
 }
 
 // checkHeldAgain requires that a recovery reports the released messages that it holds again.
-func (l *lossScenario) checkHeldAgain(receipt backup.RestoreReceipt) {
+func (l *lossScenario) checkHeldAgain(receipt restore.Receipt) {
 	held := l.heldItems()
 	again := matching(l.tracked, func(m *trackedMail) bool {
 		return m.place == inQueue && m.released && slices.ContainsFunc(held, func(it admin.Item) bool { return it.ID == m.id })

@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/workflow"
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -86,7 +86,7 @@ func (s *scenario) restartInto(b storeCopy, meanwhile func()) {
 	d.awaitIdle()
 	s.logf("plan to restore backup %d", b.number)
 	action := admin.RestoreAction{Action: admin.Action{Actor: "test"}, File: b.source}
-	receipt, err := workflow.Restore(s.t.Context(), api.At(d.dir), action, func(backup.RestoreReceipt) error {
+	receipt, err := workflow.Restore(s.t.Context(), api.At(d.dir), action, func(restore.Receipt) error {
 		meanwhile()
 		s.preserved = s.queuedMail()
 		s.logf("restart and restore")

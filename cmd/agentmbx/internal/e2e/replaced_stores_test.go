@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
@@ -21,7 +22,7 @@ func checkRestoreAttempts(t *testing.T, run func(...string) commandResult, file 
 		if i == 3 {
 			run("restore", file, "--dry-run").want(t, 0, "the replaced store "+made[1])
 		}
-		made = append(made, decode[backup.RestoreReceipt](t, run("restore", file, "--json")).Rollback)
+		made = append(made, decode[restore.Receipt](t, run("restore", file, "--json")).Rollback)
 	}
 	var kept []string
 	for _, s := range decode[[]backup.ReplacedStore](t, run("backups", "--replaced", "--json")) {

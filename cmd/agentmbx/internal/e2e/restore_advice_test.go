@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -60,7 +61,7 @@ func TestAdviceLetsAnUndoGetLeftOutMailBack(t *testing.T) {
 		t, d := s.t, s.relay
 		s.stop()
 		in.leaveFree(3 << 20)
-		first := decode[backup.RestoreReceipt](t, d.offline("restore", empty, "--json"))
+		first := decode[restore.Receipt](t, d.offline("restore", empty, "--json"))
 		if first.NewerMail == 0 {
 			t.Fatal("the restore has left no mail out")
 		}
@@ -108,7 +109,7 @@ func TestStatusSparesTheStoreOfARefusedUndo(t *testing.T) {
 	runSeedsWith(t, t.Name(), []int{1}, func(s *scenario) {
 		in, _ := newTightIncident(s, false)
 		d := s.relay
-		first := decode[backup.RestoreReceipt](s.t, d.online("restore", "latest", "--restart", "--yes", "--json"))
+		first := decode[restore.Receipt](s.t, d.online("restore", "latest", "--restart", "--yes", "--json"))
 		d.awaitIdle()
 		backups := in.listBackups()
 		for _, older := range backups[:len(backups)-1] { // so that none can make way
@@ -139,7 +140,7 @@ func TestDryRunOfABackupInTheBucketDropsNothing(t *testing.T) {
 		s.stop()
 		in.leaveFree(testkit.Must(os.Stat(files[2])).Size() + 2<<20)
 		files = in.listBackups()
-		plan := decode[backup.RestoreReceipt](t, d.offline("restore", name, "--dry-run", "--json"))
+		plan := decode[restore.Receipt](t, d.offline("restore", name, "--dry-run", "--json"))
 		if plan.After.Bytes < 4<<20 || len(plan.WouldDrop) == 0 || !offsite.IsURL(plan.Source) {
 			t.Errorf("got %+v; want the plan for the bucket's backup, and the copies that would go", plan)
 		}
@@ -147,7 +148,7 @@ func TestDryRunOfABackupInTheBucketDropsNothing(t *testing.T) {
 		for _, e := range decode[[]backup.Entry](t, d.offline("backups", "--json")) {
 			testkit.Equal(t, e.Path+" is verified", e.Verified, true)
 		}
-		done := decode[backup.RestoreReceipt](t, d.offline("restore", name, "--json"))
+		done := decode[restore.Receipt](t, d.offline("restore", name, "--json"))
 		testkit.EqualSlices(t, "dropped", done.Dropped, plan.WouldDrop)
 	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -35,24 +36,24 @@ func (r *bucketRelay) wantMarked(want ...string) {
 	}
 }
 
-func (r *bucketRelay) restoreReceipt(args ...string) backup.RestoreReceipt {
+func (r *bucketRelay) restoreReceipt(args ...string) restore.Receipt {
 	r.t.Helper()
-	return decode[backup.RestoreReceipt](r.t, r.run(append([]string{"restore", "--json"}, args...)...))
+	return decode[restore.Receipt](r.t, r.run(append([]string{"restore", "--json"}, args...)...))
 }
 
 //test:bucket
 func TestRestoreUsesTheOtherCopy(t *testing.T) {
 	t.Parallel()
-	for name, restore := range map[string]func(r *bucketRelay, file string) backup.RestoreReceipt{
-		"restart": func(r *bucketRelay, _ string) backup.RestoreReceipt {
+	for name, restore := range map[string]func(r *bucketRelay, file string) restore.Receipt{
+		"restart": func(r *bucketRelay, _ string) restore.Receipt {
 			return r.restoreReceipt("latest", "--restart", "--yes")
 		},
-		"dry run": func(r *bucketRelay, file string) backup.RestoreReceipt { return r.restoreReceipt(file, "--dry-run") },
-		"stopped": func(r *bucketRelay, _ string) backup.RestoreReceipt {
+		"dry run": func(r *bucketRelay, file string) restore.Receipt { return r.restoreReceipt(file, "--dry-run") },
+		"stopped": func(r *bucketRelay, _ string) restore.Receipt {
 			r.Stop()
 			return r.restoreReceipt("latest")
 		},
-		"as the TUI asks": func(r *bucketRelay, file string) backup.RestoreReceipt {
+		"as the TUI asks": func(r *bucketRelay, file string) restore.Receipt {
 			receipt, err := restoreAfter(r.t, r.dir, admin.RestoreAction{Name: file}, func() {})
 			testkit.NoError(r.t, err)
 			return receipt

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 )
 
@@ -29,7 +29,7 @@ func TestRestoreAcrossRekeys(t *testing.T) {
 		relay(key, &did, "rekey", "--confirm", key)
 		key = did.To
 	}
-	var restored backup.RestoreReceipt
+	var restored restore.Receipt
 	relay("before a rekey", new(any), "verify", file)
 	relay("predates a rekey", new(any), "restore", file, "--dry-run")
 	relay("predates a rekey", &restored, "restore", file)

@@ -13,14 +13,15 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // restoreAfter restores through the admin socket, and calls meanwhile before it confirms the plan.
-func restoreAfter(t *testing.T, dir string, a admin.RestoreAction, meanwhile func()) (backup.RestoreReceipt, error) {
+func restoreAfter(t *testing.T, dir string, a admin.RestoreAction, meanwhile func()) (restore.Receipt, error) {
 	a.Actor = "operator"
-	return workflow.Restore(t.Context(), api.At(dir), a, func(backup.RestoreReceipt) error { meanwhile(); return nil }, nil)
+	return workflow.Restore(t.Context(), api.At(dir), a, func(restore.Receipt) error { meanwhile(); return nil }, nil)
 }
 
 // wantServedEpoch also checks that no restore has left files behind.
@@ -43,9 +44,9 @@ func relayCommandIn(t *testing.T, dir string) func(args ...string) commandResult
 	}
 }
 
-func runUndo(t *testing.T, r backup.RestoreReceipt) backup.RestoreReceipt {
+func runUndo(t *testing.T, r restore.Receipt) restore.Receipt {
 	t.Helper()
-	return decode[backup.RestoreReceipt](t, runProgram(t, nil, strings.Fields(r.Undo + " --yes --json")[1:]...))
+	return decode[restore.Receipt](t, runProgram(t, nil, strings.Fields(r.Undo + " --yes --json")[1:]...))
 }
 
 //test:raceprogram gate
@@ -64,7 +65,7 @@ func TestRestoreWithRestart(t *testing.T) {
 	run("restore", filepath.Join(dir, "relay.db"), "--restart", "--yes").want(t, cmdutil.CodeRefused, "the store itself")
 	wantServedEpoch(t, dir, p.epoch)
 
-	restored := decode[backup.RestoreReceipt](t, run("restore", file, "--restart", "--yes", "--json", "--reason", "bad deploy"))
+	restored := decode[restore.Receipt](t, run("restore", file, "--restart", "--yes", "--json", "--reason", "bad deploy"))
 	wantServedEpoch(t, dir, restored.To)
 	wantPull(t, beta, p, 2) // on the port that the system chose for the first relay
 	wantRestored(t, dir, restoredMail{fromBackup: 1, kept: 1})
@@ -185,7 +186,7 @@ func TestRestoreWithRestartThatRevokesItsOwnToken(t *testing.T) {
 	result := run(args...)
 	result.want(t, 0, "this admin token is revoked")
 	run(args...).want(t, cmdutil.CodeRefused, "this admin token is revoked")
-	wantServedEpoch(t, dir, decode[backup.RestoreReceipt](t, result).To)
+	wantServedEpoch(t, dir, decode[restore.Receipt](t, result).To)
 }
 
 // eraseTables overwrites the root pages of some tables of a closed store.
@@ -215,14 +216,14 @@ func TestRestoreWithRestartOfARemoteRelay(t *testing.T) {
 	writeFile(t, full, r.run("admin", "tokens", "create", "newer-than-the-backup").out)
 	writeFile(t, identity, "\xff\xfe"+strings.Join(strings.Split(r.identity.String()+"\r\n", ""), "\x00")+"\x00") // UTF-16, as PowerShell saves it
 	writeFile(t, unlisted, readFile(t, m.File))
-	restore := func(token string, args ...string) commandResult {
+	runRestore := func(token string, args ...string) commandResult {
 		return r.run(append([]string{"restore", "--url", "http://" + address, "--token-file", token}, args...)...)
 	}
-	restore(reader, "latest", "--dry-run").want(t, cmdutil.CodeRefused, "read-only")
-	restore(full, "latest").want(t, cmdutil.CodeRefused, "latest --restart --url")
-	restore(full, "latest", "--dry-run").want(t, cmdutil.CodeUsage, "--identity")
+	runRestore(reader, "latest", "--dry-run").want(t, cmdutil.CodeRefused, "read-only")
+	runRestore(full, "latest").want(t, cmdutil.CodeRefused, "latest --restart --url")
+	runRestore(full, "latest", "--dry-run").want(t, cmdutil.CodeUsage, "--identity")
 	for _, name := range []string{unlisted, "../relay.db", "s3://other/" + key, bucketURL} {
-		restore(full, name, "--restart", "--yes").want(t, cmdutil.CodeNotFound, "has no backup")
+		runRestore(full, name, "--restart", "--yes").want(t, cmdutil.CodeNotFound, "has no backup")
 	}
 	client, err := api.Remote("http://"+address, strings.TrimSpace(readFile(t, full)), nil)
 	testkit.NoError(t, err)
@@ -230,7 +231,7 @@ func TestRestoreWithRestartOfARemoteRelay(t *testing.T) {
 		t.Errorf("a path over TCP: got %v; want a refusal", err)
 	}
 	r.push()
-	restored := decode[backup.RestoreReceipt](t, restore(full, "latest", "--restart", "--yes", "--json", "--identity", identity))
+	restored := decode[restore.Receipt](t, runRestore(full, "latest", "--restart", "--yes", "--json", "--identity", identity))
 	testkit.Contains(t, "the actor", restored.Actor, "token:newer-than-the-backup")
 	wantPull(t, r.beta, r.process, 1)
 	wantRestored(t, r.dir, restoredMail{fromBackup: 0, kept: 1})
@@ -259,7 +260,7 @@ func TestRestoreWithRestartOfAFileThatOnlyRootCanRead(t *testing.T) {
 	startAs(t, relayUser, dir).awaitServing()
 	run := relayCommandIn(t, dir)
 	run("backup", file).want(t, 0, "")
-	restored := decode[backup.RestoreReceipt](t, run("restore", file, "--restart", "--yes", "--json"))
+	restored := decode[restore.Receipt](t, run("restore", file, "--restart", "--yes", "--json"))
 	testkit.Contains(t, "the source", restored.Source, file)
 	wantServedEpoch(t, dir, restored.To)
 }

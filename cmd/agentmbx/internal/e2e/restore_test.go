@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -51,11 +52,11 @@ func wantPull(t *testing.T, c *bareHost, p *process, want int) {
 type restoredMail struct{ fromBackup, kept, fromBucket int64 }
 
 // restoresOf returns the receipts in a running relay's log, newest first.
-func restoresOf(t *testing.T, dir string) []backup.RestoreReceipt {
+func restoresOf(t *testing.T, dir string) []restore.Receipt {
 	t.Helper()
 	entries, err := api.At(dir).Log(t.Context(), admin.LogFilter{Op: "restore", Limit: admin.MaxLog})
 	testkit.NoError(t, err)
-	receipts := make([]backup.RestoreReceipt, len(entries))
+	receipts := make([]restore.Receipt, len(entries))
 	for i, e := range entries {
 		testkit.NoError(t, json.Unmarshal(e.Receipt, &receipts[i]))
 	}
@@ -81,10 +82,10 @@ func wantRestored(t *testing.T, dir string, want restoredMail) {
 func TestRestoreCommand(t *testing.T) {
 	p, dir, file, beta := serveWithBackup(t)
 	db := filepath.Join(dir, "relay.db")
-	restore := func(env []string, args ...string) (int, string, string) {
+	runRestore := func(env []string, args ...string) (int, string, string) {
 		return command(t, env, append([]string{"relay", "restore", "--store-dir", dir}, args...)...)
 	}
-	code, _, stderr := restore(nil, file)
+	code, _, stderr := runRestore(nil, file)
 	if code != cmdutil.CodeRefused || !strings.Contains(stderr, "RELAY_RUNNING") || !strings.Contains(stderr, "pid") {
 		t.Errorf("while running: got %d, %q; want 3 and who runs", code, stderr)
 	}
@@ -124,20 +125,20 @@ func TestRestoreCommand(t *testing.T) {
 		{"another key", []string{"MBX_RELAY_KEY=" + strings.TrimSpace(otherKey)}, []string{file}, cmdutil.CodeRefused, "another relay key"},
 		{"no identities", nil, []string{file, "--identity", junk}, cmdutil.CodeUsage, "line 1 is not an age identity"},
 	} {
-		code, stdout, stderr := restore(c.env, c.args...)
+		code, stdout, stderr := runRestore(c.env, c.args...)
 		if code != c.code || !strings.Contains(stderr, c.text) || stdout != "" || strings.Count(stderr, "\n") != 1 || strings.Contains(stderr, "verysecretjunk") {
 			t.Errorf("%s: got %d, %q, %q; want %d and one line with %q", c.name, code, stdout, stderr, c.code, c.text)
 		}
 	}
-	code, stdout, stderr := restore(nil, "--dry-run", file)
+	code, stdout, stderr := runRestore(nil, "--dry-run", file)
 	if code != 0 || !strings.Contains(stdout, "nothing was changed") || !strings.Contains(stdout, "1 queued item kept") || strings.Contains(stdout, "to go back") {
 		t.Errorf("dry run: got %d, %q, %q; want what would happen", code, stdout, stderr)
 	}
 	if now, err := os.ReadFile(db); err != nil || !bytes.Equal(now, was) {
 		t.Errorf("got another relay.db, %v; want it as it was", err)
 	}
-	code, stdout, stderr = restore(nil, "--json", file)
-	var r backup.RestoreReceipt
+	code, stdout, stderr = runRestore(nil, "--json", file)
+	var r restore.Receipt
 	if err := json.Unmarshal([]byte(stdout), &r); code != 0 || err != nil {
 		t.Fatalf("restore: got %d, %q, %q, %v", code, stdout, stderr, err)
 	}

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
@@ -104,7 +104,7 @@ func (x *torture) loseStore() {
 }
 
 // restore restores a backup and checks the epochs that the command reports.
-func (x *torture) restore(file string) (r backup.RestoreReceipt) {
+func (x *torture) restore(file string) (r restore.Receipt) {
 	x.t.Helper()
 	x.run(&r, "restore", file)
 	if r.From != "" {

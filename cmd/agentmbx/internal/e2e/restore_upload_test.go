@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -88,7 +89,7 @@ func TestUploadedRestoreAndDrill(t *testing.T) {
 	r.local("restore", r.file, "--upload", "--dry-run").want(t, 0, "1 queued item kept")
 	wantServedEpoch(t, r.dir, r.epoch)
 
-	restored := decode[backup.RestoreReceipt](t, r.remote("restore", r.file, "--upload", "--restart", "--yes", "--json", "--reason", "bad deploy"))
+	restored := decode[restore.Receipt](t, r.remote("restore", r.file, "--upload", "--restart", "--yes", "--json", "--reason", "bad deploy"))
 	testkit.Equal(t, "the source", restored.Source, label)
 	wantServedEpoch(t, r.dir, restored.To)
 	wantRestored(t, r.dir, restoredMail{fromBackup: 1, kept: 1})
@@ -165,7 +166,7 @@ func TestUploadToADamagedStore(t *testing.T) {
 	r.Stop()
 	eraseTables(t, filepath.Join(r.dir, "relay.db"), "dedup", "ops")
 	r.process = serve(t, r.dir, r.env...)
-	restored := decode[backup.RestoreReceipt](t, r.remote("restore", r.file, "--upload", "--restart", "--yes", "--force", "--json"))
+	restored := decode[restore.Receipt](t, r.remote("restore", r.file, "--upload", "--restart", "--yes", "--force", "--json"))
 	r.WaitForText("cannot record the upload in the relay log", 1)
 	wantServedEpoch(t, r.dir, restored.To)
 	wantPull(t, r.beta, r.process, 2)
@@ -188,7 +189,7 @@ func TestUploadOfAnEncryptedCopyToAnEmptyRelay(t *testing.T) {
 	r.remote("drill", file, "--upload").want(t, cmdutil.CodeUsage, "encrypted")
 	r.remote("restore", file, "--upload", "--dry-run").want(t, cmdutil.CodeUsage, "--identity")
 	r.remote("drill", file, "--upload", "--identity", identity).want(t, 0, "drill passed")
-	restored := decode[backup.RestoreReceipt](t, r.remote("restore", file, "--upload", "--identity", identity, "--restart", "--yes", "--json"))
+	restored := decode[restore.Receipt](t, r.remote("restore", file, "--upload", "--identity", identity, "--restart", "--yes", "--json"))
 	wantServedEpoch(t, r.dir, restored.To)
 	wantPull(t, r.beta, r.process, 2)
 	r.as(lost, "status").want(t, cmdutil.CodeRefused, "revoked")
@@ -203,6 +204,6 @@ func TestUploadOfABackupFromBeforeARekey(t *testing.T) {
 	r.Stop()
 	r.local("rekey", "--reason", "stolen", "--confirm", testkit.Must(backup.ReadManifest(r.file)).Fingerprint).want(t, 0, "")
 	r.process = serve(t, r.dir, r.env...)
-	restored := decode[backup.RestoreReceipt](t, r.remote("restore", r.file, "--upload", "--restart", "--yes", "--json"))
+	restored := decode[restore.Receipt](t, r.remote("restore", r.file, "--upload", "--restart", "--yes", "--json"))
 	wantServedEpoch(t, r.dir, restored.To)
 }

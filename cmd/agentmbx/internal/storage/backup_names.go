@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -36,7 +36,7 @@ const folderTimeout = 10 * time.Second
 var bucketName = lazyregexp.New(`^relay-\d{8}T\d{6}Z-\d+\.db(\.age)?$`)
 
 // ResolveBackup returns the absolute path or s3:// URL of the backup that name means: a
-// path, a URL, a name that "relay backups" lists, or [admin.LatestBackup]. A file with that name
+// path, a URL, a name that "relay backups" lists, or [restore.Latest]. A file with that name
 // in the working directory or the backup folder comes first. A path or URL need not exist.
 // For warnings, see [FindBackup].
 //
@@ -63,7 +63,7 @@ func ResolveBackup(ctx context.Context, warnings io.Writer, s config.Settings, n
 		}
 		lineage := states[offsite.StateName]
 		hasOtherPlaces := location.Shared() || len(lineage) > 0
-		if admin.IsLatest(name) && hasOtherPlaces && s.BackupURL == "" {
+		if restore.IsLatest(name) && hasOtherPlaces && s.BackupURL == "" {
 			if err := checkFolderHasLast(ctx, s, key, states[state.BackupWarnings]); err != nil {
 				return "", err
 			}
@@ -88,7 +88,7 @@ func hasNoRelay(s config.Settings) bool {
 // MeansLatest reports whether name, which resolved to source, asks for the newest good backup
 // rather than for a file that is called "latest".
 func MeansLatest(name, source string) bool {
-	return admin.IsLatest(name) && filepath.Base(source) != name
+	return restore.IsLatest(name) && filepath.Base(source) != name
 }
 
 // checkFolderHasLast fails if the backup folder lacks the last backup that the store has a record
@@ -112,7 +112,7 @@ func checkFolderHasLast(ctx context.Context, s config.Settings, key wire.PublicK
 // may be zero if it is unknown. It uses neither the store nor the admin socket.
 func resolveBackupAs(ctx context.Context, warnings io.Writer, s config.Settings, name string, key wire.PublicKey, lineage []byte) (string, error) {
 	return resolveName(s, name, func() (string, error) {
-		if !admin.IsLatest(name) {
+		if !restore.IsLatest(name) {
 			list, err := ListBackups(ctx, s, key)
 			if err != nil {
 				return "", err
@@ -142,7 +142,7 @@ func resolveName(s config.Settings, name string, search func() (string, error)) 
 		return filepath.Abs(name)
 	case isFileEntry(inFolder):
 		return filepath.Abs(inFolder)
-	case admin.IsLatest(name), bucketName().MatchString(name):
+	case restore.IsLatest(name), bucketName().MatchString(name):
 		path, err := search()
 		return path, classify.Admin(err)
 	}
@@ -171,14 +171,14 @@ func findInRelay(ctx context.Context, warnings io.Writer, s config.Settings, svc
 	return path, nil
 }
 
-// FindBackup is like admin.FindBackup, and warns of each newer backup that "latest" skips. A restore
+// FindBackup is like restore.Find, and warns of each newer backup that "latest" skips. A restore
 // discards these warnings, because its receipt has them.
 func FindBackup(warnings io.Writer, list []backup.Entry, name string) (backup.Entry, error) {
-	e, err := admin.FindBackup(list, name)
+	e, err := restore.Find(list, name)
 	if err != nil || !MeansLatest(name, e.Path) {
 		return e, err
 	}
-	for _, skipped := range service.SkippedBackups(list, e) {
+	for _, skipped := range restore.Skipped(list, e) {
 		cmdutil.WarnEvenIfQuiet(cmdutil.Streams{Err: warnings}, describeSkipped(skipped.Path))
 	}
 	return e, nil
@@ -188,7 +188,7 @@ func FindBackup(warnings io.Writer, list []backup.Entry, name string) (backup.En
 // backup in the bucket, as its URL would.
 func findListed(warnings io.Writer, list []backup.Entry, name string) (string, error) {
 	e, err := FindBackup(warnings, list, name)
-	if admin.IsLatest(name) || filepath.Base(e.Path) == name {
+	if restore.IsLatest(name) || filepath.Base(e.Path) == name {
 		return e.Path, err
 	}
 	named := slices.DeleteFunc(list, func(e backup.Entry) bool { return !offsite.IsURL(e.Path) || filepath.Base(e.Path) != name })

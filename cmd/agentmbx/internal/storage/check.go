@@ -11,8 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay"
@@ -61,7 +60,7 @@ func (l folderLocation) checkStore(ctx context.Context) error {
 	case migrated != nil:
 		err = migrated
 	case !l.s.RestoresAtStart():
-		err = errors.Join(sqlite.CheckInterruptedImport(l.s.StoreDir), backup.CheckInterruptedRestore(l.s.StoreDir), checkLostStore(ctx, l.s, key))
+		err = errors.Join(sqlite.CheckInterruptedImport(l.s.StoreDir), restore.CheckInterrupted(l.s.StoreDir), checkLostStore(ctx, l.s, key))
 		err = cmp.Or(err, checkStoreExpected(l.s), l.s.CheckAuthorityChosen())
 	}
 	return errors.Join(keyErr, err)
@@ -96,7 +95,7 @@ func (l databaseLocation) checkStore(ctx context.Context) error {
 // CheckRestoreFrom reports a missing file in MBX_RELAY_RESTORE_FROM. It does not ask the bucket.
 func CheckRestoreFrom(s config.Settings) error {
 	name := s.RestoreSource()
-	if name == "" || admin.IsLatest(name) || needsBucket(s) || isFileEntry(filepath.Join(s.BackupDir, name)) {
+	if name == "" || restore.IsLatest(name) || needsBucket(s) || isFileEntry(filepath.Join(s.BackupDir, name)) {
 		return nil
 	}
 	_, err := os.Stat(name)

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
@@ -18,8 +18,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func (r *fixtureRelay) restore(file string, o RestoreOptions) (receipt backup.RestoreReceipt, err error) {
-	err = Restore(r.t.Context(), silent, r.s, file, o, func(got backup.RestoreReceipt) error { receipt = got; return nil })
+func (r *fixtureRelay) restore(file string, o RestoreOptions) (receipt restore.Receipt, err error) {
+	err = Restore(r.t.Context(), silent, r.s, file, o, func(got restore.Receipt) error { receipt = got; return nil })
 	return receipt, err
 }
 
@@ -228,5 +228,5 @@ func TestRestoreRefusesTheUnusedBackend(t *testing.T) {
 	testkit.NoError(r.t, err)
 	elsewhere := r.s
 	elsewhere.StoreDir, elsewhere.Key = t.TempDir(), r.key.Seed()
-	r.wantError(Restore(t.Context(), silent, elsewhere, r.backup(), RestoreOptions{}, func(backup.RestoreReceipt) error { return nil }), cmdutil.CodeRefused, "was migrated to SQLite")
+	r.wantError(Restore(t.Context(), silent, elsewhere, r.backup(), RestoreOptions{}, func(restore.Receipt) error { return nil }), cmdutil.CodeRefused, "was migrated to SQLite")
 }

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/service"
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/railway"
@@ -110,7 +110,7 @@ type lockedStore interface {
 	// workFolder returns the folder for the temporary files of a restore.
 	workFolder() string
 	// prepareRestore makes o replace this store.
-	prepareRestore(ctx context.Context, o *backup.RestoreOptions) error
+	prepareRestore(ctx context.Context, o *restore.Options) error
 	// rollbackWarning returns advice about the file that keeps the replaced store, or "".
 	// reclaimable returns the bytes that will be freed for the next backup.
 	rollbackWarning(path string, reclaimable func() int64) string

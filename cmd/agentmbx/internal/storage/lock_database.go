@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
@@ -133,7 +133,7 @@ func (db *lockedDatabase) rollbackWarning(path string, _ func() int64) string {
 }
 
 // prepareRestore exports the current store, so that the restore can merge from it.
-func (db *lockedDatabase) prepareRestore(ctx context.Context, o *backup.RestoreOptions) error {
+func (db *lockedDatabase) prepareRestore(ctx context.Context, o *restore.Options) error {
 	if db.Exists() {
 		in, err := db.Info(ctx)
 		if err == nil && !o.Key.IsZero() {
@@ -149,7 +149,7 @@ func (db *lockedDatabase) prepareRestore(ctx context.Context, o *backup.RestoreO
 		}
 	}
 	o.Lock, o.HadLock = db.lock, true
-	o.Remote = &backup.Remote{Dir: db.scratch, Load: func(ctx context.Context, path string) error { return db.replaceStore(ctx, path, o.Progress) }}
+	o.Remote = &restore.Remote{Dir: db.scratch, Load: func(ctx context.Context, path string) error { return db.replaceStore(ctx, path, o.Progress) }}
 	return nil
 }
 

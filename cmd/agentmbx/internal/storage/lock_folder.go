@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -37,7 +37,7 @@ func (f lockedFolder) readState(_ context.Context, name string) ([]byte, error) 
 	return sqlite.StateAtRest(f.s.StoreDir, name)
 }
 
-func (f lockedFolder) prepareRestore(_ context.Context, o *backup.RestoreOptions) error {
+func (f lockedFolder) prepareRestore(_ context.Context, o *restore.Options) error {
 	o.Lock, o.HadLock = f.lock, !f.lock.CreatedFile()
 	return nil
 }
@@ -75,8 +75,8 @@ func lockStore(ctx context.Context, o sqlite.Options, willRestore bool) (_ *sqli
 	}
 	if err == nil {
 		// Without a store, keep the interrupted restore's files until a restore succeeds.
-		if err = backup.CheckInterruptedRestore(o.Dir); err == nil {
-			err = errors.Join(backup.SweepRestore(o.Dir), os.RemoveAll(filepath.Join(o.Dir, downloadFolder)))
+		if err = restore.CheckInterrupted(o.Dir); err == nil {
+			err = errors.Join(restore.Sweep(o.Dir), os.RemoveAll(filepath.Join(o.Dir, downloadFolder)))
 		} else if willRestore && errors.Is(err, sqlite.ErrInterrupted) {
 			err = nil
 		}
@@ -110,7 +110,7 @@ func lockStoppedStore(ctx context.Context, dir string) (*sqlite.Lock, error) {
 // as it was. If err shows that the store was replaced anyway, the file stays, because
 // the undo command that err suggests needs it.
 func releaseLock(lock *sqlite.Lock, err error) error {
-	if errors.Is(err, backup.ErrRestored) || errors.Is(err, ErrConfigRestored) {
+	if errors.Is(err, restore.ErrRestored) || errors.Is(err, ErrConfigRestored) {
 		return lock.Release()
 	}
 	return lock.Undo()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -60,7 +61,7 @@ func (m *migration) findSource() (string, error) {
 	case m.DryRun:
 		return m.path(sqlite.FileName), nil
 	}
-	return m.path(sqlite.FileName), backup.SweepRestore(dir)
+	return m.path(sqlite.FileName), restore.Sweep(dir)
 }
 
 // loadDatabase copies source into the database and renames it. The caller commits.

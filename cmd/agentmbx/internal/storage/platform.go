@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -69,5 +69,5 @@ func Files(dir, secret string) (list []railway.File) {
 // WasInterrupted reports whether an import or a restore in dir was interrupted. Opening the
 // store then returns an error that explains how to recover.
 func WasInterrupted(dir string) bool {
-	return errors.Is(errors.Join(sqlite.CheckInterruptedImport(dir), backup.CheckInterruptedRestore(dir)), sqlite.ErrInterrupted)
+	return errors.Is(errors.Join(sqlite.CheckInterruptedImport(dir), restore.CheckInterrupted(dir)), sqlite.ErrInterrupted)
 }

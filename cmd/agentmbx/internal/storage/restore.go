@@ -12,6 +12,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -33,12 +34,12 @@ type RestoreOptions struct {
 	// them, because a pipe can be read only once.
 	Identities []age.Identity
 	// Restorer, if set, lets a restore reuse the checks of its dry run.
-	Restorer *backup.Restorer
+	Restorer *restore.Restorer
 }
 
 // Restore replaces a stopped relay's store with source, an absolute path or an s3:// URL,
 // and passes the result to report. If report fails, the error says that the restore took place.
-func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source string, o RestoreOptions, report func(backup.RestoreReceipt) error) (err error) {
+func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source string, o RestoreOptions, report func(restore.Receipt) error) (err error) {
 	var key wire.PrivateKey
 	if !o.KeyLost {
 		if key, err = OptionalKey(s); err != nil {
@@ -89,11 +90,11 @@ type restoreCommand struct {
 	RestoreOptions
 	restorer     *restorer
 	source       string
-	report       func(backup.RestoreReceipt) error
+	report       func(restore.Receipt) error
 	hideProgress func()
 	removeFolder func() error // undoes the creation of the store's folder
 
-	receipt backup.RestoreReceipt // set by run
+	receipt restore.Receipt // set by run
 }
 
 // run restores the backup into target.
@@ -120,14 +121,14 @@ func (c *restoreCommand) finish(err error, unlock func() error) error {
 		}
 		return c.report(c.receipt)
 	}
-	return ReportRestore(c.receipt, func(r backup.RestoreReceipt) error {
+	return ReportRestore(c.receipt, func(r restore.Receipt) error {
 		unlockErr := unlock()
 		return errors.Join(unlockErr, c.report(r))
 	})
 }
 
 // ReportRestore calls report. If that fails, the error says that the restore took place.
-func ReportRestore(r backup.RestoreReceipt, report func(backup.RestoreReceipt) error) error {
+func ReportRestore(r restore.Receipt, report func(restore.Receipt) error) error {
 	// A closed stdout must not kill the process before it reports the restore.
 	signal.Ignore(syscall.SIGPIPE)
 	defer signal.Reset(syscall.SIGPIPE)
@@ -138,7 +139,7 @@ func ReportRestore(r backup.RestoreReceipt, report func(backup.RestoreReceipt) e
 }
 
 // restoredError wraps the error of a later step to say that the restore itself succeeded.
-func restoredError(r backup.RestoreReceipt, err error) error {
+func restoredError(r restore.Receipt, err error) error {
 	err = fmt.Errorf("%s was restored with the new epoch %s, but a later step failed: %w", r.Source, r.To, err)
 	if r.Undo != "" {
 		err = fmt.Errorf("%w; to go back: %s", err, r.Undo)
@@ -156,7 +157,7 @@ func explainRestoreError(err error, identity string) error {
 }
 
 // restoreEvent returns the evidence event of a restore.
-func restoreEvent(key wire.PublicKey, r backup.RestoreReceipt) (store.Evidence, error) {
+func restoreEvent(key wire.PublicKey, r restore.Receipt) (store.Evidence, error) {
 	return embedded.NewRelayEvent(key, evidence.RelayRestored, r.At, map[string]any{
 		"actor": r.Actor, "sha256": r.SHA256, "taken_at": wire.FormatTime(r.TakenAt), "from_epoch": r.From, "epoch": r.To, "items": r.After.Items, "enrolments": r.After.Enrolments,
 	})

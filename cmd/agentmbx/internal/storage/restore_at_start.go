@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -83,7 +84,7 @@ func (s startup) prepareStore(ctx context.Context, exists bool) (restored bool, 
 	if restored, err := s.runRestore(ctx, "MBX_RELAY_RESTORE_IF_EMPTY", (*restorer).restoreIfEmpty); restored || err != nil {
 		return restored, err
 	}
-	if err := backup.CheckInterruptedRestore(s.settings.StoreDir); err != nil {
+	if err := restore.CheckInterrupted(s.settings.StoreDir); err != nil {
 		return false, classify.Store(explainLeftovers(s.settings, err))
 	}
 	if _, onPlatform := config.Platform(); onPlatform && !s.settings.Platform.Init {
@@ -98,7 +99,7 @@ func (s startup) prepareStore(ctx context.Context, exists bool) (restored bool, 
 }
 
 // runRestore runs the restore that the named setting asks for, and logs the result.
-func (s startup) runRestore(ctx context.Context, setting string, do func(*restorer, context.Context) (backup.RestoreReceipt, bool, error)) (bool, error) {
+func (s startup) runRestore(ctx context.Context, setting string, do func(*restorer, context.Context) (restore.Receipt, bool, error)) (bool, error) {
 	began := time.Now()
 	s.Progress("a backup is being restored")
 	identities, identityErr := s.settings.Identities("")

@@ -14,6 +14,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -30,13 +31,13 @@ const downloadFolder = "download.partial"
 // revocations and the configuration file.
 type restorer struct {
 	s        config.Settings
-	o        backup.RestoreOptions
-	stages   *backup.Restorer
+	o        restore.Options
+	stages   *restore.Restorer
 	dryRun   bool
 	target   lockedStore
 	ownStore bool // this process made the current store, so no other relay serves it
 
-	isLatest  bool         // the source is what admin.LatestBackup resolved to
+	isLatest  bool         // the source is what restore.Latest resolved to
 	attempted string       // the path or URL of the copy that was tried last
 	object    bucketObject // the copy in a bucket that was tried last
 
@@ -75,8 +76,8 @@ type chosenBackup struct {
 }
 
 func newRestorer(s config.Settings, key wire.PrivateKey, identities []age.Identity, actor string, log *slog.Logger) *restorer {
-	r := &restorer{s: s, stages: new(backup.Restorer), lastRecords: map[string]bucketRecords{}}
-	r.o = backup.RestoreOptions{StoreDir: s.StoreDir, Key: key.Public(), PrivateKey: key, Actor: actor,
+	r := &restorer{s: s, stages: new(restore.Restorer), lastRecords: map[string]bucketRecords{}}
+	r.o = restore.Options{StoreDir: s.StoreDir, Key: key.Public(), PrivateKey: key, Actor: actor,
 		Version: cmdutil.Version, Log: log, Evidence: restoreEvent, EvidenceIfOn: !s.Evidence.On}
 	r.o.Reclaimer = NewReclaimer(s, key.Public(), log)
 	r.o.MailAlways, r.o.Identities = s.DatabaseURL != "", identities
@@ -84,9 +85,9 @@ func newRestorer(s config.Settings, key wire.PrivateKey, identities []age.Identi
 }
 
 // restoreSource restores source, an absolute path or an s3:// URL.
-func (r *restorer) restoreSource(ctx context.Context, source string) (_ backup.RestoreReceipt, err error) {
+func (r *restorer) restoreSource(ctx context.Context, source string) (_ restore.Receipt, err error) {
 	if r.hadStore, err = r.target.hasStore(); err != nil {
-		return backup.RestoreReceipt{}, err
+		return restore.Receipt{}, err
 	}
 	r.readLineage(ctx)
 	if r.isLatest {
@@ -96,7 +97,7 @@ func (r *restorer) restoreSource(ctx context.Context, source string) (_ backup.R
 }
 
 // restoreCopy restores the file or object at source, or the newest backup of a folder in a bucket.
-func (r *restorer) restoreCopy(ctx context.Context, source string) (backup.RestoreReceipt, error) {
+func (r *restorer) restoreCopy(ctx context.Context, source string) (restore.Receipt, error) {
 	if r.copyOf != "" && source == r.stagedPath {
 		return r.restoreFile(ctx, source, r.copyOf)
 	}
@@ -105,7 +106,7 @@ func (r *restorer) restoreCopy(ctx context.Context, source string) (backup.Resto
 	}
 	folder, name, err := ResolveBackupURL(ctx, r.s, source, r.o.Key)
 	if err != nil {
-		return backup.RestoreReceipt{}, err
+		return restore.Receipt{}, err
 	}
 	folder.ReadAs(r.lineage)
 	r.folders, r.foreign = []*offsite.Folder{folder}, false
@@ -114,7 +115,7 @@ func (r *restorer) restoreCopy(ctx context.Context, source string) (backup.Resto
 	}
 	b, err := folder.Find(ctx, name)
 	if err != nil {
-		return backup.RestoreReceipt{}, err
+		return restore.Receipt{}, err
 	}
 	if b.Foreign { // another relay with this key wrote it, so merge that relay's revocations
 		folder.ReadAsWriterOf(b)
@@ -159,7 +160,7 @@ func (r *restorer) localBackups(ctx context.Context) []backup.Entry {
 	})
 }
 
-func (r *restorer) restoreFile(ctx context.Context, path, source string) (_ backup.RestoreReceipt, err error) {
+func (r *restorer) restoreFile(ctx context.Context, path, source string) (_ restore.Receipt, err error) {
 	defer func() {
 		lacksKey := errors.Is(err, backup.ErrNoKey) || errors.Is(err, sqlite.ErrOtherKey)
 		if lacksKey && !r.hadStore {
@@ -170,7 +171,7 @@ func (r *restorer) restoreFile(ctx context.Context, path, source string) (_ back
 	r.chosen = chosenBackup{path, source, slices.Clone(r.warnings)}
 	o, err := r.chosenOptions(ctx)
 	if err != nil {
-		return backup.RestoreReceipt{}, err
+		return restore.Receipt{}, err
 	}
 	if r.dryRun {
 		return r.stages.Preview(ctx, o)
@@ -179,7 +180,7 @@ func (r *restorer) restoreFile(ctx context.Context, path, source string) (_ back
 }
 
 // chosenOptions returns the options that restore r.chosen into r.target.
-func (r *restorer) chosenOptions(ctx context.Context) (backup.RestoreOptions, error) {
+func (r *restorer) chosenOptions(ctx context.Context) (restore.Options, error) {
 	o := r.o
 	o.File, o.Source, o.Access = r.chosen.path, r.chosen.source, r.readRevocations
 	o.Mail, o.Cutoff = r.readMail, r.cutoff
@@ -196,7 +197,7 @@ func (r *restorer) chosenOptions(ctx context.Context) (backup.RestoreOptions, er
 }
 
 // withLateWarnings adds to a restore's result what was not known at the merge.
-func (r *restorer) withLateWarnings(receipt backup.RestoreReceipt, err error) (backup.RestoreReceipt, error) {
+func (r *restorer) withLateWarnings(receipt restore.Receipt, err error) (restore.Receipt, error) {
 	if r.configNote != "" {
 		receipt.Warnings = append(receipt.Warnings, r.configNote)
 	}

@@ -11,9 +11,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/display"
@@ -38,7 +38,7 @@ func ResolveBackupURL(ctx context.Context, s config.Settings, url string, key wi
 
 // restoreIfEmpty restores the bucket's newest good backup. It returns false only if
 // the bucket provably has nothing to restore.
-func (r *restorer) restoreIfEmpty(ctx context.Context) (receipt backup.RestoreReceipt, restored bool, err error) {
+func (r *restorer) restoreIfEmpty(ctx context.Context) (receipt restore.Receipt, restored bool, err error) {
 	at, _ := r.s.Bucket()
 	client := offsite.NewClient(r.s.S3)
 	if !r.o.Key.IsZero() {
@@ -89,7 +89,7 @@ func (r *restorer) restoreIfEmpty(ctx context.Context) (receipt backup.RestoreRe
 
 // restoreNewerLocal restores a local backup that is newer than all in the bucket. If its
 // upload failed, that of the revocations in it may have failed too.
-func (r *restorer) restoreNewerLocal(ctx context.Context, remote []offsite.Backup) (receipt backup.RestoreReceipt, restored bool, err error) {
+func (r *restorer) restoreNewerLocal(ctx context.Context, remote []offsite.Backup) (receipt restore.Receipt, restored bool, err error) {
 	for _, e := range r.localBackups(ctx) {
 		if slices.ContainsFunc(remote, func(b offsite.Backup) bool { return !b.Receipt.At.Before(e.Receipt.At) }) {
 			continue
@@ -103,11 +103,11 @@ func (r *restorer) restoreNewerLocal(ctx context.Context, remote []offsite.Backu
 
 // restoreWithoutBackups handles a folder that has only revocation records. It starts from
 // an empty store only if there is no backup under an earlier key or on disk either.
-func (r *restorer) restoreWithoutBackups(ctx context.Context, own *offsite.Folder, formerKeys []string) (backup.RestoreReceipt, error) {
+func (r *restorer) restoreWithoutBackups(ctx context.Context, own *offsite.Folder, formerKeys []string) (restore.Receipt, error) {
 	at, _ := r.s.Bucket()
 	folders, err := own.Client().Folders(ctx, at)
 	if err != nil {
-		return backup.RestoreReceipt{}, err
+		return restore.Receipt{}, err
 	}
 	var newest *offsite.Folder
 	var taken time.Time
@@ -117,7 +117,7 @@ func (r *restorer) restoreWithoutBackups(ctx context.Context, own *offsite.Folde
 		}
 		list, err := f.List(ctx)
 		if err != nil {
-			return backup.RestoreReceipt{}, err
+			return restore.Receipt{}, err
 		}
 		if len(list) == 0 {
 			continue
@@ -130,43 +130,43 @@ func (r *restorer) restoreWithoutBackups(ctx context.Context, own *offsite.Folde
 		return r.restoreNewest(ctx, newest)
 	}
 	if err := checkLostStore(ctx, r.s, r.o.Key); err != nil {
-		return backup.RestoreReceipt{}, err
+		return restore.Receipt{}, err
 	}
 	return r.restoreRecords(ctx, own)
 }
 
 // restoreNewest falls back only past backups that are damaged. Any other failure, such
 // as a broken connection or the wrong identity, says nothing about the backup.
-func (r *restorer) restoreNewest(ctx context.Context, folder *offsite.Folder) (backup.RestoreReceipt, error) {
+func (r *restorer) restoreNewest(ctx context.Context, folder *offsite.Folder) (restore.Receipt, error) {
 	list, err := folder.List(ctx)
 	if err != nil {
-		return backup.RestoreReceipt{}, err
+		return restore.Receipt{}, err
 	}
 	if len(list) == 0 {
-		return backup.RestoreReceipt{}, fmt.Errorf("no backups in %s: %w; agentmbx relay backups shows those of other relay keys if the store is lost", folder.URL(), fs.ErrNotExist)
+		return restore.Receipt{}, fmt.Errorf("no backups in %s: %w; agentmbx relay backups shows those of other relay keys if the store is lost", folder.URL(), fs.ErrNotExist)
 	}
 	for _, b := range list {
 		receipt, err := r.restoreObject(ctx, folder, b)
 		if backup.Damaged(err) {
 			known := append(r.localBackups(ctx), offsite.Entries(list, time.Now())...)
-			receipt, err = r.restoreOtherCopy(ctx, admin.OtherCopies(known, b.Entry), err)
+			receipt, err = r.restoreOtherCopy(ctx, restore.OtherCopies(known, b.Entry), err)
 		}
 		if !r.skipIfDamaged(b.Path, err) {
 			return receipt, err
 		}
 	}
-	return backup.RestoreReceipt{}, fmt.Errorf("%s: %w: %s; nothing was restored: for details, check each with agentmbx relay verify URL", folder.URL(), backup.ErrBad,
+	return restore.Receipt{}, fmt.Errorf("%s: %w: %s; nothing was restored: for details, check each with agentmbx relay verify URL", folder.URL(), backup.ErrBad,
 		display.Agree(len(list), "its only backup is damaged", "all "+display.Plural(len(list), "backup")+" in it are damaged"))
 }
 
-func (r *restorer) restoreObject(ctx context.Context, folder *offsite.Folder, b offsite.Backup) (backup.RestoreReceipt, error) {
+func (r *restorer) restoreObject(ctx context.Context, folder *offsite.Folder, b offsite.Backup) (restore.Receipt, error) {
 	switch newest, err := sqlite.NewestSchema(); {
 	case err != nil:
-		return backup.RestoreReceipt{}, err
+		return restore.Receipt{}, err
 	case b.Receipt.Schema > newest:
-		return backup.RestoreReceipt{}, fmt.Errorf("%s: %w: use agentmbx %s or later", b.Path, sqlite.ErrNewerSchema, b.Receipt.Version)
+		return restore.Receipt{}, fmt.Errorf("%s: %w: use agentmbx %s or later", b.Path, sqlite.ErrNewerSchema, b.Receipt.Version)
 	case b.Receipt.Encrypted && len(r.o.Identities) == 0:
-		return backup.RestoreReceipt{}, fmt.Errorf("%s: %w", b.Path, backup.ErrEncrypted)
+		return restore.Receipt{}, fmt.Errorf("%s: %w", b.Path, backup.ErrEncrypted)
 	}
 	// A reclaimer without a bucket only measures.
 	fits := (&backup.Reclaimer{Folder: r.o.Reclaimer.Folder}).FreeForCopies(ctx, r.s.StoreDir, objectCopies, b.Receipt)
@@ -196,7 +196,7 @@ const objectCopies = 2
 
 // restoreLocalCopy restores b from the backup folder, which needs no space for a download. ok is
 // false if that has no good copy.
-func (r *restorer) restoreLocalCopy(ctx context.Context, b offsite.Backup) (receipt backup.RestoreReceipt, ok bool, err error) {
+func (r *restorer) restoreLocalCopy(ctx context.Context, b offsite.Backup) (receipt restore.Receipt, ok bool, err error) {
 	for _, e := range r.localBackups(ctx) {
 		if e.Receipt.SHA256 != b.Receipt.SHA256 {
 			continue
@@ -207,11 +207,11 @@ func (r *restorer) restoreLocalCopy(ctx context.Context, b offsite.Backup) (rece
 		}
 		r.warnings = r.warnings[:warned]
 	}
-	return backup.RestoreReceipt{}, false, nil
+	return restore.Receipt{}, false, nil
 }
 
 // previewStream previews r.object without a download, for a dry run that may not make space for one.
-func (r *restorer) previewStream(ctx context.Context) (backup.RestoreReceipt, error) {
+func (r *restorer) previewStream(ctx context.Context) (restore.Receipt, error) {
 	object := r.object
 	var downloadErr error
 	r.o.Stream = &backup.Stream{Manifest: object.Receipt, Copy: func(ctx context.Context, w io.Writer) error {
@@ -226,7 +226,7 @@ func (r *restorer) previewStream(ctx context.Context) (backup.RestoreReceipt, er
 
 // restoreRecords makes a store that has only the revocations and the waiting mail in the bucket, for a relay
 // that lost its volume before its first backup.
-func (r *restorer) restoreRecords(ctx context.Context, folder *offsite.Folder) (backup.RestoreReceipt, error) {
+func (r *restorer) restoreRecords(ctx context.Context, folder *offsite.Folder) (restore.Receipt, error) {
 	r.noBackup = true
 	r.warnings.addLosses("the bucket has revocations but no backup: hosts enrol again, and senders must resend any mail that is not in the bucket")
 	return r.restoreTemporary(ctx, folder.URL(), func(dir string) (string, error) {
@@ -240,7 +240,7 @@ func (r *restorer) restoreRecords(ctx context.Context, folder *offsite.Folder) (
 }
 
 // restoreTemporary restores the file that write makes in a temporary folder.
-func (r *restorer) restoreTemporary(ctx context.Context, source string, write func(dir string) (string, error)) (receipt backup.RestoreReceipt, err error) {
+func (r *restorer) restoreTemporary(ctx context.Context, source string, write func(dir string) (string, error)) (receipt restore.Receipt, err error) {
 	err = r.withDownloadFolder(func(dir string) error {
 		path, err := write(dir)
 		if err == nil {

@@ -12,9 +12,9 @@ import (
 	"syscall"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -24,9 +24,9 @@ import (
 // loses nothing. An older backup does, so it makes the recovery degraded, and never replaces a
 // backup that the operator named.
 
-// restoreLatest restores source, which admin.LatestBackup resolved to. It goes on to an older
+// restoreLatest restores source, which restore.Latest resolved to. It goes on to an older
 // backup only if every copy is damaged.
-func (r *restorer) restoreLatest(ctx context.Context, source string) (none backup.RestoreReceipt, _ error) {
+func (r *restorer) restoreLatest(ctx context.Context, source string) (none restore.Receipt, _ error) {
 	list, err := r.listWith(ctx, source)
 	if err != nil {
 		return none, fmt.Errorf("cannot tell which backup is the latest: %w; name a backup from agentmbx relay backups instead", err)
@@ -36,10 +36,10 @@ func (r *restorer) restoreLatest(ctx context.Context, source string) (none backu
 		return r.restoreNamed(ctx, source)
 	}
 	for {
-		for _, e := range service.SkippedBackups(list, latest) {
+		for _, e := range restore.Skipped(list, latest) {
 			r.warnOfSkipped(e.Path, errors.New(e.Problem))
 		}
-		copies := admin.OtherCopies(list, latest)
+		copies := restore.OtherCopies(list, latest)
 		receipt, err := r.restoreCopy(ctx, latest.Path)
 		if isFaultOfCopy(err) {
 			receipt, err = r.restoreOtherCopy(ctx, copies, err)
@@ -60,7 +60,7 @@ func (r *restorer) restoreLatest(ctx context.Context, source string) (none backu
 			}
 		}
 		var findErr error
-		if latest, findErr = admin.FindBackup(list, admin.LatestBackup); errors.Is(findErr, admin.ErrNotFound) {
+		if latest, findErr = restore.Find(list, restore.Latest); errors.Is(findErr, admin.ErrNotFound) {
 			return none, fmt.Errorf("%w; no verified backup is left", err)
 		} else if findErr != nil {
 			return none, fmt.Errorf("%w; %v", err, findErr)
@@ -69,7 +69,7 @@ func (r *restorer) restoreLatest(ctx context.Context, source string) (none backu
 }
 
 // restoreNamed restores source or, if that is a listed backup and fails, its other copy.
-func (r *restorer) restoreNamed(ctx context.Context, source string) (backup.RestoreReceipt, error) {
+func (r *restorer) restoreNamed(ctx context.Context, source string) (restore.Receipt, error) {
 	receipt, err := r.restoreCopy(ctx, source)
 	if !isFaultOfCopy(err) {
 		return receipt, err
@@ -88,7 +88,7 @@ func (r *restorer) restoreNamed(ctx context.Context, source string) (backup.Rest
 	if !ok {
 		return receipt, err
 	}
-	copies := admin.OtherCopies(list, e)
+	copies := restore.OtherCopies(list, e)
 	if r.copyOf != "" { // the listed file itself has not been checked yet
 		copies = slices.Insert(copies, 0, e)
 	}
@@ -97,7 +97,7 @@ func (r *restorer) restoreNamed(ctx context.Context, source string) (backup.Rest
 
 // restoreOtherCopy tries the other copies of a backup whose first copy failed with err. The result
 // is backup.Damaged only if all of them are.
-func (r *restorer) restoreOtherCopy(ctx context.Context, copies []backup.Entry, err error) (backup.RestoreReceipt, error) {
+func (r *restorer) restoreOtherCopy(ctx context.Context, copies []backup.Entry, err error) (restore.Receipt, error) {
 	failed := r.attempted
 	for _, e := range copies {
 		exists := offsite.IsURL(e.Path) || isFileEntry(e.Path)
@@ -121,7 +121,7 @@ func (r *restorer) restoreOtherCopy(ctx context.Context, copies []backup.Entry, 
 		r.warnings = slices.Delete(r.warnings, warned, warned+1)
 		err = fmt.Errorf("%w; its other copy failed too: %w", err, copyErr)
 	}
-	return backup.RestoreReceipt{}, err
+	return restore.Receipt{}, err
 }
 
 // isFaultOfCopy reports whether another copy of the same backup might not fail with err.

@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -84,7 +85,7 @@ func logFailedValue(log *slog.Logger, why string) {
 // isWrongValue reports whether a restore changed nothing, and waiting would not help.
 func isWrongValue(err error) bool {
 	matches := func(target error) bool { return errors.Is(err, target) }
-	if slices.ContainsFunc([]error{backup.ErrRestored, offsite.ErrUnavailable, context.Canceled}, matches) {
+	if slices.ContainsFunc([]error{restore.ErrRestored, offsite.ErrUnavailable, context.Canceled}, matches) {
 		return false
 	}
 	return slices.ContainsFunc([]error{
@@ -124,7 +125,7 @@ func (f *restoreFrom) canServeInstead(ctx context.Context) (_ bool, err error) {
 	return true, nil
 }
 
-func (f *restoreFrom) restoreOnce(r *restorer, ctx context.Context) (receipt backup.RestoreReceipt, restored bool, err error) {
+func (f *restoreFrom) restoreOnce(r *restorer, ctx context.Context) (receipt restore.Receipt, restored bool, err error) {
 	if r.hadStore, err = r.target.hasStore(); err != nil {
 		return receipt, false, err
 	}
@@ -134,7 +135,7 @@ func (f *restoreFrom) restoreOnce(r *restorer, ctx context.Context) (receipt bac
 		return receipt, false, r.withBackupNames(ctx, fmt.Errorf("check whether the backup was already restored: %w", err))
 	case used:
 		return f.skip(ctx, r)
-	case f.ownStore && admin.IsLatest(r.s.RestoreSource()): // this start has just restored it
+	case f.ownStore && restore.IsLatest(r.s.RestoreSource()): // this start has just restored it
 		return receipt, false, f.history.markUsed(r.s)
 	}
 	r.o.Consume, r.o.ConsumeAs = true, r.s.RestoreFrom
@@ -207,7 +208,7 @@ func needsBucket(s config.Settings) bool {
 }
 
 // skip handles a used value. If the store is lost, it restores the newest backup instead.
-func (f *restoreFrom) skip(ctx context.Context, r *restorer) (receipt backup.RestoreReceipt, restored bool, err error) {
+func (f *restoreFrom) skip(ctx context.Context, r *restorer) (receipt restore.Receipt, restored bool, err error) {
 	if why := f.history.Failures[r.s.RestoreFrom]; why != "" && r.hadStore {
 		logFailedValue(f.Log, why)
 		return receipt, false, nil
@@ -241,7 +242,7 @@ func (r *restorer) resolveSetting(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("%s: %w", name, errOwnFile)
 	}
 	source, err := resolveBackupAs(ctx, io.Discard, r.s, name, r.o.Key, r.lineage)
-	if errors.Is(err, admin.ErrNotFound) && admin.IsLatest(name) && r.s.RekeyFrom != "" { // the new key has no backup yet
+	if errors.Is(err, admin.ErrNotFound) && restore.IsLatest(name) && r.s.RekeyFrom != "" { // the new key has no backup yet
 		keys, listErr := backupKeys(ctx, r.s)
 		if listErr != nil {
 			return "", listErr

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
@@ -17,7 +17,7 @@ import (
 // maxMailLosses bounds the size of a receipt in the relay log.
 const maxMailLosses = 5
 
-// readMail implements backup.RestoreOptions.Mail. It follows readRevocations.
+// readMail implements restore.Options.Mail. It follows readRevocations.
 // A bucket that fails makes the restore degraded, and never stops it.
 func (r *restorer) readMail(ctx context.Context, in store.Info, has map[string]int64, add func([]store.Item) error) (losses []string, err error) {
 	usedBucket := len(has) > 0
@@ -58,12 +58,12 @@ func (r *restorer) readMail(ctx context.Context, in store.Info, has map[string]i
 	return losses, nil
 }
 
-// cutoff implements backup.RestoreOptions.Cutoff. Without a backup, the recovery is degraded and says what it lacks.
-func (r *restorer) cutoff() backup.Cutoff {
+// cutoff implements restore.Options.Cutoff. Without a backup, the recovery is degraded and says what it lacks.
+func (r *restorer) cutoff() restore.Cutoff {
 	if r.newest == nil || r.noBackup {
-		return backup.Cutoff{}
+		return restore.Cutoff{}
 	}
-	return backup.Cutoff{Mail: r.mailThrough, Revocations: r.newest.At}
+	return restore.Cutoff{Mail: r.mailThrough, Revocations: r.newest.At}
 }
 
 // formerMailFolders returns the folders of former keys that r.mailFolders lacks, if the backup predates

@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -38,12 +39,12 @@ type PlanOptions struct {
 
 // PlannedRestore is a restore that was previewed beside the serving relay, for its next start.
 type PlannedRestore struct {
-	Preview backup.RestoreReceipt
+	Preview restore.Receipt
 
 	o        PlanOptions
 	restorer *restorer
-	folder   string                  // has the download, if any
-	prepared *backup.PreparedRestore // nil until Prepare
+	folder   string                   // has the download, if any
+	prepared *restore.PreparedRestore // nil until Prepare
 }
 
 // PlanRestore fetches a backup and previews its restore. The caller must discard the result.
@@ -107,7 +108,7 @@ func (p *PlannedRestore) checkEpoch(epoch string) error {
 }
 
 // accept refuses a merged store that the relay could not serve, or that replaces the wrong one.
-func (p *PlannedRestore) accept(r backup.RestoreReceipt, restored store.Reader) error {
+func (p *PlannedRestore) accept(r restore.Receipt, restored store.Reader) error {
 	return cmp.Or(p.checkEpoch(r.From), p.o.CanServe(restored))
 }
 
@@ -129,12 +130,12 @@ func (p *PlannedRestore) Prepare(ctx context.Context, actor string) error {
 }
 
 // Finish follows Prepare once the store is closed, and merges every change up to then. After an
-// error the store is unchanged, unless the error matches backup.ErrRestored.
-func (p *PlannedRestore) Finish(ctx context.Context) (backup.RestoreReceipt, error) {
+// error the store is unchanged, unless the error matches restore.ErrRestored.
+func (p *PlannedRestore) Finish(ctx context.Context) (restore.Receipt, error) {
 	r := p.restorer
 	lock, err := sqlite.AcquireLock(ctx, r.s.StoreDir, lockWait, nil)
 	if err != nil {
-		return backup.RestoreReceipt{}, classify.Store(err)
+		return restore.Receipt{}, classify.Store(err)
 	}
 	r.target, r.recordsTimeout = lockedFolder{r.s, lock}, recordsRereadTimeout
 	r.warnings = slices.Clone(r.chosen.warnings)
@@ -163,7 +164,7 @@ func (f servingFolder) readState(ctx context.Context, name string) ([]byte, erro
 	return store.View(ctx, f.store, func(r store.Reader) ([]byte, error) { return r.State(name) })
 }
 
-func (f servingFolder) prepareRestore(_ context.Context, o *backup.RestoreOptions) error {
+func (f servingFolder) prepareRestore(_ context.Context, o *restore.Options) error {
 	o.Serving = f.store
 	return nil
 }

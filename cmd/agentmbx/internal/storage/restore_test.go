@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
@@ -19,7 +19,7 @@ func TestLockAfterCompletedRestore(t *testing.T) {
 		err  error
 		left bool
 	}{
-		{fmt.Errorf("%w, but the device failed", backup.ErrRestored), true},
+		{fmt.Errorf("%w, but the device failed", restore.ErrRestored), true},
 		{errors.New("the device failed"), false},
 		{nil, false},
 	} {

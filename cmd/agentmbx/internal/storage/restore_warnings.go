@@ -25,7 +25,7 @@ func (list *restoreWarnings) addAdvice(texts ...string) {
 	}
 }
 
-// texts returns all warnings, for backup.RestoreOptions.Warnings.
+// texts returns all warnings, for restore.Options.Warnings.
 func (list restoreWarnings) texts() (texts []string) {
 	for _, w := range list {
 		texts = append(texts, w.text)
@@ -33,7 +33,7 @@ func (list restoreWarnings) texts() (texts []string) {
 	return texts
 }
 
-// losses returns the warnings that degrade the recovery, for backup.RestoreOptions.Losses.
+// losses returns the warnings that degrade the recovery, for restore.Options.Losses.
 func (list restoreWarnings) losses() (texts []string) {
 	for _, w := range list {
 		if w.degrades {

@@ -7,8 +7,8 @@ import (
 	"io/fs"
 	"slices"
 
-	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -31,7 +31,7 @@ func usesVariables(s config.Settings) bool {
 // restoreStep says how a start restores the newest backup.
 func restoreStep(s config.Settings) string {
 	h, _ := loadHistory(s) // Open logs the error
-	return "set " + h.Used.nextSetting(admin.LatestBackup)
+	return "set " + h.Used.nextSetting(restore.Latest)
 }
 
 // forcedRestoreStep is restoreStep for a damaged store or unreadable revocation records.
@@ -81,7 +81,7 @@ func ExplainStart(ctx context.Context, s config.Settings, err error) error {
 		step = folderLocation{s}.keyStep(ctx)
 	case sqlite.Damaged(err) && !isRestore:
 		step = "to replace it with the newest backup, " + forcedRestoreStep(s)
-	case isRestore && errors.Is(err, fs.ErrNotExist) && admin.IsLatest(s.RestoreSource()) && usesVariables(s):
+	case isRestore && errors.Is(err, fs.ErrNotExist) && restore.IsLatest(s.RestoreSource()) && usesVariables(s):
 		// The backups may all have another key.
 		if key, _ := onlyBackupKey(ctx, s); !key.IsZero() && !hasKey(s, key) {
 			step = keyLostHint(s, "", key.Fingerprint())

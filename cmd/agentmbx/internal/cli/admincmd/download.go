@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/backupcmd"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -32,7 +33,7 @@ where it stopped. The download is recorded in the relay log.`,
     --url https://relay.example:7375 --token-file admin.token`,
 		Args: cmdutil.ExactArgs("the name of a backup", "the file to write"),
 	}
-	cmdutil.Takes(cmd, cmdutil.Suggest(admin.LatestBackup), cmdutil.File)
+	cmdutil.Takes(cmd, cmdutil.Suggest(restore.Latest), cmdutil.File)
 	e = cmdutil.BindQuiet(e, cmd)
 	action := cmdutil.BindReason(cmd, "`reason` to record in the relay log")
 	var file string

@@ -16,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -111,7 +112,7 @@ func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		return folder.setDestination(cmd, a)
 	})
 	return target.Builder(e).Report(func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
-		if cmp.Or(args...) == admin.LatestBackup && !strings.HasSuffix(a.File, "/") {
+		if cmp.Or(args...) == restore.Latest && !strings.HasSuffix(a.File, "/") {
 			const other = "to copy the newest backup, use agentmbx relay admin backups download latest FILE"
 			if target.Remote() {
 				return nil, errkind.Usage(errors.New("FILE is where a new backup goes: write ./latest for a file of that name; " + other))

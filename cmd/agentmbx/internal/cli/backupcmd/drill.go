@@ -16,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
@@ -124,7 +125,7 @@ func remoteDrillFile(ctx context.Context, e cmdutil.Streams, svc admin.API, name
 	}
 	if name == filepath.Base(name) {
 		path, err := findListed(ctx, e, svc, name)
-		if admin.IsLatest(name) || !errors.Is(err, admin.ErrNotFound) {
+		if restore.IsLatest(name) || !errors.Is(err, admin.ErrNotFound) {
 			return path, err
 		}
 	}

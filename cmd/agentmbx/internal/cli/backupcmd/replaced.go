@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
@@ -88,7 +89,7 @@ func summariseReplaced(list []backup.ReplacedStore) string {
 // copy which opening a stopped store of an older schema is about to save.
 func pruneReplaced(ctx context.Context, e cmdutil.Streams, target *connect.Target, s config.Settings, selected []string, flags *cmdutil.ActionFlags) (done []backup.Decision, err error) {
 	if !target.Remote() && !storage.Locate(s).Shared() {
-		if err := backup.CheckNoRestore(s.StoreDir); err != nil {
+		if err := restore.CheckNotStarted(s.StoreDir); err != nil {
 			return nil, classify.Restore(err)
 		}
 	}

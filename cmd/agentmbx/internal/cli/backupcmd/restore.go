@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
@@ -189,7 +190,7 @@ func (c *restoreCommand) onStore(ctx context.Context, s config.Settings, name st
 	if c.KeyLost {
 		next = "replace the lost key: agentmbx relay rekey --store-dir " + input.ShellQuote(s.StoreDir)
 	}
-	err = storage.Restore(ctx, c.e, s, file, c.RestoreOptions, func(r backup.RestoreReceipt) error { return c.print(r, next) })
+	err = storage.Restore(ctx, c.e, s, file, c.RestoreOptions, func(r restore.Receipt) error { return c.print(r, next) })
 	return errkind.With(errkind.Of(err), err) // it is classified already
 }
 
@@ -199,10 +200,10 @@ func (c *restoreCommand) confirmStopped(ctx context.Context, s config.Settings, 
 		return nil
 	}
 	cmdutil.SetRelay(c.cmd, s.StoreName())
-	c.Restorer = new(backup.Restorer)
+	c.Restorer = new(restore.Restorer)
 	preview := c.RestoreOptions
 	preview.DryRun, preview.IsPlan = true, true
-	return storage.Restore(ctx, c.e, s, file, preview, func(plan backup.RestoreReceipt) error {
+	return storage.Restore(ctx, c.e, s, file, preview, func(plan restore.Receipt) error {
 		return c.confirmPlan(plan, "replace the store in "+s.StoreName()+", where no relay is running")
 	})
 }

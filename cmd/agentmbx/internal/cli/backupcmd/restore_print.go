@@ -11,7 +11,7 @@ import (
 	"github.com/charmbracelet/x/term"
 
 	"github.com/agentmbx/agentmbx/admin/describe"
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 )
@@ -36,7 +36,7 @@ func (c *restoreCommand) relayLabel(s config.Settings) string {
 }
 
 // confirmPlan shows the plan and asks. effect says what a yes does.
-func (c *restoreCommand) confirmPlan(plan backup.RestoreReceipt, effect string) error {
+func (c *restoreCommand) confirmPlan(plan restore.Receipt, effect string) error {
 	plan.Warnings = c.e.SuggestAll(plan.Warnings)
 	if out, ok := c.e.Out.(*os.File); ok && c.flags.Yes && term.IsTerminal(out.Fd()) {
 		return c.flags.Ask(c.e) // the result will show the same rows and warnings
@@ -72,7 +72,7 @@ func (c *restoreCommand) printOnTerminal(w io.Writer, s describe.Summary, height
 }
 
 // print prints the result of a restore or a dry run. next is the step that follows a restore.
-func (c *restoreCommand) print(r backup.RestoreReceipt, next string) error {
+func (c *restoreCommand) print(r restore.Receipt, next string) error {
 	r.Warnings, r.Undo, next = c.e.SuggestAll(r.Warnings), c.e.Suggest(r.Undo), c.e.Suggest(next)
 	onTerminal := cmdutil.IsTerminal(c.e.Out)
 	switch {
@@ -90,7 +90,7 @@ func (c *restoreCommand) print(r backup.RestoreReceipt, next string) error {
 
 // printResult omits the rows that the plan has shown. It shortens no warning, because the command
 // cannot be repeated for its details, and breaks no command, so that it can be copied.
-func (c *restoreCommand) printResult(r backup.RestoreReceipt, next string) error {
+func (c *restoreCommand) printResult(r restore.Receipt, next string) error {
 	s := describe.RestoredSummary(r, c.label)
 	s.Rows = slices.DeleteFunc(s.Rows, func(f describe.Fact) bool { return slices.Contains(c.shownRows, f) })
 	if err := c.printOnTerminal(c.e.Out, s, 0); err != nil {

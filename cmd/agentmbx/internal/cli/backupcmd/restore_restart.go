@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -128,7 +129,7 @@ func (c *restoreCommand) viaRelay(ctx context.Context, relay *api.Client, a admi
 		return errkind.Usage(err)
 	}
 	show, hide := cmdutil.ProgressBar(c.e, "restore")
-	receipt, err := workflow.Restore(ctx, relay, a, func(plan backup.RestoreReceipt) error {
+	receipt, err := workflow.Restore(ctx, relay, a, func(plan restore.Receipt) error {
 		hide()
 		err := c.confirm(plan)
 		show, hide = cmdutil.ProgressBar(c.e, "restore")
@@ -142,7 +143,7 @@ func (c *restoreCommand) viaRelay(ctx context.Context, relay *api.Client, a admi
 		receipt.Undo = c.restartCommand(receipt.Rollback, relay.Location())
 	}
 	status := strings.Join([]string{"agentmbx relay status", c.e.Target.Pinned(relay.Location())}, " ")
-	report := func(r backup.RestoreReceipt) error {
+	report := func(r restore.Receipt) error {
 		return c.print(r, "the relay is serving again, and will take a backup; check it with "+status)
 	}
 	if c.DryRun {
@@ -180,7 +181,7 @@ func readIdentityFile(path string) (string, error) {
 }
 
 // confirm shows the plan and asks. It prints nothing for a script that reads JSON.
-func (c *restoreCommand) confirm(plan backup.RestoreReceipt) error {
+func (c *restoreCommand) confirm(plan restore.Receipt) error {
 	asks := !c.flags.Yes && cmdutil.Interactive(c.e.In)
 	if c.flags.JSON && !asks {
 		return (&cmdutil.ActionFlags{Yes: c.flags.Yes}).Ask(c.e)

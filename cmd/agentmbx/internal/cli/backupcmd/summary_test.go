@@ -8,13 +8,13 @@ import (
 	"github.com/charmbracelet/x/ansi"
 
 	"github.com/agentmbx/agentmbx/admin/describe"
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 func TestPlanWithManyWarningsFits(t *testing.T) {
 	t.Setenv("NO_COLOR", "1")
-	r := backup.RestoreReceipt{LostHosts: new(int64(900)), LostHostNames: []string{strings.Repeat("全\x1b[2J", 50)}}
+	r := restore.Receipt{LostHosts: new(int64(900)), LostHostNames: []string{strings.Repeat("全\x1b[2J", 50)}}
 	for i := range 5 {
 		r.Warnings = append(r.Warnings, fmt.Sprintf("problem-%d \x1b[2J %s advice-%[1]d", i, strings.Repeat("全角 ", 150)))
 	}

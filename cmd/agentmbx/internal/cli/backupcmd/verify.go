@@ -19,6 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
@@ -78,7 +79,7 @@ func BindVerify(e cmdutil.Streams, cmd *cobra.Command, asJob bool) *cobra.Comman
 		if asJob || target.Remote() {
 			noteRemoteFile(e, target, name)
 			return target.With(ctx, e, func(svc admin.API) error {
-				if admin.IsLatest(name) { // the relay would skip a bad backup without a warning
+				if restore.IsLatest(name) { // the relay would skip a bad backup without a warning
 					if name, err = findListed(ctx, e, svc, name); err != nil {
 						return err
 					}

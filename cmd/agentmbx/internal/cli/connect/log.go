@@ -11,7 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
@@ -126,7 +126,7 @@ func printLog(ctx context.Context, e cmdutil.Streams, svc admin.API, f admin.Log
 }
 
 // noteGaps uses stderr, because scripts expect only entries on stdout.
-func noteGaps(e cmdutil.Streams, gaps []backup.LogGap) {
+func noteGaps(e cmdutil.Streams, gaps []restore.LogGap) {
 	for _, line := range describe.LogGaps(gaps) {
 		e.Advise(line)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/admin/workflow"
-	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
@@ -91,8 +91,8 @@ type logTail struct {
 	started bool
 	last    admin.LogEntry // newest entry at the previous call, even if filtered out
 
-	gaps    []backup.LogGap // of the log, as last read
-	newGaps []backup.LogGap // those that takeGaps has not returned
+	gaps    []restore.LogGap // of the log, as last read
+	newGaps []restore.LogGap // those that takeGaps has not returned
 }
 
 // nextEntries returns the matching entries since its last successful call, oldest first.
@@ -127,7 +127,7 @@ func (t *logTail) readGaps(ctx context.Context) error {
 		return err
 	}
 	for _, g := range gaps {
-		if !slices.ContainsFunc(t.gaps, func(known backup.LogGap) bool { return known.Until.Equal(g.Until) }) {
+		if !slices.ContainsFunc(t.gaps, func(known restore.LogGap) bool { return known.Until.Equal(g.Until) }) {
 			t.newGaps = append(t.newGaps, g)
 		}
 	}
@@ -136,7 +136,7 @@ func (t *logTail) readGaps(ctx context.Context) error {
 }
 
 // takeGaps returns the gaps that have appeared since its last call.
-func (t *logTail) takeGaps() (gaps []backup.LogGap) {
+func (t *logTail) takeGaps() (gaps []restore.LogGap) {
 	gaps, t.newGaps = t.newGaps, nil
 	return gaps
 }
