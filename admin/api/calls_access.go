@@ -20,31 +20,31 @@ var (
 )
 
 func (c *Client) Denials(ctx context.Context, f admin.DenialFilter) (admin.Page[admin.Denial], error) {
-	return invoke(ctx, c, denials, f)
+	return c.invoke(ctx, denials, f)
 }
 
 func (c *Client) Revoke(ctx context.Context, a admin.HostAction) (admin.HostResult, error) {
-	return invoke(ctx, c, revoke, a)
+	return c.invoke(ctx, revoke, a)
 }
 
 func (c *Client) RevokeStolen(ctx context.Context, a admin.HostAction) (admin.StolenResult, error) {
-	return invoke(ctx, c, revokeStolen, a)
+	return c.invoke(ctx, revokeStolen, a)
 }
 
 func (c *Client) Forget(ctx context.Context, a admin.ForgetAction) (admin.HostsResult, error) {
-	return invoke(ctx, c, forget, a)
+	return c.invoke(ctx, forget, a)
 }
 
 func (c *Client) Block(ctx context.Context, a admin.BlockAction) (admin.HostResult, error) {
-	return invoke(ctx, c, block, a)
+	return c.invoke(ctx, block, a)
 }
 
 func (c *Client) Deny(ctx context.Context, a admin.DenyAction) (admin.DenyResult, error) {
-	return invoke(ctx, c, deny, a)
+	return c.invoke(ctx, deny, a)
 }
 
 func (c *Client) Unblock(ctx context.Context, a admin.UnblockAction) (admin.Denial, error) {
-	return invoke(ctx, c, unblock, a)
+	return c.invoke(ctx, unblock, a)
 }
 
 // The routes that concern accounts.
@@ -60,23 +60,23 @@ var (
 )
 
 func (c *Client) Accounts(ctx context.Context, f admin.AccountFilter) (admin.Page[admin.Account], error) {
-	return invoke(ctx, c, accounts, f)
+	return c.invoke(ctx, accounts, f)
 }
 
 func (c *Client) Account(ctx context.Context, name string) (admin.Account, error) {
-	return invoke(ctx, c, account, accountQuery{name})
+	return c.invoke(ctx, account, accountQuery{name})
 }
 
 func (c *Client) BlockAccount(ctx context.Context, a admin.AccountAction) (admin.AccountResult, error) {
-	return invoke(ctx, c, blockAccount, a)
+	return c.invoke(ctx, blockAccount, a)
 }
 
 func (c *Client) UnblockAccount(ctx context.Context, a admin.AccountAction) (admin.AccountResult, error) {
-	return invoke(ctx, c, unblockAccount, a)
+	return c.invoke(ctx, unblockAccount, a)
 }
 
 func (c *Client) PurgeAccount(ctx context.Context, a admin.AccountAction) (admin.AccountResult, error) {
-	return invoke(ctx, c, purgeAccount, a)
+	return c.invoke(ctx, purgeAccount, a)
 }
 
 // The routes that concern admin tokens.
@@ -87,20 +87,20 @@ var (
 )
 
 func (c *Client) Tokens(ctx context.Context, p admin.Paging) (admin.Page[relay.AdminToken], error) {
-	return invoke(ctx, c, listTokens, p)
+	return c.invoke(ctx, listTokens, p)
 }
 
 func (c *Client) CreateToken(ctx context.Context, a admin.CreateTokenAction) (admin.TokenResult, error) {
-	return invoke(ctx, c, createToken, a)
+	return c.invoke(ctx, createToken, a)
 }
 
 // RevokeToken omits KeepDescendants for a relay that refuses the field, but does what it asks anyway.
 func (c *Client) RevokeToken(ctx context.Context, a admin.RevokeTokenAction) (admin.TokenResult, error) {
-	r, err := invoke(ctx, c, revokeToken, a)
+	r, err := c.invoke(ctx, revokeToken, a)
 	isRenewal := a.KeepDescendants && !a.Stolen
 	if isRenewal && errors.Is(err, admin.ErrBadRequest) && c.alwaysKeepsDescendants(ctx) {
 		a.KeepDescendants = false
-		return invoke(ctx, c, revokeToken, a)
+		return c.invoke(ctx, revokeToken, a)
 	}
 	return r, err
 }

@@ -18,25 +18,25 @@ var (
 )
 
 func (c *Client) JoinRequests(ctx context.Context, f admin.JoinFilter) (admin.Page[relay.JoinRequest], error) {
-	return invoke(ctx, c, joinRequests, f)
+	return c.invoke(ctx, joinRequests, f)
 }
 
 func (c *Client) Invites(ctx context.Context, p admin.Paging) (admin.Page[relay.Invite], error) {
-	return invoke(ctx, c, invites, p)
+	return c.invoke(ctx, invites, p)
 }
 
 func (c *Client) Approve(ctx context.Context, a admin.ApprovalAction) (admin.ApprovalResult, error) {
-	return invoke(ctx, c, approve, a)
+	return c.invoke(ctx, approve, a)
 }
 
 func (c *Client) Reject(ctx context.Context, a admin.ApprovalAction) (admin.ApprovalResult, error) {
-	return invoke(ctx, c, reject, a)
+	return c.invoke(ctx, reject, a)
 }
 
 func (c *Client) CreateInvite(ctx context.Context, a admin.CreateInviteAction) (admin.InviteResult, error) {
-	return invoke(ctx, c, createInvite, a)
+	return c.invoke(ctx, createInvite, a)
 }
 
 func (c *Client) RevokeInvite(ctx context.Context, a admin.RevokeInviteAction) (admin.InviteResult, error) {
-	return invoke(ctx, c, revokeInvite, a)
+	return c.invoke(ctx, revokeInvite, a)
 }

@@ -18,17 +18,17 @@ var (
 )
 
 func (c *Client) Deliveries(ctx context.Context, f admin.DeliveryFilter) (admin.Page[admin.Delivery], error) {
-	return invoke(ctx, c, deliveries, f)
+	return c.invoke(ctx, deliveries, f)
 }
 
 func (c *Client) Delivery(ctx context.Context, id string) (admin.Delivery, error) {
-	return invoke(ctx, c, deliveryByID, deliveryQuery{id})
+	return c.invoke(ctx, deliveryByID, deliveryQuery{id})
 }
 
 func (c *Client) ResolveDelivery(ctx context.Context, a admin.DeliveryAction) (admin.DeliveryResult, error) {
-	return invoke(ctx, c, resolveDelivery, a)
+	return c.invoke(ctx, resolveDelivery, a)
 }
 
 func (c *Client) TestChannel(ctx context.Context, a admin.ChannelAction) (admin.DeliveryResult, error) {
-	return invoke(ctx, c, testChannel, a)
+	return c.invoke(ctx, testChannel, a)
 }

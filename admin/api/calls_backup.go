@@ -20,21 +20,21 @@ var (
 )
 
 func (c *Client) Backups(ctx context.Context) ([]backup.Entry, error) {
-	return invoke(ctx, c, backups, noArgs{})
+	return c.invoke(ctx, backups, noArgs{})
 }
 
 func (c *Client) ReplacedStores(ctx context.Context) ([]backup.ReplacedStore, error) {
-	return invoke(ctx, c, replacedStores, noArgs{})
+	return c.invoke(ctx, replacedStores, noArgs{})
 }
 
 func (c *Client) PruneBackups(ctx context.Context, dryRun bool, a admin.Action) ([]backup.Decision, error) {
-	return invoke(ctx, c, pruneBackups, pruneRequest{a, dryRun})
+	return c.invoke(ctx, pruneBackups, pruneRequest{a, dryRun})
 }
 
 func (c *Client) RemoveBackups(ctx context.Context, a admin.RemoveBackupsAction) ([]backup.Decision, error) {
-	return invoke(ctx, c, removeBackups, a)
+	return c.invoke(ctx, removeBackups, a)
 }
 
 func (c *Client) PruneReplaced(ctx context.Context, a admin.PruneReplacedAction) ([]backup.Decision, error) {
-	return invoke(ctx, c, pruneReplaced, a)
+	return c.invoke(ctx, pruneReplaced, a)
 }

@@ -15,13 +15,13 @@ var (
 )
 
 func (c *Client) Evidence(ctx context.Context, p admin.Paging) (admin.Page[evidence.Row], error) {
-	return invoke(ctx, c, poisonEvidence, p)
+	return c.invoke(ctx, poisonEvidence, p)
 }
 
 func (c *Client) ResolveEvidence(ctx context.Context, a admin.EvidenceAction) (admin.EvidenceResult, error) {
-	return invoke(ctx, c, resolveEvidence, a)
+	return c.invoke(ctx, resolveEvidence, a)
 }
 
 func (c *Client) RebuildEvidence(ctx context.Context, a admin.RebuildAction) (admin.RebuildResult, error) {
-	return invoke(ctx, c, rebuildEvidence, a)
+	return c.invoke(ctx, rebuildEvidence, a)
 }

@@ -26,21 +26,21 @@ var (
 )
 
 func (c *Client) Enrolments(ctx context.Context, f admin.EnrolmentFilter) (admin.Page[admin.Enrolment], error) {
-	return invoke(ctx, c, enrolments, f)
+	return c.invoke(ctx, enrolments, f)
 }
 
 func (c *Client) Enrolment(ctx context.Context, key wire.PublicKey) (admin.Enrolment, error) {
-	return invoke(ctx, c, enrolment, keyQuery{key})
+	return c.invoke(ctx, enrolment, keyQuery{key})
 }
 
 func (c *Client) Resolve(ctx context.Context, text string) ([]admin.Enrolment, error) {
-	return invoke(ctx, c, resolve, textQuery{text})
+	return c.invoke(ctx, resolve, textQuery{text})
 }
 
 func (c *Client) SenderLists(ctx context.Context, p admin.Paging) (admin.Page[admin.SenderList], error) {
-	return invoke(ctx, c, senderLists, p)
+	return c.invoke(ctx, senderLists, p)
 }
 
 func (c *Client) SenderList(ctx context.Context, key wire.PublicKey) (admin.SenderList, error) {
-	return invoke(ctx, c, senderList, keyQuery{key})
+	return c.invoke(ctx, senderList, keyQuery{key})
 }

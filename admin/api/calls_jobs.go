@@ -20,21 +20,21 @@ var (
 )
 
 func (c *Client) Jobs(ctx context.Context) ([]jobs.State, error) {
-	return invoke(ctx, c, jobStates, noArgs{})
+	return c.invoke(ctx, jobStates, noArgs{})
 }
 
 func (c *Client) Runs(ctx context.Context, f admin.RunFilter) ([]jobs.Run, error) {
-	return invoke(ctx, c, runs, f)
+	return c.invoke(ctx, runs, f)
 }
 
 func (c *Client) Run(ctx context.Context, id int64) (jobs.Run, error) {
-	return invoke(ctx, c, run, runQuery{id})
+	return c.invoke(ctx, run, runQuery{id})
 }
 
 func (c *Client) StartJob(ctx context.Context, q jobs.Request) (jobs.Run, error) {
-	return invoke(ctx, c, startJob, q)
+	return c.invoke(ctx, startJob, q)
 }
 
 func (c *Client) PlanJob(ctx context.Context, q jobs.Request) (admin.Plan, error) {
-	return invoke(ctx, c, planJob, q)
+	return c.invoke(ctx, planJob, q)
 }

@@ -16,19 +16,19 @@ var (
 )
 
 func (c *Client) Queues(ctx context.Context, f admin.QueueFilter) (admin.Page[admin.Queue], error) {
-	return invoke(ctx, c, queues, f)
+	return c.invoke(ctx, queues, f)
 }
 
 func (c *Client) Shares(ctx context.Context, f admin.ShareFilter) (admin.Page[admin.Share], error) {
-	return invoke(ctx, c, shares, f)
+	return c.invoke(ctx, shares, f)
 }
 
 func (c *Client) Items(ctx context.Context, f admin.ItemFilter) (admin.Page[admin.Item], error) {
-	return invoke(ctx, c, items, f)
+	return c.invoke(ctx, items, f)
 }
 
 func (c *Client) Item(ctx context.Context, ref relay.ItemRef) (admin.Item, error) {
-	return invoke(ctx, c, item, ref)
+	return c.invoke(ctx, item, ref)
 }
 
 // The routes that concern held and refused mail.
@@ -42,27 +42,27 @@ var (
 )
 
 func (c *Client) Quarantine(ctx context.Context, f admin.QuarantineFilter) (admin.Page[admin.Quarantined], error) {
-	return invoke(ctx, c, quarantine, f)
+	return c.invoke(ctx, quarantine, f)
 }
 
 func (c *Client) Hold(ctx context.Context, a admin.ItemAction) (admin.ItemResult, error) {
-	return invoke(ctx, c, hold, a)
+	return c.invoke(ctx, hold, a)
 }
 
 func (c *Client) Release(ctx context.Context, a admin.ItemAction) (admin.ItemResult, error) {
-	return invoke(ctx, c, release, a)
+	return c.invoke(ctx, release, a)
 }
 
 func (c *Client) Discard(ctx context.Context, a admin.ItemAction) (admin.ItemResult, error) {
-	return invoke(ctx, c, discard, a)
+	return c.invoke(ctx, discard, a)
 }
 
 func (c *Client) Dismiss(ctx context.Context, a admin.DismissAction) (admin.DismissResult, error) {
-	return invoke(ctx, c, dismiss, a)
+	return c.invoke(ctx, dismiss, a)
 }
 
 func (c *Client) ChangeMailBatch(ctx context.Context, a admin.MailBatchAction) (relay.MailBatch, error) {
-	return invoke(ctx, c, changeMailBatch, a)
+	return c.invoke(ctx, changeMailBatch, a)
 }
 
 // The routes that concern what happened to messages.
@@ -73,15 +73,15 @@ var (
 )
 
 func (c *Client) Messages(ctx context.Context, f admin.MessageFilter) (admin.Page[admin.TracedItem], error) {
-	return invoke(ctx, c, messages, f)
+	return c.invoke(ctx, messages, f)
 }
 
 func (c *Client) Trace(ctx context.Context, q admin.TraceQuery) (admin.Trace, error) {
-	return invoke(ctx, c, traceRoute, q)
+	return c.invoke(ctx, traceRoute, q)
 }
 
 func (c *Client) Rejections(ctx context.Context, f admin.RejectionFilter) (admin.Page[admin.Rejection], error) {
-	return invoke(ctx, c, rejections, f)
+	return c.invoke(ctx, rejections, f)
 }
 
 // The routes that concern quotas.
@@ -92,13 +92,13 @@ var (
 )
 
 func (c *Client) Quotas(ctx context.Context, s relay.QuotaSubject) (admin.Quotas, error) {
-	return invoke(ctx, c, quotas, s)
+	return c.invoke(ctx, quotas, s)
 }
 
 func (c *Client) SetQuota(ctx context.Context, a admin.SetQuotaAction) (admin.QuotaResult, error) {
-	return invoke(ctx, c, setQuota, a)
+	return c.invoke(ctx, setQuota, a)
 }
 
 func (c *Client) UnsetQuota(ctx context.Context, a admin.QuotaAction) (admin.QuotaResult, error) {
-	return invoke(ctx, c, unsetQuota, a)
+	return c.invoke(ctx, unsetQuota, a)
 }

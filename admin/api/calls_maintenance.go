@@ -21,26 +21,26 @@ var (
 )
 
 func (c *Client) SetMaintenance(ctx context.Context, a admin.MaintenanceAction) (admin.MaintenanceResult, error) {
-	return invoke(ctx, c, setMaintenance, a)
+	return c.invoke(ctx, setMaintenance, a)
 }
 
 func (c *Client) SetMove(ctx context.Context, a admin.MoveAction) (admin.MoveResult, error) {
-	return invoke(ctx, c, setMove, a)
+	return c.invoke(ctx, setMove, a)
 }
 
 func (c *Client) Reload(ctx context.Context, a admin.Action) (admin.ReloadResult, error) {
-	return invoke(ctx, c, reload, a)
+	return c.invoke(ctx, reload, a)
 }
 
 func (c *Client) PlanReload(ctx context.Context, a admin.Action) (admin.ReloadResult, error) {
-	return invoke(ctx, c, planReload, a)
+	return c.invoke(ctx, planReload, a)
 }
 
 func (c *Client) RotateEpoch(ctx context.Context, a admin.Action) (string, error) {
-	e, err := invoke(ctx, c, rotateEpoch, a)
+	e, err := c.invoke(ctx, rotateEpoch, a)
 	return e.Epoch, err
 }
 
 func (c *Client) PlanEpoch(ctx context.Context, a admin.Action) (admin.Plan, error) {
-	return invoke(ctx, c, planEpoch, a)
+	return c.invoke(ctx, planEpoch, a)
 }

@@ -19,19 +19,19 @@ var (
 )
 
 func (c *Client) RestoreState(ctx context.Context, id string) (admin.RestoreState, error) {
-	return invoke(ctx, c, restoreState, restoreQuery{id})
+	return c.invoke(ctx, restoreState, restoreQuery{id})
 }
 
 func (c *Client) PlanRestore(ctx context.Context, a admin.RestoreAction) (admin.RestoreState, error) {
-	return invoke(ctx, c, planRestore, a)
+	return c.invoke(ctx, planRestore, a)
 }
 
 func (c *Client) ConfirmRestore(ctx context.Context, a admin.RestoreDecision) (admin.RestoreState, error) {
-	return invoke(ctx, c, confirmRestore, a)
+	return c.invoke(ctx, confirmRestore, a)
 }
 
 func (c *Client) CancelRestore(ctx context.Context, a admin.RestoreDecision) (admin.RestoreState, error) {
-	return invoke(ctx, c, cancelRestore, a)
+	return c.invoke(ctx, cancelRestore, a)
 }
 
 // beginUpload is followed by requests to uploadPartPath. Its limit fits a manifest in base64.

@@ -17,23 +17,23 @@ var (
 )
 
 func (c *Client) Status(ctx context.Context) (admin.Status, error) {
-	return invoke(ctx, c, status, noArgs{})
+	return c.invoke(ctx, status, noArgs{})
 }
 
 func (c *Client) Overview(ctx context.Context) (admin.Overview, error) {
-	return invoke(ctx, c, overview, noArgs{})
+	return c.invoke(ctx, overview, noArgs{})
 }
 
 func (c *Client) Stats(ctx context.Context, f admin.StatsFilter) (relay.StatsReport, error) {
-	return invoke(ctx, c, stats, f)
+	return c.invoke(ctx, stats, f)
 }
 
 func (c *Client) Replicas(ctx context.Context) ([]admin.Replica, error) {
-	return invoke(ctx, c, replicas, noArgs{})
+	return c.invoke(ctx, replicas, noArgs{})
 }
 
 func (c *Client) Diagnostics(ctx context.Context, a admin.Action) (admin.Diagnostics, error) {
-	return invoke(ctx, c, diagnostics, a)
+	return c.invoke(ctx, diagnostics, a)
 }
 
 // The routes that concern conditions.
@@ -43,16 +43,16 @@ var (
 )
 
 func (c *Client) Conditions(ctx context.Context) ([]admin.Condition, error) {
-	return invoke(ctx, c, conditions, noArgs{})
+	return c.invoke(ctx, conditions, noArgs{})
 }
 
 func (c *Client) Acknowledge(ctx context.Context, a admin.AcknowledgeAction) (admin.AcknowledgeResult, error) {
-	return invoke(ctx, c, acknowledge, a)
+	return c.invoke(ctx, acknowledge, a)
 }
 
 // The routes that concern the relay log.
 var log = readRoute("Log", "/v1/log", admin.APIReader.Log)
 
 func (c *Client) Log(ctx context.Context, f admin.LogFilter) ([]admin.LogEntry, error) {
-	return invoke(ctx, c, log, f)
+	return c.invoke(ctx, log, f)
 }

@@ -78,7 +78,7 @@ const (
 )
 
 // invoke sends one call to the relay and returns its response.
-func invoke[Q, A any](ctx context.Context, c *Client, rt *route[Q, A], q Q) (a A, err error) {
+func (c *Client) invoke[Q, A any](ctx context.Context, rt *route[Q, A], q Q) (a A, err error) {
 	path, body, err := rt.encodeRequest(q)
 	if err != nil {
 		return a, err

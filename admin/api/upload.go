@@ -60,7 +60,7 @@ func (p partReader) Read(b []byte) (int, error) {
 
 // BeginUpload implements admin.API.
 func (c *Client) BeginUpload(ctx context.Context, a admin.UploadAction) (admin.Upload, error) {
-	return invoke(ctx, c, beginUpload, a)
+	return c.invoke(ctx, beginUpload, a)
 }
 
 // WriteUpload implements admin.API. It fails if the transfer makes no progress for a minute.

@@ -18,7 +18,7 @@ func (m *Monitor) loadDirect(ctx context.Context) {
 	if m.Memory == nil {
 		return
 	}
-	l, err := runStep(ctx, m, "load the direct alerts", memoryTimeout, func(context.Context) (l Ledger, err error) {
+	l, err := m.runStep(ctx, "load the direct alerts", memoryTimeout, func(context.Context) (l Ledger, err error) {
 		err = m.Memory.Load(&l)
 		return l, err
 	})
@@ -36,7 +36,7 @@ func (m *Monitor) saveDirect(ctx context.Context) {
 		return
 	}
 	m.remembered = l
-	_, err := runStep(context.WithoutCancel(ctx), m, "save the direct alerts", memoryTimeout, func(context.Context) (struct{}, error) {
+	_, err := m.runStep(context.WithoutCancel(ctx), "save the direct alerts", memoryTimeout, func(context.Context) (struct{}, error) {
 		return struct{}{}, m.Memory.Save(l)
 	})
 	if err != nil {

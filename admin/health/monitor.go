@@ -130,7 +130,7 @@ func (m *Monitor) Check(ctx context.Context) (pause time.Duration) {
 		m.probedAt = m.now()
 		m.runProbes(ctx)
 	}
-	survey, err := runStep(ctx, m, "survey", stepTimeout, m.Relay.Survey)
+	survey, err := m.runStep(ctx, "survey", stepTimeout, m.Relay.Survey)
 	if ctx.Err() != nil {
 		return 0
 	}
@@ -192,7 +192,7 @@ func (m *Monitor) runProbes(ctx context.Context) {
 }
 
 func (m *Monitor) runProbe(ctx context.Context, p Probe) {
-	_, err := runStep(ctx, m, p.Kind.ID, stepTimeout, func(ctx context.Context) (struct{}, error) { return struct{}{}, p.Run(ctx) })
+	_, err := m.runStep(ctx, p.Kind.ID, stepTimeout, func(ctx context.Context) (struct{}, error) { return struct{}{}, p.Run(ctx) })
 	if ctx.Err() == nil {
 		m.Report(p.Kind, "", err)
 	}
@@ -200,7 +200,7 @@ func (m *Monitor) runProbe(ctx context.Context, p Probe) {
 
 func (m *Monitor) probeStore(ctx context.Context) {
 	began, repairs := m.now(), m.repairs.Load()
-	full, err := runStep(ctx, m, "probe the store", stepTimeout, m.Relay.ProbeStore)
+	full, err := m.runStep(ctx, "probe the store", stepTimeout, m.Relay.ProbeStore)
 	if ctx.Err() == nil && m.repairs.Load() == repairs { // otherwise Recheck has a newer result
 		m.reportStore(began, full, err)
 	}
@@ -211,7 +211,7 @@ func (m *Monitor) Recheck(ctx context.Context) {
 	if !m.Has(StoreFailing) {
 		return
 	}
-	if _, err := runStep(ctx, m, "recheck the store", time.Second, m.Relay.ProbeStore); err == nil { // Check reports failures
+	if _, err := m.runStep(ctx, "recheck the store", time.Second, m.Relay.ProbeStore); err == nil { // Check reports failures
 		m.repairs.Add(1)
 		m.Report(StoreFailing, "", nil)
 	}
@@ -233,7 +233,7 @@ func (m *Monitor) saveAndAlert(ctx context.Context) (next time.Time) {
 	if !changed {
 		update = nil
 	}
-	_, err := runStep(ctx, m, "save", stepTimeout, func(ctx context.Context) (struct{}, error) {
+	_, err := m.runStep(ctx, "save", stepTimeout, func(ctx context.Context) (struct{}, error) {
 		return struct{}{}, m.Relay.Save(ctx, active, changes, update)
 	})
 	if ctx.Err() != nil {
@@ -254,7 +254,7 @@ func (m *Monitor) saveAndAlert(ctx context.Context) (next time.Time) {
 
 // runStep returns an error if step panics or takes longer than timeout. A step that still
 // hangs is not started again, and fails at once, so that it cannot delay every check.
-func runStep[T any](ctx context.Context, m *Monitor, name string, timeout time.Duration, step func(context.Context) (T, error)) (value T, err error) {
+func (m *Monitor) runStep[T any](ctx context.Context, name string, timeout time.Duration, step func(context.Context) (T, error)) (value T, err error) {
 	errHung := fmt.Errorf("no response in %s", timeout)
 	stepCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -16,7 +16,7 @@ func (l *Local) Accounts(ctx context.Context, f admin.AccountFilter) (page admin
 		return page, err
 	}
 	text := newSearchText(f.Text)
-	return readList(ctx, l, f.Paging, listAccounts, func(snap *snapshot) rowSource[string, admin.Account] {
+	return l.readList(ctx, f.Paging, listAccounts, func(snap *snapshot) rowSource[string, admin.Account] {
 		return rowSource[string, admin.Account]{
 			read: func(after cursor, each func(string) bool) (err error) {
 				for name := after.Name; ; {

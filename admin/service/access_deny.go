@@ -19,7 +19,7 @@ func (l *Local) Denials(ctx context.Context, f admin.DenialFilter) (page admin.P
 	if f.HostFP, err = parseDenialSubject(f.HostFP, f.ClientID); err != nil {
 		return page, err
 	}
-	return readList(ctx, l, f.Paging, listDenials, func(snap *snapshot) rowSource[store.Denial, admin.Denial] {
+	return l.readList(ctx, f.Paging, listDenials, func(snap *snapshot) rowSource[store.Denial, admin.Denial] {
 		return rowSource[store.Denial, admin.Denial]{
 			read: func(after cursor, each func(store.Denial) bool) error {
 				if !after.atStart() && after.N == 0 { // no ID is below 0, and the store would restart the list

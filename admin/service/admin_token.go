@@ -32,12 +32,12 @@ func revocationScope(a admin.RevokeTokenAction) (relay.TokenScope, error) {
 // Tokens implements [admin.API].
 func (l *Local) Tokens(ctx context.Context, paging admin.Paging) (admin.Page[relay.AdminToken], error) {
 	type token = relay.AdminToken
-	return readList(ctx, l, paging, listTokens, func(snap *snapshot) rowSource[token, token] {
+	return l.readList(ctx, paging, listTokens, func(snap *snapshot) rowSource[token, token] {
 		return rowSource[token, token]{
 			read: func(after cursor, each func(token) bool) error {
 				list, err := snap.relay.AdminTokens(snap.Reader)
 				last := token{ID: after.Name, TokenGrant: relay.TokenGrant{CreatedAt: after.timestamp()}}
-				eachAfter(list, resumeAfter(after, last), token.Compare, each)
+				eachAfter(list, after.resumeAfter(last), token.Compare, each)
 				return err
 			},
 			render:   func(t token) (token, bool, error) { return t, true, nil },

@@ -27,7 +27,7 @@ func (l *Local) JoinRequests(ctx context.Context, f admin.JoinFilter) (page admi
 		return page, err
 	}
 	text := newSearchText(f.Text)
-	return readList(ctx, l, f.Paging, f.State, func(snap *snapshot) rowSource[relay.JoinRequest, relay.JoinRequest] {
+	return l.readList(ctx, f.Paging, f.State, func(snap *snapshot) rowSource[relay.JoinRequest, relay.JoinRequest] {
 		return rowSource[relay.JoinRequest, relay.JoinRequest]{
 			read: func(after cursor, each func(relay.JoinRequest) bool) error {
 				if f.State == relay.StateUnreviewed {
@@ -37,7 +37,7 @@ func (l *Local) JoinRequests(ctx context.Context, f admin.JoinFilter) (page admi
 					return snap.relay.FindDecisions(snap.Reader, []string{f.State}, after.Key, each)
 				}
 				list, err := snap.relay.Pending(snap.Reader)
-				eachAfter(list, resumeAfter(after, relay.JoinRequest{Key: after.Key, Since: after.timestamp()}), relay.JoinRequest.Compare, each)
+				eachAfter(list, after.resumeAfter(relay.JoinRequest{Key: after.Key, Since: after.timestamp()}), relay.JoinRequest.Compare, each)
 				return err
 			},
 			render: func(j relay.JoinRequest) (relay.JoinRequest, bool, error) {

@@ -21,12 +21,12 @@ const listInvites = "invites"
 // Invites implements [admin.API].
 func (l *Local) Invites(ctx context.Context, paging admin.Paging) (page admin.Page[relay.Invite], err error) {
 	newestFirst := func(a, b relay.Invite) int { return cmp.Or(b.CreatedAt.Compare(a.CreatedAt), cmp.Compare(a.ID, b.ID)) }
-	return readList(ctx, l, paging, listInvites, func(snap *snapshot) rowSource[relay.Invite, relay.Invite] {
+	return l.readList(ctx, paging, listInvites, func(snap *snapshot) rowSource[relay.Invite, relay.Invite] {
 		return rowSource[relay.Invite, relay.Invite]{
 			read: func(after cursor, each func(relay.Invite) bool) error {
 				list, err := snap.relay.Invites(snap.Reader)
 				slices.SortFunc(list, newestFirst)
-				eachAfter(list, resumeAfter(after, relay.Invite{ID: after.Name, CreatedAt: after.timestamp()}), newestFirst, each)
+				eachAfter(list, after.resumeAfter(relay.Invite{ID: after.Name, CreatedAt: after.timestamp()}), newestFirst, each)
 				return err
 			},
 			render:   func(i relay.Invite) (relay.Invite, bool, error) { return i, true, nil },

@@ -54,10 +54,10 @@ func (l *Local) Deliveries(ctx context.Context, f admin.DeliveryFilter) (page ad
 	if err := checkText("channel", f.Channel); err != nil {
 		return page, err
 	}
-	return readList(ctx, l, f.Paging, listDeliveries, func(snap *snapshot) rowSource[store.Delivery, admin.Delivery] {
+	return l.readList(ctx, f.Paging, listDeliveries, func(snap *snapshot) rowSource[store.Delivery, admin.Delivery] {
 		return rowSource[store.Delivery, admin.Delivery]{
 			read: func(after cursor, each func(store.Delivery) bool) error {
-				return snap.Reader.Deliveries(f.State, resumeAfter(after, store.Delivery{ID: after.Name, CreatedAt: after.timestamp()}), each)
+				return snap.Reader.Deliveries(f.State, after.resumeAfter(store.Delivery{ID: after.Name, CreatedAt: after.timestamp()}), each)
 			},
 			render: func(d store.Delivery) (admin.Delivery, bool, error) {
 				old := d.CreatedAt.Before(f.Since) && d.StartedAt.Before(f.Since) && d.EndedAt.Before(f.Since)

@@ -29,7 +29,7 @@ const listEvidence = "evidence-poison"
 
 // Evidence implements [admin.API].
 func (l *Local) Evidence(ctx context.Context, f admin.Paging) (page admin.Page[evidence.Row], err error) {
-	return readList(ctx, l, f, listEvidence, func(snap *snapshot) rowSource[store.Evidence, evidence.Row] {
+	return l.readList(ctx, f, listEvidence, func(snap *snapshot) rowSource[store.Evidence, evidence.Row] {
 		return rowSource[store.Evidence, evidence.Row]{
 			read: func(after cursor, each func(store.Evidence) bool) error {
 				list, err := snap.PoisonEvidence(after.N, min(f.Limit, rowBatch)+1)

@@ -34,7 +34,7 @@ func (l *Local) Enrolments(ctx context.Context, f admin.EnrolmentFilter) (page a
 	if err := checkText("account", f.Account); err != nil {
 		return page, err
 	}
-	return readLists(ctx, l, f.Paging, lists, func(snap *snapshot, p *pager[admin.Enrolment], at cursor) error {
+	return l.readLists(ctx, f.Paging, lists, func(snap *snapshot, p *pager[admin.Enrolment], at cursor) error {
 		var err error
 		f := f // the store may repeat the read
 		if f.NotSeenSince, err = snap.relay.AbsenceCutoff(snap.Reader, f.NotSeenSince); err != nil {
@@ -70,9 +70,9 @@ func (l *Local) Enrolments(ctx context.Context, f admin.EnrolmentFilter) (page a
 // are blocked solely through their account.
 func (snap *snapshot) listEnrolments(p *pager[admin.Enrolment], f admin.EnrolmentFilter, at cursor, list string) error {
 	text := newSearchText(f.Text)
-	return fillPage(p, at, rowSource[store.Enrolment, admin.Enrolment]{
+	return p.fillPage(at, rowSource[store.Enrolment, admin.Enrolment]{
 		read: func(after cursor, each func(store.Enrolment) bool) error {
-			return snap.Enrolments(resumeAfter(after, store.Enrolment{Key: after.Key, Name: after.Name}), each)
+			return snap.Enrolments(after.resumeAfter(store.Enrolment{Key: after.Key, Name: after.Name}), each)
 		},
 		render: func(e store.Enrolment) (view admin.Enrolment, ok bool, err error) {
 			view, ok, err = snap.matchEnrolment(f, e, text)
@@ -160,7 +160,7 @@ func (snap *snapshot) listBlocked(p *pager[admin.Enrolment], f admin.EnrolmentFi
 				return nil
 			}
 			show.more = more || i+1 < len(denials)
-			if err := fillPage(p, at, show); err != nil || p.isFull() {
+			if err := p.fillPage(at, show); err != nil || p.isFull() {
 				return err
 			}
 		}

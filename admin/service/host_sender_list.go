@@ -13,7 +13,7 @@ const listSenders = "sender-lists"
 
 // SenderLists implements [admin.API].
 func (l *Local) SenderLists(ctx context.Context, paging admin.Paging) (page admin.Page[admin.SenderList], err error) {
-	return readList(ctx, l, paging, listSenders, func(snap *snapshot) rowSource[store.SenderList, admin.SenderList] {
+	return l.readList(ctx, paging, listSenders, func(snap *snapshot) rowSource[store.SenderList, admin.SenderList] {
 		return rowSource[store.SenderList, admin.SenderList]{
 			read: func(after cursor, each func(store.SenderList) bool) error { return snap.SenderLists(after.Key, each) },
 			render: func(s store.SenderList) (admin.SenderList, bool, error) {

@@ -27,7 +27,7 @@ func (l *Local) Items(ctx context.Context, f admin.ItemFilter) (page admin.Page[
 	if f.ID != "" && !wire.ValidItemID(f.ID) {
 		return page, fmt.Errorf("%w: id must be a complete item ID of 1 to %d characters", admin.ErrBadRequest, wire.MaxItemID)
 	}
-	return readLists(ctx, l, f.Paging, []string{listItems}, func(snap *snapshot, p *pager[admin.Item], at cursor) error {
+	return l.readLists(ctx, f.Paging, []string{listItems}, func(snap *snapshot, p *pager[admin.Item], at cursor) error {
 		senders, err := snap.resolveFilter(&f.Target, f.Sender)
 		if err != nil {
 			return err
@@ -72,7 +72,7 @@ func (snap *snapshot) listItems(p *pager[admin.Item], filter admin.ItemFilter, a
 // scanItems adds the items that follow after to the page. If f names a target, it stops at
 // the end of that queue. more means that the caller has further items to list.
 func (snap *snapshot) scanItems(p *pager[admin.Item], f itemFilter, after store.ItemMark, more bool) error {
-	return fillPage(p, cursor{List: listItems, Key: after.Target, N: after.Seq}, rowSource[store.Item, admin.Item]{
+	return p.fillPage(cursor{List: listItems, Key: after.Target, N: after.Seq}, rowSource[store.Item, admin.Item]{
 		read: func(after cursor, each func(store.Item) bool) error {
 			return snap.Items(store.ItemMark{Target: after.Key, Seq: after.N}, func(it store.Item) bool {
 				inQueue := f.Target.IsZero() || it.Target == f.Target

@@ -39,7 +39,7 @@ func (l *Local) Quarantine(ctx context.Context, f admin.QuarantineFilter) (page 
 		}
 		refused = slices.SortedFunc(slices.Values(refused), compareRefusals)
 	}
-	return readLists(ctx, l, f.Paging, lists, func(snap *snapshot, p *pager[admin.Quarantined], at cursor) error {
+	return l.readLists(ctx, f.Paging, lists, func(snap *snapshot, p *pager[admin.Quarantined], at cursor) error {
 		senders, err := snap.resolveFilter(&f.Target, f.Sender)
 		if err != nil {
 			return err
@@ -58,9 +58,9 @@ func (l *Local) Quarantine(ctx context.Context, f admin.QuarantineFilter) (page 
 // listHeldItems lists the items in quarantine, most recently held first.
 func (snap *snapshot) listHeldItems(p *pager[admin.Quarantined], f itemFilter, bySender bool, at cursor, more bool) error {
 	listed := map[wire.PublicKey]int{} // the position of each sender in the page
-	return fillPage(p, at, rowSource[store.HeldItem, admin.Quarantined]{
+	return p.fillPage(at, rowSource[store.HeldItem, admin.Quarantined]{
 		read: func(after cursor, each func(store.HeldItem) bool) error {
-			return snap.Quarantine(resumeAfter(after, store.HeldItem{Item: store.Item{Target: after.Key, Seq: after.N}, HeldAt: after.timestamp()}), each)
+			return snap.Quarantine(after.resumeAfter(store.HeldItem{Item: store.Item{Target: after.Key, Seq: after.N}, HeldAt: after.timestamp()}), each)
 		},
 		render: func(h store.HeldItem) (q admin.Quarantined, ok bool, err error) {
 			if !f.matchesItem(h.Item) {
@@ -90,9 +90,9 @@ func compareRefusals(a, b relay.Refusal) int {
 }
 
 func listRefusals(p *pager[admin.Quarantined], f itemFilter, at cursor, list []relay.Refusal) error {
-	return fillPage(p, at, rowSource[relay.Refusal, admin.Quarantined]{
+	return p.fillPage(at, rowSource[relay.Refusal, admin.Quarantined]{
 		read: func(after cursor, each func(relay.Refusal) bool) error {
-			eachAfter(list, resumeAfter(after, relay.Refusal{ID: after.N, At: after.timestamp()}), compareRefusals, each)
+			eachAfter(list, after.resumeAfter(relay.Refusal{ID: after.N, At: after.timestamp()}), compareRefusals, each)
 			return nil
 		},
 		render: func(r relay.Refusal) (admin.Quarantined, bool, error) {

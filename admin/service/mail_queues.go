@@ -79,7 +79,7 @@ func (l *Local) Queues(ctx context.Context, f admin.QueueFilter) (page admin.Pag
 	if err := checkText("text", f.Text); err != nil {
 		return page, err
 	}
-	return readLists(ctx, l, f.Paging, []string{list}, func(snap *snapshot, p *pager[admin.Queue], at cursor) error {
+	return l.readLists(ctx, f.Paging, []string{list}, func(snap *snapshot, p *pager[admin.Queue], at cursor) error {
 		senders, err := snap.resolveFilter(&f.Target, f.Sender)
 		switch {
 		case err != nil:
@@ -95,9 +95,9 @@ func (l *Local) Queues(ctx context.Context, f admin.QueueFilter) (page admin.Pag
 
 func (snap *snapshot) listQueues(p *pager[admin.Queue], f admin.QueueFilter, at cursor) error {
 	text := newSearchText(f.Text)
-	return fillPage(p, at, rowSource[store.Queue, admin.Queue]{
+	return p.fillPage(at, rowSource[store.Queue, admin.Queue]{
 		read: func(after cursor, each func(store.Queue) bool) error { // the store uses only the field that it sorts by
-			return snap.Queues(f.Sort, resumeAfter(after, store.Queue{Target: after.Key, Usage: store.Usage{Items: after.N, Bytes: after.N}, Oldest: after.timestamp()}), each)
+			return snap.Queues(f.Sort, after.resumeAfter(store.Queue{Target: after.Key, Usage: store.Usage{Items: after.N, Bytes: after.N}, Oldest: after.timestamp()}), each)
 		},
 		render: func(q store.Queue) (admin.Queue, bool, error) { return snap.matchQueue(q, text) },
 		cursorOf: func(q store.Queue) cursor {
@@ -118,7 +118,7 @@ func (snap *snapshot) listQueues(p *pager[admin.Queue], f admin.QueueFilter, at 
 // listSenderQueues lists the queues that hold items of a sender, in the order of their keys.
 func (snap *snapshot) listSenderQueues(p *pager[admin.Queue], f admin.QueueFilter, senders []wire.PublicKey, at cursor) error {
 	text := newSearchText(f.Text)
-	return fillPage(p, at, rowSource[share, admin.Queue]{
+	return p.fillPage(at, rowSource[share, admin.Queue]{
 		read: snap.senderQueues(senders),
 		render: func(s share) (q admin.Queue, ok bool, err error) {
 			row, err := snap.Queue(s.key)
@@ -191,7 +191,7 @@ func (l *Local) Shares(ctx context.Context, f admin.ShareFilter) (page admin.Pag
 	if err := checkKey("target", f.Target); err != nil {
 		return page, err
 	}
-	return readList(ctx, l, f.Paging, listShares, func(snap *snapshot) rowSource[share, admin.Share] {
+	return l.readList(ctx, f.Paging, listShares, func(snap *snapshot) rowSource[share, admin.Share] {
 		return rowSource[share, admin.Share]{
 			read: func(after cursor, each func(share) bool) error {
 				target, err := snap.currentHost(f.Target)

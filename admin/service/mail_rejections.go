@@ -40,10 +40,10 @@ func (l *Local) Rejections(ctx context.Context, f admin.RejectionFilter) (page a
 		list[i] = rejectionRow{x, cursor{List: listRejections, At: max(x.LastAt.UnixMilli(), 0), Name: name}}
 	}
 	slices.SortFunc(list, rejectionRow.compare)
-	return readList(ctx, l, f.Paging, listRejections, func(snap *snapshot) rowSource[rejectionRow, admin.Rejection] {
+	return l.readList(ctx, f.Paging, listRejections, func(snap *snapshot) rowSource[rejectionRow, admin.Rejection] {
 		return rowSource[rejectionRow, admin.Rejection]{
 			read: func(after cursor, each func(rejectionRow) bool) error {
-				eachAfter(list, resumeAfter(after, rejectionRow{cursor: after}), rejectionRow.compare, each)
+				eachAfter(list, after.resumeAfter(rejectionRow{cursor: after}), rejectionRow.compare, each)
 				return nil
 			},
 			render:   func(r rejectionRow) (admin.Rejection, bool, error) { return snap.matchRejection(r.Rejection, f) },

@@ -32,7 +32,7 @@ func (l *Local) Messages(ctx context.Context, f admin.MessageFilter) (admin.Page
 	if err != nil {
 		return admin.Page[admin.TracedItem]{}, err
 	}
-	return readLists(ctx, l, f.Paging, []string{listAccepted, listRejected}, func(snap *snapshot, p *pager[admin.TracedItem], at cursor) error {
+	return l.readLists(ctx, f.Paging, []string{listAccepted, listRejected}, func(snap *snapshot, p *pager[admin.TracedItem], at cursor) error {
 		senders, errSender := snap.findHostSet(ctx, f.Sender)
 		targets, errTarget := snap.findHostSet(ctx, f.Target)
 		if err := cmp.Or(errSender, errTarget); err != nil {
@@ -42,7 +42,7 @@ func (l *Local) Messages(ctx context.Context, f admin.MessageFilter) (admin.Page
 		if err != nil {
 			return err
 		}
-		return fillPage(p, at, rowSource[messageRow, admin.TracedItem]{
+		return p.fillPage(at, rowSource[messageRow, admin.TracedItem]{
 			read: func(after cursor, each func(messageRow) bool) error {
 				return mergeMessages(snap.Reader, rejected, f, after, each)
 			},

@@ -65,7 +65,7 @@ func (c cursor) atStart() bool { return c.List == "" }
 func (c cursor) timestamp() time.Time { return time.UnixMilli(c.At).UTC() }
 
 // resumeAfter returns row, which has the sort keys from c, or nil if c is at the start.
-func resumeAfter[R any](c cursor, row R) *R {
+func (c cursor) resumeAfter[R any](row R) *R {
 	if c.atStart() {
 		return nil
 	}
@@ -74,7 +74,7 @@ func resumeAfter[R any](c cursor, row R) *R {
 
 // readLists validates paging, whose cursor must belong to one of lists, and lets read fill
 // the page from one snapshot.
-func readLists[T any](ctx context.Context, l *Local, paging admin.Paging, lists []string, read func(snap *snapshot, p *pager[T], at cursor) error) (admin.Page[T], error) {
+func (l *Local) readLists[T any](ctx context.Context, paging admin.Paging, lists []string, read func(snap *snapshot, p *pager[T], at cursor) error) (admin.Page[T], error) {
 	if paging.Limit < 1 || paging.Limit > admin.MaxPage {
 		return admin.Page[T]{}, fmt.Errorf("%w: limit must be 1 to %d", admin.ErrBadRequest, admin.MaxPage)
 	}
@@ -88,8 +88,8 @@ func readLists[T any](ctx context.Context, l *Local, paging admin.Paging, lists 
 }
 
 // readList is readLists for a page that comes from a single list.
-func readList[R, T any](ctx context.Context, l *Local, paging admin.Paging, list string, source func(snap *snapshot) rowSource[R, T]) (admin.Page[T], error) {
-	return readLists(ctx, l, paging, []string{list}, func(snap *snapshot, p *pager[T], at cursor) error { return fillPage(p, at, source(snap)) })
+func (l *Local) readList[R, T any](ctx context.Context, paging admin.Paging, list string, source func(snap *snapshot) rowSource[R, T]) (admin.Page[T], error) {
+	return l.readLists(ctx, paging, []string{list}, func(snap *snapshot, p *pager[T], at cursor) error { return p.fillPage(at, source(snap)) })
 }
 
 // maxText is the longest text to search for, in bytes.
@@ -157,7 +157,7 @@ type rowSource[R, T any] struct {
 // fillPage adds the rows that follow after to the page, until the page is full or the list
 // ends. It reads each batch completely before rendering it, so that no statement runs while
 // another's rows are open.
-func fillPage[R, T any](p *pager[T], after cursor, source rowSource[R, T]) error {
+func (p *pager[T]) fillPage[R any](after cursor, source rowSource[R, T]) error {
 	for {
 		if err := p.ctx.Err(); err != nil {
 			return err

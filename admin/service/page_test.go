@@ -146,7 +146,7 @@ func pageThrough(t *testing.T, n, limit int, maxExamined int64, keep, lists int)
 			if at.List > list {
 				continue
 			}
-			if err := fillPage(p, at, rowSource[int, int]{
+			if err := p.fillPage(at, rowSource[int, int]{
 				read: func(after cursor, each func(int) bool) error {
 					first := i * n
 					if !after.atStart() {
@@ -185,7 +185,7 @@ func TestPageStopsWhenCancelled(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
 	p := newPager[int](ctx, admin.Paging{Limit: 1})
-	if err := fillPage(p, cursor{}, rowSource[int, int]{}); !errors.Is(err, context.Canceled) {
+	if err := p.fillPage(cursor{}, rowSource[int, int]{}); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v; want it ended", err)
 	}
 }

@@ -281,7 +281,7 @@ func TestBlockedHosts(t *testing.T) {
 func TestFailingStore(t *testing.T) {
 	broken := errors.New("broken")
 	p := newPager[int](t.Context(), admin.Paging{Limit: 1})
-	if err := fillPage(p, cursor{}, rowSource[int, int]{read: func(cursor, func(int) bool) error { return broken }}); err != broken {
+	if err := p.fillPage(cursor{}, rowSource[int, int]{read: func(cursor, func(int) bool) error { return broken }}); err != broken {
 		t.Errorf("got %v; want it", err)
 	}
 }

@@ -118,7 +118,7 @@ type response struct {
 
 // fetch sends a request that must succeed, and returns the result of parse for the
 // response body.
-func fetch[T any](ctx context.Context, c *Client, r request, parse func(body []byte) (T, error)) (v T, err error) {
+func (c *Client) fetch[T any](ctx context.Context, r request, parse func(body []byte) (T, error)) (v T, err error) {
 	a, err := c.roundTrip(ctx, r)
 	if err != nil {
 		return v, err

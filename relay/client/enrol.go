@@ -12,7 +12,7 @@ func (c *Client) Challenge(ctx context.Context, caller Caller) (string, error) {
 	b := wire.AppendString([]byte(`{"host":`), caller.Host)
 	b = wire.AppendString(append(b, `,"pubkey":`...), caller.Key.Public().String())
 	q := request{operation: "enrolment challenge", method: "POST", target: "/v1/relay/challenge", body: append(b, '}'), maxBytes: maxSmallResponse}
-	return fetch(ctx, c, q, parseChallenge)
+	return c.fetch(ctx, q, parseChallenge)
 }
 
 func parseChallenge(body []byte) (string, error) {
@@ -51,7 +51,7 @@ func (c *Client) Enrol(ctx context.Context, caller Caller, ownerFP, challenge st
 // enrolled, and the status 404 if the relay is too old.
 func (c *Client) Leave(ctx context.Context, caller Caller) error {
 	q := request{operation: "leave", method: "POST", target: "/v2/relay/challenge", body: []byte("{}"), caller: &caller, maxBytes: maxSmallResponse}
-	challenge, err := fetch(ctx, c, q, parseChallenge)
+	challenge, err := c.fetch(ctx, q, parseChallenge)
 	if err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (c *Client) Leave(ctx context.Context, caller Caller) error {
 // sendExpectingOK sends a request whose response must be {"ok":true}.
 func (c *Client) sendExpectingOK(ctx context.Context, r request) error {
 	r.maxBytes = maxSmallResponse
-	_, err := fetch(ctx, c, r, func(body []byte) (struct{}, error) { return struct{}{}, parseOK(body) })
+	_, err := c.fetch(ctx, r, func(body []byte) (struct{}, error) { return struct{}{}, parseOK(body) })
 	return err
 }
 
@@ -70,7 +70,7 @@ func (c *Client) sendExpectingOK(ctx context.Context, r request) error {
 func (c *Client) Rotate(ctx context.Context, record []byte) (moved int64, err error) {
 	b := append([]byte(`{"rotation":`), record...)
 	q := request{operation: "send a key rotation", method: "POST", target: "/v2/relay/rotate", body: append(b, '}'), maxBytes: maxSmallResponse}
-	return fetch(ctx, c, q, parseMoved)
+	return c.fetch(ctx, q, parseMoved)
 }
 
 func parseMoved(body []byte) (int64, error) {

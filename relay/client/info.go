@@ -18,7 +18,7 @@ func (c *Client) Info(ctx context.Context, caller *Caller) (Info, error) {
 
 func (c *Client) fetchInfo(ctx context.Context, caller *Caller, usedURL string) (Info, error) {
 	q := request{operation: "relay info", method: "GET", target: "/v2/relay/info", caller: caller, usedURL: usedURL, maxBytes: maxSmallResponse}
-	return fetch(ctx, c, q, func(body []byte) (Info, error) { return parseInfo(body, caller) })
+	return c.fetch(ctx, q, func(body []byte) (Info, error) { return parseInfo(body, caller) })
 }
 
 type youResponse struct {

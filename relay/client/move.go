@@ -25,7 +25,7 @@ func (c *Client) ProveURL(ctx context.Context, relay wire.PublicKey) (wire.Move,
 func (c *Client) fetchProof(ctx context.Context, relay wire.PublicKey, params string) (wire.Move, error) {
 	nonce := rand.Text()
 	q := request{operation: "proof of the relay's key", method: "GET", target: "/v2/relay/move?nonce=" + nonce + params, maxBytes: maxSmallResponse}
-	return fetch(ctx, c, q, func(body []byte) (wire.Move, error) {
+	return c.fetch(ctx, q, func(body []byte) (wire.Move, error) {
 		m, err := wire.ParseMove(body, relay, nonce)
 		if err != nil {
 			return m, badResponse("the pinned key did not sign this request's nonce")
@@ -68,7 +68,7 @@ func (c *Client) PullNothing(ctx context.Context, caller Caller, epoch string) e
 func (c *Client) PushNothing(ctx context.Context, caller Caller) error {
 	body := `{"items":[],"filler":"` + strings.Repeat("aZ+/", 2000) + `"}`
 	q := request{operation: "push", method: "POST", target: "/v2/relay/items", body: []byte(body), caller: &caller, maxBytes: maxSmallResponse}
-	_, err := fetch(ctx, c, q, func(body []byte) ([]PushResult, error) { return parseResults(body, nil) })
+	_, err := c.fetch(ctx, q, func(body []byte) ([]PushResult, error) { return parseResults(body, nil) })
 	return err
 }
 

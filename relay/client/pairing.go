@@ -35,7 +35,7 @@ func (c *Client) exchangePairing(ctx context.Context, caller Caller, path string
 	if q.body, err = wire.Marshal(body); err != nil {
 		return pairingBody{}, q.wrapError(err)
 	}
-	return fetch(ctx, c, q, func(response []byte) (a pairingBody, err error) {
+	return c.fetch(ctx, q, func(response []byte) (a pairingBody, err error) {
 		if err := decode(response, &a); err != nil {
 			return pairingBody{}, err
 		}

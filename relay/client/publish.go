@@ -41,7 +41,7 @@ func (c *Client) EncKey(ctx context.Context, caller Caller, key wire.PublicKey) 
 
 func (c *Client) fetchEncKey(ctx context.Context, r request) (EncKey, error) {
 	r.operation, r.method, r.maxBytes = "look up an encryption key", "GET", maxSmallResponse
-	return fetch(ctx, c, r, parseEncKey)
+	return c.fetch(ctx, r, parseEncKey)
 }
 
 func parseEncKey(body []byte) (EncKey, error) {

@@ -95,7 +95,7 @@ func (c *Client) PollPage(ctx context.Context, caller Caller, q PageQuery, onDat
 		pull.target += "&stream=" + strconv.Itoa(stream) + "&info_tag=" + url.QueryEscape(q.InfoTag)
 		pull.keepAlives = stream/seconds + 1 // one read more finds the page
 	}
-	return fetch(ctx, c, pull, func(body []byte) (Page, error) { return parsePage(body, limit) })
+	return c.fetch(ctx, pull, func(body []byte) (Page, error) { return parsePage(body, limit) })
 }
 
 func parsePage(body []byte, limit int) (Page, error) {
@@ -195,7 +195,7 @@ func (c *Client) Ack(ctx context.Context, caller Caller, epoch string, through i
 	b := wire.AppendString([]byte(`{"epoch":`), epoch)
 	b = strconv.AppendInt(append(b, `,"through":`...), through, 10)
 	q := request{operation: "ack", method: "POST", target: "/v2/relay/ack", body: append(b, '}'), caller: &caller, maxBytes: maxSmallResponse}
-	return fetch(ctx, c, q, parseAcked)
+	return c.fetch(ctx, q, parseAcked)
 }
 
 func parseAcked(body []byte) (Acked, error) {

@@ -23,7 +23,7 @@ func (c *Client) Push(ctx context.Context, caller Caller, items []Item) ([]PushR
 		operation: "push", method: "POST", target: "/v2/relay/items", body: pushBody(items), caller: &caller,
 		maxBytes: max(maxPushResponse, int64(len(items))*maxResultBytes),
 	}
-	return fetch(ctx, c, q, func(body []byte) ([]PushResult, error) { return parseResults(body, items) })
+	return c.fetch(ctx, q, func(body []byte) ([]PushResult, error) { return parseResults(body, items) })
 }
 
 // pushBody encodes a push by hand, so that it needs only one allocation.

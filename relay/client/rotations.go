@@ -67,7 +67,7 @@ func (c *Client) lookUp(ctx context.Context, caller Caller, keys, former []wire.
 	if err != nil {
 		return l, q.wrapError(err)
 	}
-	return fetch(ctx, c, q, parseLookup)
+	return c.fetch(ctx, q, parseLookup)
 }
 
 func parseLookup(body []byte) (l PeerLookup, err error) {

@@ -67,7 +67,7 @@ func (c *Client) V1Pull(ctx context.Context, caller Caller, after int64) (items 
 		operation: "v1 pull", method: "GET", target: "/v1/relay/messages?after=" + strconv.FormatInt(after, 10),
 		caller: &caller, noKey: true, maxBytes: maxPageResponse,
 	}
-	items, err = fetch(ctx, c, q, func(body []byte) (list []V1Item, err error) {
+	items, err = c.fetch(ctx, q, func(body []byte) (list []V1Item, err error) {
 		list, cursor, err = parseV1Page(body)
 		return list, err
 	})

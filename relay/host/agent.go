@@ -26,7 +26,7 @@ func (a Agent) CheckMailbox(ctx context.Context) error {
 	if !wire.ValidAgentName(a.Mailbox()) {
 		return fmt.Errorf("%q: %w", a.Mailbox(), ErrBadName)
 	}
-	found, err := hostdb.Load(ctx, a.host.db, hostdb.MailboxExists, a.Mailbox())
+	found, err := a.host.db.Load(ctx, hostdb.MailboxExists, a.Mailbox())
 	if err == nil && !found {
 		return fmt.Errorf("%[1]s: %[2]w: check the name, or run agentmbx mailbox add %[1]s", a.Mailbox(), ErrNoMailbox)
 	}
@@ -35,7 +35,7 @@ func (a Agent) CheckMailbox(ctx context.Context) error {
 
 // CheckNotRemoved returns ErrNoMailbox if a user has removed the mailbox, and has not added it again.
 func (a Agent) CheckNotRemoved(ctx context.Context) error {
-	removed, err := hostdb.Load(ctx, a.host.db, hostdb.WasMailboxRemoved, a.Mailbox())
+	removed, err := a.host.db.Load(ctx, hostdb.WasMailboxRemoved, a.Mailbox())
 	if removed {
 		return fmt.Errorf("%[1]s: %[2]w, because it was removed: to use it again, run agentmbx mailbox add %[1]s", a.Mailbox(), ErrNoMailbox)
 	}

@@ -25,7 +25,7 @@ func (a Agent) Follow(ctx context.Context, q InboxQuery, show func(Message) erro
 			return false, err
 		}
 		for {
-			list, err := hostdb.ReadValue(ctx, a.host.db, c.nextPage)
+			list, err := a.host.db.ReadValue(ctx, c.nextPage)
 			for _, m := range list {
 				if err == nil {
 					err = show(m)

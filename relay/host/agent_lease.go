@@ -236,7 +236,7 @@ func (a Agent) Postpone(ctx context.Context, id string, delay time.Duration) (po
 	if err := checkLease(delay); err != nil {
 		return false, err
 	}
-	return hostdb.WriteValue(ctx, a.host.db, func(t *tx) (bool, error) {
+	return a.host.db.WriteValue(ctx, func(t *tx) (bool, error) {
 		m, _, err := loadDelivery(t, a.Mailbox(), id)
 		if err != nil || m.State == StateAcked {
 			return false, err

@@ -103,5 +103,5 @@ func TestFollowShowsEachMessageOnce(t *testing.T) {
 	})
 	testkit.ErrorIs(t, "the end", err, ErrNoMail)
 	testkit.EqualSlices(t, "shown", got, want)
-	testkit.Equal(t, "changed messages", queryValue[int](h, "SELECT count(*) FROM deliveries WHERE state <> 'delivered'"), 0)
+	testkit.Equal(t, "changed messages", h.queryValue[int]("SELECT count(*) FROM deliveries WHERE state <> 'delivered'"), 0)
 }

@@ -99,7 +99,7 @@ func TestRepeatedReplyOutlastsThePrunedReply(t *testing.T) {
 
 	testkit.Must(h.Ack(ctx, "owner", task, "", ""))
 	testkit.Must(h.Prune(ctx, 0))
-	testkit.Equal(t, "facts about pruned mail", queryValue[int](h, "SELECT count(*) FROM facts WHERE name GLOB 'mail *'"), 0)
+	testkit.Equal(t, "facts about pruned mail", h.queryValue[int]("SELECT count(*) FROM facts WHERE name GLOB 'mail *'"), 0)
 }
 
 func TestNothingHidesMailForLong(t *testing.T) {

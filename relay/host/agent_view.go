@@ -29,12 +29,12 @@ func (h *Host) View() View { return View{h, hostdb.Scope{AnyMailbox: true, Side:
 // ReceivedID returns the full ID of a received message. The error matches ErrNoMessage or
 // ErrAmbiguousID unless exactly one message has the prefix.
 func (v View) ReceivedID(ctx context.Context, prefix string) (string, error) {
-	return hostdb.ReadValue(ctx, v.host.db, func(t *tx) (string, error) { return v.findID(t, hostdb.Received, prefix) })
+	return v.host.db.ReadValue(ctx, func(t *tx) (string, error) { return v.findID(t, hostdb.Received, prefix) })
 }
 
 // SentID is like ReceivedID for a sent message.
 func (v View) SentID(ctx context.Context, prefix string) (string, error) {
-	return hostdb.ReadValue(ctx, v.host.db, func(t *tx) (string, error) { return v.findID(t, hostdb.Sent, prefix) })
+	return v.host.db.ReadValue(ctx, func(t *tx) (string, error) { return v.findID(t, hostdb.Sent, prefix) })
 }
 
 func (v View) findID(t *tx, side hostdb.Side, given string) (string, error) {
@@ -82,7 +82,7 @@ func (v View) expandID(ctx context.Context, side hostdb.Side, text string) (stri
 	if text == "" {
 		return "", nil
 	}
-	id, err := hostdb.ReadValue(ctx, v.host.db, func(t *tx) (string, error) { return v.findID(t, side, text) })
+	id, err := v.host.db.ReadValue(ctx, func(t *tx) (string, error) { return v.findID(t, side, text) })
 	if errors.Is(err, ErrNoMessage) {
 		return text, nil
 	}
@@ -110,7 +110,7 @@ func (v View) ThreadID(ctx context.Context, id string) (string, error) {
 	if len(id) < minDraftPrefix {
 		return id, nil
 	}
-	thread, err := hostdb.Load(ctx, v.host.db, v.findThread, id)
+	thread, err := v.host.db.Load(ctx, v.findThread, id)
 	if errors.Is(err, ErrNoMessage) {
 		return id, nil
 	}
@@ -126,7 +126,7 @@ type Thread struct {
 // Thread returns a page of a conversation in order of arrival, with bodies. id is the thread's ID or
 // that of any message in it. The page starts after the message after, unless that is empty.
 func (v View) Thread(ctx context.Context, id, after string, limit int) (Thread, error) {
-	return hostdb.ReadValue(ctx, v.host.db, func(t *tx) (Thread, error) {
+	return v.host.db.ReadValue(ctx, func(t *tx) (Thread, error) {
 		thread, err := v.findThread(t, id)
 		if err != nil {
 			return Thread{}, err
@@ -153,7 +153,7 @@ func (v View) Thread(ctx context.Context, id, after string, limit int) (Thread, 
 // Sent returns a page of sent mail, newest first and without bodies. It starts after the message
 // after, unless that is empty. The view of all mailboxes leaves out mail that stayed on this host.
 func (v View) Sent(ctx context.Context, after string, limit int) (Page[SentMessage], error) {
-	list, err := hostdb.ReadValue(ctx, v.host.db, func(t *tx) ([]SentMessage, error) {
+	list, err := v.host.db.ReadValue(ctx, func(t *tx) ([]SentMessage, error) {
 		after, err := v.findCursor(t, hostdb.Sent, after)
 		if err != nil {
 			return nil, err
@@ -174,7 +174,7 @@ func (v View) SentMail(ctx context.Context, id string) (SentMessage, error) {
 
 // Routes returns the routes of a sent message. Unlike SentMail, it does not need to read the message.
 func (v View) Routes(ctx context.Context, id string) ([]Route, error) {
-	return hostdb.ReadValue(ctx, v.host.db, func(t *tx) (_ []Route, err error) {
+	return v.host.db.ReadValue(ctx, func(t *tx) (_ []Route, err error) {
 		var m SentMessage
 		if m.ID, err = v.findID(t, hostdb.Sent, id); err != nil {
 			return nil, err
@@ -186,14 +186,14 @@ func (v View) Routes(ctx context.Context, id string) ([]Route, error) {
 
 // WaitingMail returns the view's mail that [Host.Cancel] can stop, oldest first.
 func (v View) WaitingMail(ctx context.Context) ([]Waiting, error) {
-	routes, err := hostdb.ReadValue(ctx, v.host.db, hostdb.AllWaiting)
+	routes, err := v.host.db.ReadValue(ctx, hostdb.AllWaiting)
 	routes = slices.DeleteFunc(routes, func(r hostdb.WaitingRoute) bool { return !v.includes(senderMailbox(r.Sender)) })
 	return waitingMail(routes), err
 }
 
 // FailedMail returns the view's mail that [Host.Resend] can send again, oldest first.
 func (v View) FailedMail(ctx context.Context) ([]Waiting, error) {
-	routes, err := hostdb.ReadValue(ctx, v.host.db, hostdb.AllFailed)
+	routes, err := v.host.db.ReadValue(ctx, hostdb.AllFailed)
 	routes = slices.DeleteFunc(routes, func(r hostdb.WaitingRoute) bool {
 		return !v.includes(senderMailbox(r.Sender)) || !v.host.isLocalAddress(r.Sender) // the host may have been renamed
 	})

@@ -79,7 +79,7 @@ func (a Agent) repeatUntilMail(ctx context.Context, w *Wait, find func() (found 
 
 // waitUntil is repeatUntilMail for a condition of the whole host.
 func (h *Host) waitUntil(ctx context.Context, w Wait, isDone func(*tx) (bool, error)) error {
-	return h.Agent("owner").repeatUntilMail(ctx, &w, func() (bool, error) { return hostdb.ReadValue(ctx, h.db, isDone) })
+	return h.Agent("owner").repeatUntilMail(ctx, &w, func() (bool, error) { return h.db.ReadValue(ctx, isDone) })
 }
 
 // ExplainNoMail returns what a worker should know when Next finds nothing in a thread, or in
@@ -92,7 +92,7 @@ func (a Agent) ExplainNoMail(ctx context.Context, thread string) (string, error)
 		}
 		return open[0].ID + " is leased until " + wire.FormatTime(open[0].LeasedUntil), nil
 	}
-	return hostdb.ReadValue(ctx, a.host.db, func(t *tx) (string, error) { return a.explainQuietThread(t, thread) })
+	return a.host.db.ReadValue(ctx, func(t *tx) (string, error) { return a.explainQuietThread(t, thread) })
 }
 
 func (a Agent) explainQuietThread(t *tx, thread string) (string, error) {

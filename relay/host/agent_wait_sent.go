@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-
-	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 )
 
 // WaitUntilSent waits until the relay or the peer has the message id, for every host that it was
@@ -13,7 +11,7 @@ import (
 // it still waits for the others, and the error then matches ErrUndelivered.
 func (a Agent) WaitUntilSent(ctx context.Context, id string, w Wait) error {
 	return a.repeatUntilMail(ctx, &w, func() (bool, error) {
-		return hostdb.ReadValue(ctx, a.host.db, func(t *tx) (bool, error) { return a.host.hasLeft(t, id) })
+		return a.host.db.ReadValue(ctx, func(t *tx) (bool, error) { return a.host.hasLeft(t, id) })
 	})
 }
 

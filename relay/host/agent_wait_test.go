@@ -73,7 +73,7 @@ func TestWaitingWorkerFollowsARotation(t *testing.T) {
 		testkit.Must(beta.RotateKey(t.Context()))
 	})
 	testkit.Must(command.Agent("reviewer").Next(t.Context(), NextQuery{Wait: &wait}))
-	receipt := testkit.Must(wire.CheckReceipt(queryValue[[]byte](beta, "SELECT wire FROM receipts_out ORDER BY seq DESC")))
+	receipt := testkit.Must(wire.CheckReceipt(beta.queryValue[[]byte]("SELECT wire FROM receipts_out ORDER BY seq DESC")))
 	testkit.Equal(t, "state", receipt.State, StateRead)
 	testkit.Equal(t, "signed with the new key", receipt.SignedBy(beta.Key()), true)
 }

@@ -154,9 +154,9 @@ func TestCrashOfTheRelayAtEachBoundary(t *testing.T) {
 	w.clock.Advance(time.Minute)
 	w.relay.killAt("pull:answering", beta, func() {
 		testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 1)
-		testkit.Equal(t, "seq", queryValue[int64](alpha, "SELECT seq FROM relay_sent WHERE msg = ?", m1), item.Seq)
-		testkit.Equal(t, "time", queryValue[int64](alpha, "SELECT accepted_at FROM relay_sent WHERE msg = ?", m1), item.AcceptedAt.UnixMilli())
-		testkit.Equal(t, "epoch", queryValue[string](alpha, "SELECT epoch FROM relay_sent WHERE msg = ?", m1), epoch)
+		testkit.Equal(t, "seq", alpha.queryValue[int64]("SELECT seq FROM relay_sent WHERE msg = ?", m1), item.Seq)
+		testkit.Equal(t, "time", alpha.queryValue[int64]("SELECT accepted_at FROM relay_sent WHERE msg = ?", m1), item.AcceptedAt.UnixMilli())
+		testkit.Equal(t, "epoch", alpha.queryValue[string]("SELECT epoch FROM relay_sent WHERE msg = ?", m1), epoch)
 		testkit.Equal(t, "outbox", alpha.outbox(), 0)
 		testkit.Equal(t, "received", beta.tick().Relay.Received, 0)
 	})
@@ -180,7 +180,7 @@ func TestCrashOfTheRelayAtEachBoundary(t *testing.T) {
 	alpha.lanFailedTwice()
 	testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 1)
 	testkit.Equal(t, "m2 received", beta.tick().Relay.Received, 1)
-	if seq := queryValue[int64](alpha, "SELECT seq FROM relay_sent WHERE msg = ?", m2); seq <= item.Seq {
+	if seq := alpha.queryValue[int64]("SELECT seq FROM relay_sent WHERE msg = ?", m2); seq <= item.Seq {
 		t.Errorf("seq of m2: got %d; want it above %d", seq, item.Seq)
 	}
 	testkit.Equal(t, "inbox with m2", beta.inbox(), 2)

@@ -152,14 +152,14 @@ func TestCrashOfHostsAtEachBoundary(t *testing.T) {
 	alpha.lanFailedTwice()
 
 	alpha.killAt("push:stored")
-	hash := queryValue[string](alpha, "SELECT hash FROM wires WHERE msg = ?", msg)
+	hash := alpha.queryValue[string]("SELECT hash FROM wires WHERE msg = ?", msg)
 	testkit.Equal(t, "outbox", alpha.outbox(), 1)
-	testkit.Equal(t, "hash stored", hash, wire.HashHex(queryValue[[]byte](alpha, "SELECT wire FROM wires WHERE msg = ?", msg)))
+	testkit.Equal(t, "hash stored", hash, wire.HashHex(alpha.queryValue[[]byte]("SELECT wire FROM wires WHERE msg = ?", msg)))
 	testkit.Equal(t, "at the relay", w.relay.queued(beta), 0)
 
 	alpha.killAt("push:answered")
 	testkit.Equal(t, "outbox", alpha.outbox(), 1)
-	testkit.Equal(t, "relay_sent", queryValue[int64](alpha, "SELECT count(*) FROM relay_sent"), 0)
+	testkit.Equal(t, "relay_sent", alpha.queryValue[int64]("SELECT count(*) FROM relay_sent"), 0)
 	testkit.Equal(t, "at the relay", w.relay.queued(beta), 1)
 	item := w.relay.queuedItems(beta)[0]
 	testkit.Equal(t, "hash at the relay", hex.EncodeToString(item.Hash[:]), hash)
@@ -167,7 +167,7 @@ func TestCrashOfHostsAtEachBoundary(t *testing.T) {
 	testkit.Equal(t, "accepted", alpha.restarted().Relay.Accepted, 1)
 	testkit.Equal(t, "outbox", alpha.outbox(), 0)
 	testkit.Equal(t, "state", alpha.sentState(msg), "relay-accepted")
-	testkit.Equal(t, "seq", queryValue[int64](alpha, "SELECT seq FROM relay_sent WHERE msg = ?", msg), item.Seq)
+	testkit.Equal(t, "seq", alpha.queryValue[int64]("SELECT seq FROM relay_sent WHERE msg = ?", msg), item.Seq)
 	testkit.Equal(t, "at the relay", w.relay.queued(beta), 1)
 
 	beta.killAt("receive:checkpointed")
@@ -187,9 +187,9 @@ func TestCrashOfHostsAtEachBoundary(t *testing.T) {
 	testkit.Equal(t, "receipts applied", r.Relay.Receipts, 1)
 	testkit.Equal(t, "state", alpha.sentState(msg), "settled")
 	testkit.Equal(t, "unconfirmed", r.Unconfirmed, 0)
-	testkit.Equal(t, "bytes kept", queryValue[int64](alpha, "SELECT count(*) FROM wires"), 0)
+	testkit.Equal(t, "bytes kept", alpha.queryValue[int64]("SELECT count(*) FROM wires"), 0)
 	testkit.Equal(t, "alerts", len(alpha.alerts("builder")), 0)
-	testkit.Equal(t, "in quarantine", queryValue[int64](beta, "SELECT count(*) FROM quarantine"), 0)
+	testkit.Equal(t, "in quarantine", beta.queryValue[int64]("SELECT count(*) FROM quarantine"), 0)
 }
 
 // Two messages are received in separate transactions. A crash between them leaves the first
@@ -243,7 +243,7 @@ func TestCrashWhileReceiptsAreSent(t *testing.T) {
 	alpha.restarted()
 	testkit.Equal(t, "received", beta.restarted().Relay.Received, 1)
 
-	pending := func() int64 { return queryValue[int64](beta, "SELECT count(*) FROM receipts_out") }
+	pending := func() int64 { return beta.queryValue[int64]("SELECT count(*) FROM receipts_out") }
 	beta.killAt("push:stored")
 	testkit.Equal(t, "pending before the push", pending(), 1)
 	testkit.Equal(t, "at the relay before the push", w.relay.queued(alpha), 0)
@@ -257,7 +257,7 @@ func TestCrashWhileReceiptsAreSent(t *testing.T) {
 	alpha.killAt("receive:checkpointed")
 	testkit.Equal(t, "state", alpha.sentState(msg), "settled")
 	testkit.Equal(t, "receipts in the next start", alpha.restarted().Relay.Receipts, 0)
-	testkit.Equal(t, "confirmations", queryValue[int64](alpha, "SELECT count(*) FROM confirmations"), 1)
+	testkit.Equal(t, "confirmations", alpha.queryValue[int64]("SELECT count(*) FROM confirmations"), 1)
 	testkit.Equal(t, "at the relay at the end", w.relay.queued(alpha), 0)
 }
 
@@ -288,12 +288,12 @@ func TestCrashWhileKeysRotate(t *testing.T) {
 	if last == staged {
 		t.Error("key after the crash: got the previous key; want the new one")
 	}
-	testkit.Equal(t, "rotations", queryValue[int64](alpha, "SELECT count(*) FROM rotations"), 2)
-	testkit.Equal(t, "peers to notify", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 2)
+	testkit.Equal(t, "rotations", alpha.queryValue[int64]("SELECT count(*) FROM rotations"), 2)
+	testkit.Equal(t, "peers to notify", alpha.queryValue[int64]("SELECT count(*) FROM rotation_peers"), 2)
 
 	testkit.Equal(t, "received", alpha.restarted().Relay.Received, 1)
 	testkit.Equal(t, "received again", alpha.restarted().Relay.Received, 0)
-	testkit.Equal(t, "in quarantine", queryValue[int64](alpha, "SELECT count(*) FROM quarantine"), 0)
+	testkit.Equal(t, "in quarantine", alpha.queryValue[int64]("SELECT count(*) FROM quarantine"), 0)
 	for key, live := range map[wire.PublicKey]bool{first: false, staged: false, last: true} {
 		testkit.NoError(t, w.relay.Store.View(context.Background(), func(v store.Reader) error {
 			e, err := v.Enrolment(key)

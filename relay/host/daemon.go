@@ -120,7 +120,7 @@ func listenOnLAN(addr string) (net.Listener, error) {
 
 // continueWithoutLAN returns nil if the daemon can do its work although it failed to listen on addr.
 func (h *Host) continueWithoutLAN(ctx context.Context, addr string, listenErr error) error {
-	peers, err := hostdb.ReadValue(ctx, h.db, hostdb.AllPeers)
+	peers, err := h.db.ReadValue(ctx, hostdb.AllPeers)
 	if err != nil {
 		return err
 	}
@@ -186,7 +186,7 @@ func (s DaemonStatus) MailProblems() []string {
 
 // DaemonStatus checks the home's daemon, which may be in another process.
 func (h *Host) DaemonStatus(ctx context.Context) (DaemonStatus, error) {
-	r, err := hostdb.ReadValue(ctx, h.db, hostdb.RelayInUse)
+	r, err := h.db.ReadValue(ctx, hostdb.RelayInUse)
 	if err != nil {
 		return DaemonStatus{}, err
 	}
@@ -195,13 +195,13 @@ func (h *Host) DaemonStatus(ctx context.Context) (DaemonStatus, error) {
 		s.Cloudflare = "mail through the relay is delayed: " + display.Line(r.Detail)
 	}
 	d, runs, err := hostdir.RunningDaemon(h.opts.Home)
-	account, errAccount := hostdb.ReadValue(ctx, h.db, func(t *tx) (string, error) { return h.accountStatus(t, runs) })
+	account, errAccount := h.db.ReadValue(ctx, func(t *tx) (string, error) { return h.accountStatus(t, runs) })
 	if errAccount != nil {
 		return s, errors.Join(err, errAccount)
 	}
 	s.Account = account
 	if !runs {
-		hasPeers, readErr := hostdb.ReadValue(ctx, h.db, hostdb.AnyPeers)
+		hasPeers, readErr := h.db.ReadValue(ctx, hostdb.AnyPeers)
 		s.Missing = hasPeers
 		return s, errors.Join(err, readErr)
 	}

@@ -234,7 +234,7 @@ func TestIdleHostNoticesChanges(t *testing.T) {
 		{"a new URL", 10 * time.Second, func(p idlePair) func() bool {
 			p.relay.announce("http://new.example")
 			return func() bool {
-				return testkit.Must(hostdb.ReadValue(p.t.Context(), p.alpha.db, hostdb.LoadMove)).To != ""
+				return testkit.Must(p.alpha.db.ReadValue(p.t.Context(), hostdb.LoadMove)).To != ""
 			}
 		}},
 	} {

@@ -28,7 +28,7 @@ func (h *Host) CheckRelayUse(ctx context.Context, r RelayReport) error {
 		return nil
 	}
 	// The state is that of the last round, which does not repeat a failed push.
-	failed, err := hostdb.ReadValue(ctx, h.db, hostdb.AnyFailedPush)
+	failed, err := h.db.ReadValue(ctx, hostdb.AnyFailedPush)
 	if failed {
 		return fmt.Errorf("%w to send mail: see agentmbx sent", ErrRelayUnusable)
 	}

@@ -211,7 +211,7 @@ func (d *dispatcher) startUpkeep(ctx context.Context) {
 		if !d.daemon || report != (Report{}) {
 			return
 		}
-		if queued, err := hostdb.ReadValue(ctx, d.db, hostdb.AnyQueued); !d.logFailure(ctx, err) && !queued {
+		if queued, err := d.db.ReadValue(ctx, hostdb.AnyQueued); !d.logFailure(ctx, err) && !queued {
 			d.idleUntil = time.Now().Add(hostdb.SessionCheckInterval)
 		}
 	})

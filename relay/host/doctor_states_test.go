@@ -344,7 +344,7 @@ func addPeerRow(h *testHost, name, refused string) {
 // leaveAtRelay sends beta a message that stays queued at the relay, and returns its ID.
 func leaveAtRelay(w *world, alpha *testHost, subject string) string {
 	w.t.Helper()
-	if queryValue[int64](alpha, "SELECT count(*) FROM peers") == 0 {
+	if alpha.queryValue[int64]("SELECT count(*) FROM peers") == 0 {
 		beta := w.host("beta")
 		pair(alpha, beta, false)
 		beta.tick()

@@ -128,7 +128,7 @@ func TestARelayThatLiesAboutAKey(t *testing.T) {
 		}
 		testkit.Equal(t, lie.name+": outbox", alpha.outbox(), 1)
 		testkit.Equal(t, lie.name+": bytes sealed", alpha.count("wires"), 0)
-		testkit.Contains(t, lie.name+": reason", queryValue[string](alpha, "SELECT ad_refused FROM peers"), lie.reason)
+		testkit.Contains(t, lie.name+": reason", alpha.queryValue[string]("SELECT ad_refused FROM peers"), lie.reason)
 		testkit.Contains(t, lie.name+": outbox error", alpha.rowError(msg), lie.reason)
 		refused++
 		testkit.Equal(t, lie.name+": audited once", alpha.auditCount("enc_ad.refused"), refused)
@@ -137,7 +137,7 @@ func TestARelayThatLiesAboutAKey(t *testing.T) {
 	}
 	w.relay.intercept(nil)
 	testkit.Equal(t, "honest: accepted", alpha.relayPassOnly().Accepted, 1)
-	testkit.Equal(t, "honest: reason", queryValue[string](alpha, "SELECT ad_refused FROM peers"), "")
+	testkit.Equal(t, "honest: reason", alpha.queryValue[string]("SELECT ad_refused FROM peers"), "")
 	noCheck(t, alpha.doctor(), LevelWarn, "sealing-key")
 	for _, it := range w.relay.queuedItems(beta) {
 		testkit.Equal(t, "beta opens it", beta.opens(it.Wire), true)
@@ -173,7 +173,7 @@ func TestAnOldAdIsNoReplacement(t *testing.T) {
 		alpha.send(beta, tc.name)
 		alpha.lanFailedTwice()
 		r := alpha.relayPassOnly()
-		testkit.Equal(t, tc.name+": refused", queryValue[string](alpha, "SELECT ad_refused FROM peers"), tc.refused)
+		testkit.Equal(t, tc.name+": refused", alpha.queryValue[string]("SELECT ad_refused FROM peers"), tc.refused)
 		testkit.Equal(t, tc.name+": accepted", r.Accepted > 0, tc.refused == "")
 		alpha.sql("DELETE FROM outbox")
 	}
@@ -255,7 +255,7 @@ func TestTheSealingKeyOverTheLAN(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(true)
 	pinned := func() string {
-		return queryValue[string](alpha, "SELECT coalesce(hex(enc_key), '') FROM peers")
+		return alpha.queryValue[string]("SELECT coalesce(hex(enc_key), '') FROM peers")
 	}
 	testkit.Equal(t, "pinned at first", pinned(), "")
 	testkit.NoError(t, alpha.fetchEncKeyOf(t.Context(), "beta"))
@@ -275,7 +275,7 @@ func TestAnImpostorIsPinned(t *testing.T) {
 	if err := alpha.fetchEncKeyOf(t.Context(), "beta"); err == nil {
 		t.Error("got no error; want the response rejected")
 	}
-	testkit.Equal(t, "pinned", queryValue[int64](alpha, "SELECT count(*) FROM peers WHERE enc_key IS NOT NULL"), 0)
+	testkit.Equal(t, "pinned", alpha.queryValue[int64]("SELECT count(*) FROM peers WHERE enc_key IS NOT NULL"), 0)
 	testkit.Equal(t, "audited", alpha.auditCount("enc_key.rejected"), 1)
 	// Mail is not sent either, since it could be sealed for the wrong host.
 	alpha.send(beta, "hello")

@@ -33,6 +33,6 @@ func TestDaemonEndsAfterAFailedSync(t *testing.T) {
 	}
 
 	a.open()
-	testkit.Equal(t, "messages kept", queryValue[int64](a, "SELECT count(*) FROM messages WHERE id = ?", id), 1)
+	testkit.Equal(t, "messages kept", a.queryValue[int64]("SELECT count(*) FROM messages WHERE id = ?", id), 1)
 	a.send(b, "after the restart")
 }

@@ -185,11 +185,11 @@ func (h *testHost) receiveSilently() RelayReport {
 
 // rowError returns the error of the last attempt to send msg.
 func (h *testHost) rowError(msg string) string {
-	return queryValue[string](h, "SELECT error FROM outbox WHERE msg = ?", msg)
+	return h.queryValue[string]("SELECT error FROM outbox WHERE msg = ?", msg)
 }
 
 func (h *testHost) count(table string) int {
-	return int(queryValue[int64](h, "SELECT count(*) FROM "+table))
+	return int(h.queryValue[int64]("SELECT count(*) FROM " + table))
 }
 
 // quarantineReason returns the reason recorded for the only quarantined item.

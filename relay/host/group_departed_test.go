@@ -102,7 +102,7 @@ func TestFormerPeersAreBounded(t *testing.T) {
 	}))
 	runJob("last", home.linkWith(LinkOptions{GroupUses: 1}), home, ann)
 	const others = 2 // bob, which has open mail, and the host that was removed
-	testkit.Equal(t, "records", len(testkit.Must(hostdb.ReadValue(t.Context(), ann.db, hostdb.FormerPeers))), hostdb.MaxDeparted+others)
+	testkit.Equal(t, "records", len(testkit.Must(ann.db.ReadValue(t.Context(), hostdb.FormerPeers))), hostdb.MaxDeparted+others)
 	home.remove(bob)
 	runRounds(home, ann)
 	ann.wantWithheld(task)

@@ -106,7 +106,7 @@ func (h *Host) askIntroducers(ctx context.Context) error {
 // It returns the members for which the relay does not have it yet, also after an error.
 func (h *Host) SendGroupList(ctx context.Context) (unsent []string, err error) {
 	_, failure := h.relay.connectNow(ctx)
-	g, err := hostdb.ReadValue(context.WithoutCancel(ctx), h.db, hostdb.LoadGroups)
+	g, err := h.db.ReadValue(context.WithoutCancel(ctx), hostdb.LoadGroups)
 	if err != nil {
 		return nil, errors.Join(failure, err)
 	}

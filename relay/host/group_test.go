@@ -36,7 +36,7 @@ func (h *testHost) remove(other *testHost) Removal {
 }
 
 func (h *testHost) groups() *group.State {
-	return testkit.Must(hostdb.ReadValue(h.w.t.Context(), h.db, hostdb.LoadGroups))
+	return testkit.Must(h.db.ReadValue(h.w.t.Context(), hostdb.LoadGroups))
 }
 
 func (h *testHost) rotate() { testkit.Must(h.RotateKey(h.w.t.Context())) }

@@ -271,7 +271,7 @@ type Event struct {
 // Audit returns up to limit audit entries, newest first. If event is not empty, it returns
 // only entries of that type.
 func (h *Host) Audit(ctx context.Context, event string, limit int) (events []Event, err error) {
-	entries, err := hostdb.ReadValue(ctx, h.db, func(t *tx) ([]hostdb.AuditEntry, error) { return hostdb.AuditLog(t, event, limit) })
+	entries, err := h.db.ReadValue(ctx, func(t *tx) ([]hostdb.AuditEntry, error) { return hostdb.AuditLog(t, event, limit) })
 	events = make([]Event, len(entries))
 	for i, e := range entries {
 		events[i] = Event(e)

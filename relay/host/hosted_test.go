@@ -135,8 +135,8 @@ func TestSessionEndsInMidCall(t *testing.T) {
 			for _, msg := range []string{first, in} {
 				testkit.Equal(t, "beta's mail", beta.sentState(msg), "settled")
 			}
-			testkit.Equal(t, "alpha's mail", queryValue[string](alpha.testHost, "SELECT group_concat(DISTINCT state) FROM relay_sent"), "settled")
-			testkit.Equal(t, "quarantined", queryValue[int64](alpha.testHost, "SELECT count(*) FROM quarantine"), 0)
+			testkit.Equal(t, "alpha's mail", alpha.testHost.queryValue[string]("SELECT group_concat(DISTINCT state) FROM relay_sent"), "settled")
+			testkit.Equal(t, "quarantined", alpha.testHost.queryValue[int64]("SELECT count(*) FROM quarantine"), 0)
 			testkit.Equal(t, "went back in time", alpha.auditCount("relay.rewind")+alpha.auditCount("relay.epoch_changed"), 0)
 			testkit.Equal(t, "lost enrolments", alpha.auditCount("relay.enrolment_lost"), 0)
 		})
@@ -322,5 +322,5 @@ func TestNoTokenForAHostKeyRelay(t *testing.T) {
 	if len(enrolled) != 1 || strings.Contains(enrolled[0], "proof") {
 		t.Errorf("got %q; want one enrolment without a proof", enrolled)
 	}
-	testkit.Equal(t, "sessions that end", queryValue[int64](alpha, "SELECT count(*) FROM sessions WHERE ends + renew_at > 0"), 0)
+	testkit.Equal(t, "sessions that end", alpha.queryValue[int64]("SELECT count(*) FROM sessions WHERE ends + renew_at > 0"), 0)
 }

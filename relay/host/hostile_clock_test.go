@@ -68,7 +68,7 @@ func TestClocksApart(t *testing.T) {
 					testkit.Equal(t, "outbox", alpha.outbox(), 0)
 					testkit.Equal(t, "pending receipts", beta.count("receipts_out"), 0)
 					testkit.Equal(t, "copies", beta.copiesOf(msg), 1)
-					testkit.Equal(t, "confirmed", queryValue[string](alpha, "SELECT state FROM routes"), "confirmed")
+					testkit.Equal(t, "confirmed", alpha.queryValue[string]("SELECT state FROM routes"), "confirmed")
 					testkit.Equal(t, "alerts", len(alpha.alerts("builder")), 0)
 					if !overLAN {
 						relay.sawNoBody()
@@ -160,7 +160,7 @@ func TestClockSetBack(t *testing.T) {
 		testkit.Equal(t, "sent at once", r.LAN.Sent, 1)
 		testkit.Equal(t, "receipts sent at once", r.Receipts.Sent > 0, true)
 		testkit.Equal(t, "arrived", beta.copiesOf(msg), 1)
-		testkit.Equal(t, "confirmed", queryValue[string](beta, "SELECT state FROM confirmations WHERE msg = ?", got), "delivered")
+		testkit.Equal(t, "confirmed", beta.queryValue[string]("SELECT state FROM confirmations WHERE msg = ?", got), "delivered")
 	})
 	t.Run("undeliverable mail expires", func(t *testing.T) {
 		w := newWorld(t)
@@ -175,7 +175,7 @@ func TestClockSetBack(t *testing.T) {
 		testkit.Equal(t, "given up before its time", alpha.tick().GivenUp, 0)
 		w.clock.Advance(time.Millisecond)
 		testkit.Equal(t, "given up", alpha.tick().GivenUp, 1)
-		testkit.Equal(t, "route", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", msg), "undelivered")
+		testkit.Equal(t, "route", alpha.queryValue[string]("SELECT state FROM routes WHERE msg = ?", msg), "undelivered")
 		testkit.Equal(t, "alerts", len(alpha.alerts("builder")), 1)
 	})
 	t.Run("undeliverable receipts expire", func(t *testing.T) {
@@ -206,7 +206,7 @@ func TestClockSetBack(t *testing.T) {
 		w.clock.Advance(-year)
 		alpha.relayPassOnly()
 		alpha.tick()
-		left := queryValue[int64](alpha, "SELECT deadline FROM relay_sent WHERE msg = ?", msg) - w.clock.Now().UnixMilli()
+		left := alpha.queryValue[int64]("SELECT deadline FROM relay_sent WHERE msg = ?", msg) - w.clock.Now().UnixMilli()
 		if want := (15 * 24 * time.Hour).Milliseconds(); left < want-60_000 || left > want+60_000 {
 			t.Errorf("got a deadline in %d ms; want the %d it had", left, want)
 		}
@@ -224,7 +224,7 @@ func TestClockSetBack(t *testing.T) {
 		relay.clearHooks()
 		alpha.lanFailedTwice()
 		testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 1)
-		left := queryValue[int64](alpha, "SELECT deadline FROM relay_sent WHERE msg = ?", msg) - w.clock.Now().UnixMilli()
+		left := alpha.queryValue[int64]("SELECT deadline FROM relay_sent WHERE msg = ?", msg) - w.clock.Now().UnixMilli()
 		if limit := (15*24*time.Hour + 5*time.Minute).Milliseconds(); left > limit {
 			t.Errorf("got a deadline in %d ms; want %d at most", left, limit)
 		}
@@ -253,7 +253,7 @@ func TestClockSetBack(t *testing.T) {
 		testkit.Must(beta.Read(context.Background(), "reviewer", msg))
 		testkit.Must(beta.Ack(context.Background(), "reviewer", msg, "", ""))
 		beta.tick()
-		testkit.Equal(t, "state", queryValue[string](alpha, "SELECT state FROM confirmations"), "acked")
+		testkit.Equal(t, "state", alpha.queryValue[string]("SELECT state FROM confirmations"), "acked")
 		testkit.Equal(t, "pending receipts", beta.count("receipts_out"), 0)
 	})
 	t.Run("rotations are announced", func(t *testing.T) {
@@ -268,7 +268,7 @@ func TestClockSetBack(t *testing.T) {
 		alpha.tick()
 		testkit.Equal(t, "still pending", alpha.count("rotation_peers"), 0)
 		key := alpha.Key()
-		testkit.Equal(t, "the key that beta knows", hexOf(queryValue[[]byte](beta, "SELECT key FROM peers")), hexOf(key[:]))
+		testkit.Equal(t, "the key that beta knows", hexOf(beta.queryValue[[]byte]("SELECT key FROM peers")), hexOf(key[:]))
 	})
 	t.Run("last-seen times and sessions", func(t *testing.T) {
 		w := newWorld(t)
@@ -284,7 +284,7 @@ func TestClockSetBack(t *testing.T) {
 		alpha.tick()
 		testkit.Equal(t, "arrived", beta.copiesOf(msg), 1)
 		for _, h := range []*testHost{alpha, beta} {
-			testkit.Equal(t, "seen lately", queryValue[int64](h, "SELECT seen_at FROM peers"), w.clock.Now().UnixMilli())
+			testkit.Equal(t, "seen lately", h.queryValue[int64]("SELECT seen_at FROM peers"), w.clock.Now().UnixMilli())
 			testkit.Equal(t, "relay ok lately", h.relayRow().OKAt, w.clock.Now().UnixMilli())
 			testkit.Equal(t, "sealing key published lately", h.relayRow().AdAt, w.clock.Now().UnixMilli())
 		}

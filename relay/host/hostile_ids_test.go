@@ -55,8 +55,8 @@ func TestIDsOfOthersMail(t *testing.T) {
 				squat()
 			}
 			real := "m.origin = 'alpha' AND d.mailbox = 'reviewer'"
-			testkit.Equal(t, "alpha's message", int(queryValue[int64](beta, "SELECT count(*) FROM deliveries d JOIN messages m ON m.id = d.msg WHERE "+real)), 1)
-			testkit.Equal(t, "mallory's", int(queryValue[int64](beta, "SELECT count(*) FROM messages WHERE origin = 'mallory'")), c.kept)
+			testkit.Equal(t, "alpha's message", int(beta.queryValue[int64]("SELECT count(*) FROM deliveries d JOIN messages m ON m.id = d.msg WHERE "+real)), 1)
+			testkit.Equal(t, "mallory's", int(beta.queryValue[int64]("SELECT count(*) FROM messages WHERE origin = 'mallory'")), c.kept)
 			testkit.Equal(t, "quarantine", beta.count("quarantine"), 0)
 
 			// Each message can be read and acked by the ID that the inbox shows, while
@@ -79,7 +79,7 @@ func TestIDsOfOthersMail(t *testing.T) {
 				beta.tick()
 				alpha.tick()
 			}
-			testkit.Equal(t, "alpha sees", queryValue[string](alpha, "SELECT state FROM confirmations WHERE msg = ? AND fold = 'beta'", s.ID), "acked")
+			testkit.Equal(t, "alpha sees", alpha.queryValue[string]("SELECT state FROM confirmations WHERE msg = ? AND fold = 'beta'", s.ID), "acked")
 			testkit.Equal(t, "alerts", len(alpha.alerts("builder")), 0)
 
 			// After pruning, each sender's message is still recognised as a duplicate.
@@ -87,7 +87,7 @@ func TestIDsOfOthersMail(t *testing.T) {
 			beta.sql("DELETE FROM outbox") // the replies are irrelevant here
 			testkit.Equal(t, "pruned", testkit.Must(beta.Prune(context.Background(), 24*time.Hour)).Kept.Open, int64(0))
 			testkit.Equal(t, "mallory's own after that", mallory.sendEnvelopes(beta, squatted)[0], "duplicate")
-			again := queryValue[[]byte](alpha, "SELECT envelope FROM messages WHERE id = ?", s.ID)
+			again := alpha.queryValue[[]byte]("SELECT envelope FROM messages WHERE id = ?", s.ID)
 			resealed := testkit.Must(wire.Seal(testkit.Must(wire.ParseEnvelope(again)), wireHost(beta).Enc.Public(), wireHost(alpha).Key, "alpha"))
 			testkit.NoError(t, beta.db.Write(context.Background(), func(t2 *tx) error {
 				_, result, err := beta.receiveEnvelope(t2, resealed, "alpha", false)

@@ -306,7 +306,7 @@ func TestQuarantineFlood(t *testing.T) {
 
 	relay.clearHooks()
 	testkit.Equal(t, "state", beta.tick().Relay.State, hostdb.RelayQuarantineFull)
-	first := queryValue[int64](beta, "SELECT min(id) FROM quarantine")
+	first := beta.queryValue[int64]("SELECT min(id) FROM quarantine")
 	testkit.NoError(t, beta.DiscardQuarantined(context.Background(), first))
 	testkit.Equal(t, "audited", beta.auditCount("quarantine.discarded"), 1)
 	settle(alpha, beta)

@@ -222,8 +222,8 @@ func TestBadResponsesFromPeers(t *testing.T) {
 			good := alpha.send(beta, "good")
 			alpha.tick()
 			testkit.Equal(t, "the other host's mail in the same tick", beta.copiesOf(good), 1)
-			testkit.Equal(t, "rows left", int(queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE msg = ?", sent.ID)), c.want.row)
-			testkit.Equal(t, "route", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", sent.ID), c.want.route)
+			testkit.Equal(t, "rows left", int(alpha.queryValue[int64]("SELECT count(*) FROM outbox WHERE msg = ?", sent.ID)), c.want.row)
+			testkit.Equal(t, "route", alpha.queryValue[string]("SELECT state FROM routes WHERE msg = ?", sent.ID), c.want.route)
 			alerts := alpha.alerts("builder")
 			testkit.Equal(t, "alerts", len(alerts), c.want.alert)
 			for _, a := range alerts {
@@ -234,12 +234,12 @@ func TestBadResponsesFromPeers(t *testing.T) {
 				if text := alpha.rowError(sent.ID); text == "" || text != display.Line(text) || len(text) > 1000 {
 					t.Errorf("got %q as the row's error; want a short printable reason", text)
 				}
-				due := queryValue[int64](alpha, "SELECT next_at FROM outbox WHERE msg = ?", sent.ID) - w.clock.Now().UnixMilli()
+				due := alpha.queryValue[int64]("SELECT next_at FROM outbox WHERE msg = ?", sent.ID) - w.clock.Now().UnixMilli()
 				testkit.Equal(t, "waits", due, int64(5000))
 				mallory.respondWith("", nil)
 				w.clock.Advance(time.Minute)
 				alpha.tick()
-				testkit.Equal(t, "route after an honest response", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", sent.ID), "handed-over")
+				testkit.Equal(t, "route after an honest response", alpha.queryValue[string]("SELECT state FROM routes WHERE msg = ?", sent.ID), "handed-over")
 			}
 			mallory.sawNoBody()
 		})
@@ -304,7 +304,7 @@ func TestSealingKeysOfOthers(t *testing.T) {
 			testkit.Equal(t, "sent", r.LAN.Sent, 0)
 			testkit.Equal(t, "failed", r.LAN.Failed, 1)
 			testkit.Equal(t, "outbox", alpha.outbox(), 1)
-			testkit.Equal(t, "pinned", queryValue[int64](alpha, "SELECT count(*) FROM peers WHERE enc_key IS NOT NULL"), int64(0))
+			testkit.Equal(t, "pinned", alpha.queryValue[int64]("SELECT count(*) FROM peers WHERE enc_key IS NOT NULL"), int64(0))
 			if strings.Contains(mallory.seen.String(), "/v2/envelopes") {
 				t.Error("mail was sent without a sealing key of the host")
 			}
@@ -357,7 +357,7 @@ func TestReceiptsOfPeers(t *testing.T) {
 	}
 	testkit.Equal(t, "confirmations", alpha.count("confirmations"), 0)
 	testkit.Equal(t, "beta's mail", alpha.outbox(), 1)
-	testkit.Equal(t, "mallory's mail", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", sent.ID), "handed-over")
+	testkit.Equal(t, "mallory's mail", alpha.queryValue[string]("SELECT state FROM routes WHERE msg = ?", sent.ID), "handed-over")
 	testkit.Equal(t, "its own receipt", mallory.sendReceipts(alpha, receiptOf(mallory.Key, sent.ID, "reviewer@mallory", "read", 1<<52))[0], "accepted")
 	testkit.Equal(t, "again", mallory.sendReceipts(alpha, receiptOf(mallory.Key, sent.ID, "reviewer@mallory", "read", 1<<52))[0], "duplicate")
 	testkit.NoError(t, beta.db.Write(context.Background(), func(t *tx) error { return t.Exec("UPDATE peers SET addr = ?", alpha.addr) }))
@@ -525,11 +525,11 @@ func TestPeersThatHang(t *testing.T) {
 	ended.Go(func() { alpha.tick() })
 	testkit.Receive(t, "the other host to store its mail", zeta.tickRequests)
 	testkit.Equal(t, "the other host's mail", zeta.copiesOf(good), 1)
-	testkit.Equal(t, "hosts that hang still do", int(queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE msg = ? AND attempts = 0", sent.ID)), len(names))
+	testkit.Equal(t, "hosts that hang still do", int(alpha.queryValue[int64]("SELECT count(*) FROM outbox WHERE msg = ? AND attempts = 0", sent.ID)), len(names))
 	close(over)
 	ended.Wait()
 	testkit.Equal(t, "rows that wait", alpha.outbox(), len(names))
-	testkit.Equal(t, "attempts", int(queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE attempts = 1")), len(names))
+	testkit.Equal(t, "attempts", int(alpha.queryValue[int64]("SELECT count(*) FROM outbox WHERE attempts = 1")), len(names))
 }
 
 // If a peer responds slowly, the host leaves its remaining mail for the next tick without
@@ -551,7 +551,7 @@ func TestSlowPeer(t *testing.T) {
 	sent := alpha.tick().LAN.Sent
 	testkit.Equal(t, "calls in a tick", calls, 2)
 	testkit.Equal(t, "rows left", alpha.outbox(), 12-sent)
-	testkit.Equal(t, "attempts", queryValue[int64](alpha, "SELECT sum(attempts) FROM outbox"), int64(0))
+	testkit.Equal(t, "attempts", alpha.queryValue[int64]("SELECT sum(attempts) FROM outbox"), int64(0))
 	for range 5 {
 		sent += alpha.tick().LAN.Sent
 	}

@@ -129,7 +129,7 @@ func TestTimesOfAccepts(t *testing.T) {
 			})
 			start := w.clock.Now()
 			testkit.Equal(t, "accepted", alpha.tick().Relay.Accepted, 1)
-			left := time.UnixMilli(queryValue[int64](alpha, "SELECT deadline FROM relay_sent")).Sub(start)
+			left := time.UnixMilli(alpha.queryValue[int64]("SELECT deadline FROM relay_sent")).Sub(start)
 			if left < c.least || left > c.most {
 				t.Errorf("got a deadline in %s; want %s to %s", left, c.least, c.most)
 			}
@@ -182,7 +182,7 @@ func TestEpochsThatChangeWithEveryCall(t *testing.T) {
 		w.clock.Advance(time.Minute)
 		wantNotLost(alpha, beta, msgs...)
 	}
-	testkit.Equal(t, "rows", alpha.outbox()+int(queryValue[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state = 'relay-accepted'")), 3)
+	testkit.Equal(t, "rows", alpha.outbox()+int(alpha.queryValue[int64]("SELECT count(*) FROM relay_sent WHERE state = 'relay-accepted'")), 3)
 	if alpha.auditCount("relay.epoch_changed") == 0 {
 		t.Error("no epoch change was noted")
 	}
@@ -268,12 +268,12 @@ func TestReplayedSealingKey(t *testing.T) {
 	testkit.Equal(t, "accepted", r.Relay.Accepted, 0)
 	testkit.Equal(t, "failed", r.Relay.Failed, 1)
 	testkit.Equal(t, "outbox", alpha.outbox(), 1)
-	testkit.Equal(t, "sealed", queryValue[int64](alpha, "SELECT count(*) FROM wires WHERE msg = ?", second), int64(0))
+	testkit.Equal(t, "sealed", alpha.queryValue[int64]("SELECT count(*) FROM wires WHERE msg = ?", second), int64(0))
 	testkit.Equal(t, "audited", alpha.auditCount("enc_ad.refused"), 1)
-	testkit.Contains(t, "refused because", queryValue[string](alpha, "SELECT ad_refused FROM peers"), adReplay)
+	testkit.Contains(t, "refused because", alpha.queryValue[string]("SELECT ad_refused FROM peers"), adReplay)
 	relay.clearHooks()
 	wantArriveOnce(alpha, beta, first, second)
-	testkit.Equal(t, "refusal kept", queryValue[string](alpha, "SELECT ad_refused FROM peers"), "")
+	testkit.Equal(t, "refusal kept", alpha.queryValue[string]("SELECT ad_refused FROM peers"), "")
 	relay.sawNoBody()
 }
 

@@ -255,7 +255,7 @@ func (l *tamperingProxy) sawNoBody() {
 
 // copiesOf counts the copies of a received message in the host's mailboxes.
 func (h *testHost) copiesOf(msg string) int {
-	return int(queryValue[int64](h, "SELECT count(*) FROM deliveries d JOIN messages m ON m.id = d.msg WHERE m.origin <> '' AND substr(d.msg, 1, 26) = ?", msg))
+	return int(h.queryValue[int64]("SELECT count(*) FROM deliveries d JOIN messages m ON m.id = d.msg WHERE m.origin <> '' AND substr(d.msg, 1, 26) = ?", msg))
 }
 
 // wantNotLost fails the test unless each message is in transit, delivered, or marked
@@ -263,9 +263,9 @@ func (h *testHost) copiesOf(msg string) int {
 func wantNotLost(from, to *testHost, msgs ...string) {
 	from.w.t.Helper()
 	for _, msg := range msgs {
-		rows := queryValue[int64](from, "SELECT count(*) FROM outbox WHERE msg = ?", msg)
-		held := queryValue[int64](from, "SELECT count(*) FROM relay_sent WHERE msg = ? AND state IN ('relay-accepted', 'repush')", msg)
-		ended := queryValue[int64](from, "SELECT count(*) FROM routes WHERE msg = ? AND state IN ('undelivered', 'unconfirmed')", msg)
+		rows := from.queryValue[int64]("SELECT count(*) FROM outbox WHERE msg = ?", msg)
+		held := from.queryValue[int64]("SELECT count(*) FROM relay_sent WHERE msg = ? AND state IN ('relay-accepted', 'repush')", msg)
+		ended := from.queryValue[int64]("SELECT count(*) FROM routes WHERE msg = ? AND state IN ('undelivered', 'unconfirmed')", msg)
 		if rows > 1 {
 			from.w.t.Errorf("%s: got %d rows in the outbox; want one at most", msg, rows)
 		}
@@ -285,7 +285,7 @@ func settle(hosts ...*testHost) {
 		}
 		for _, h := range hosts {
 			waiting += h.outbox() + h.count("receipts_out") +
-				int(queryValue[int64](h, "SELECT count(*) FROM relay_sent WHERE state IN ('relay-accepted', 'repush')"))
+				int(h.queryValue[int64]("SELECT count(*) FROM relay_sent WHERE state IN ('relay-accepted', 'repush')"))
 		}
 		if waiting == 0 {
 			return
@@ -304,7 +304,7 @@ func wantArriveOnce(from, to *testHost, msgs ...string) {
 	settle(from, to)
 	for _, msg := range msgs {
 		testkit.Equal(from.w.t, msg+": copies", to.copiesOf(msg), 1)
-		testkit.Equal(from.w.t, msg+": confirmed", queryValue[string](from, "SELECT state FROM routes WHERE msg = ?", msg), "confirmed")
+		testkit.Equal(from.w.t, msg+": confirmed", from.queryValue[string]("SELECT state FROM routes WHERE msg = ?", msg), "confirmed")
 	}
 	testkit.Equal(from.w.t, "messages at "+to.Name(), to.inbox(), len(msgs))
 	testkit.Equal(from.w.t, "alerts at "+from.Name(), len(from.alerts("builder")), 0)

@@ -106,7 +106,7 @@ func TestLoneSurrogatesCrossEveryTransport(t *testing.T) {
 		testkit.Equal(t, "subject", m.Subject, "done \ufffd")
 		testkit.Equal(t, "ref", m.Refs[0], "\ufffd")
 		testkit.Equal(t, "subject in the inbox", testkit.Must(beta.Inbox(t.Context(), "reviewer", "", true, 1))[0].Subject, m.Subject)
-		stored := queryValue[[]byte](beta, "SELECT envelope FROM messages WHERE id = ?", id)
+		stored := beta.queryValue[[]byte]("SELECT envelope FROM messages WHERE id = ?", id)
 		testkit.Contains(t, "stored envelope", string(stored), `"done \ud83d"`)
 		testkit.NoError(t, wire.VerifyEnvelope(stored, alpha.Key()))
 
@@ -118,7 +118,7 @@ func TestLoneSurrogatesCrossEveryTransport(t *testing.T) {
 		id, doc = cutReceipt(alpha, reply.ID)
 		pushAmongMalformed(t, alpha, beta, wire.KindReceipt, id, doc)
 		beta.tick()
-		testkit.Equal(t, "stored receipt", queryValue[string](beta, "SELECT receipt FROM confirmations"), string(doc))
+		testkit.Equal(t, "stored receipt", beta.queryValue[string]("SELECT receipt FROM confirmations"), string(doc))
 		testkit.Equal(t, "note", testkit.Must(beta.SentMail(t.Context(), reply.ID)).Confirmations[0].Note, "ok \ufffd")
 	})
 }

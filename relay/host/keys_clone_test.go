@@ -177,7 +177,7 @@ func TestSingleHomeNeverSuspectsAClone(t *testing.T) {
 			}
 			end := func(h *simHost) {
 				if len(held[h]) > 0 {
-					testkit.Must(pick(s, s.relay.Relay.Release, s.relay.Relay.Discard)(ctx, held[h], by))
+					testkit.Must(s.pick(s.relay.Relay.Release, s.relay.Relay.Discard)(ctx, held[h], by))
 				}
 			}
 			events := []func(h *simHost){
@@ -189,7 +189,7 @@ func TestSingleHomeNeverSuspectsAClone(t *testing.T) {
 				func(*simHost) { s.saveRelay() },
 				func(*simHost) { s.replaceRelay() },
 				func(*simHost) {
-					s.clock.Advance(pick(s, simDay, 61*simDay))
+					s.clock.Advance(s.pick(simDay, 61*simDay))
 					testkit.Must(s.relay.Relay.SweepConfirmed(ctx))
 				},
 			}
@@ -197,8 +197,8 @@ func TestSingleHomeNeverSuspectsAClone(t *testing.T) {
 			for range 120 {
 				s.steps++
 				s.clock.Advance(time.Minute)
-				pick(s, events...)(pick(s, s.hosts...))
-				h := pick(s, s.hosts...)
+				s.pick(events...)(s.pick(s.hosts...))
+				h := s.pick(s.hosts...)
 				if h.RelayURL() != s.url {
 					testkit.Must(h.SetRelay(ctx, s.url, ""))
 				}

@@ -53,7 +53,7 @@ func (e *env) updateLostKeys(ctx context.Context, update func(*tx, hostdb.LostKe
 
 // checkIdentity returns an error that matches ErrIdentityLost if Doctor reports a lost key.
 func (e *env) checkIdentity(ctx context.Context) error {
-	lost, err := hostdb.ReadValue(ctx, e.db, e.lostKeys)
+	lost, err := e.db.ReadValue(ctx, e.lostKeys)
 	for _, l := range lost {
 		if !l.Cleared {
 			problem, fix := doctor.DescribeLostKey(l, e.self.Name())

@@ -18,7 +18,7 @@ const maxLookUps = 20
 // or force is set. The relay is not trusted: rotatePeer verifies each record against the pinned key.
 func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 	schedule := &s.transport.peers
-	digest, err := hostdb.ReadValue(ctx, s.db, hostdb.PeersDigest)
+	digest, err := s.db.ReadValue(ctx, hostdb.PeersDigest)
 	watched := watchedPeers{peers: s.enrolmentID() + " " + digest}
 	if err != nil || !s.published.features.Rotations || !schedule.startLookup(s.now(), watched.peers, force) {
 		return err

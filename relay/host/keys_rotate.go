@@ -80,7 +80,7 @@ func (h *Host) RotateKey(ctx context.Context) (Rotated, error) {
 // checkRotationBacklog refuses a rotation that would drop a record that the relay still needs.
 func (h *Host) checkRotationBacklog(ctx context.Context) error {
 	url := h.relayURL()
-	unsent, err := hostdb.ReadValue(ctx, h.db, func(t *tx) ([]string, error) { return hostdb.RotationRefusals(t, url) })
+	unsent, err := h.db.ReadValue(ctx, func(t *tx) ([]string, error) { return hostdb.RotationRefusals(t, url) })
 	if url != "" && len(unsent) >= hostdir.MaxRotations {
 		return fmt.Errorf("the relay has not accepted this host's last %s, and %s can hold no more: run agentmbx doctor", display.Plural(len(unsent), "rotation"), hostdir.KeysFile)
 	}
@@ -100,7 +100,7 @@ func (h *Host) ConfirmRotation(ctx context.Context) (warning string, err error) 
 	if failure != nil && !errors.Is(failure, ErrRelayUnusable) && !errors.Is(failure, ErrNotEnrolled) {
 		return "", fmt.Errorf("sending it to the relay was interrupted: %w", failure)
 	}
-	refusals, err := hostdb.ReadValue(ctx, h.db, func(t *tx) ([]string, error) {
+	refusals, err := h.db.ReadValue(ctx, func(t *tx) ([]string, error) {
 		return hostdb.RotationRefusals(t, h.relayURL())
 	})
 	if err != nil || len(refusals) == 0 {
@@ -139,7 +139,7 @@ func (h *Host) queueRotations(ctx context.Context) error {
 	if len(chain) == 0 {
 		return nil
 	}
-	queued, err := hostdb.ReadValue(ctx, h.db, hostdb.QueuedRotations)
+	queued, err := h.db.ReadValue(ctx, hostdb.QueuedRotations)
 	if err != nil {
 		return err
 	}

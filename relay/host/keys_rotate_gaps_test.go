@@ -54,7 +54,7 @@ func TestRestoreWithAGapInTheChain(t *testing.T) {
 				runRounds(alpha, beta)
 				wantConfirmedOnce(alpha, beta, waiting, sent)
 				wantConfirmedOnce(beta, alpha, reply)
-				testkit.Equal(t, "refused rotations", queryValue[int](beta, "SELECT count(*) FROM rotations WHERE refused <> ''"), 0)
+				testkit.Equal(t, "refused rotations", beta.queryValue[int]("SELECT count(*) FROM rotations WHERE refused <> ''"), 0)
 			}
 			wantWhole()
 			restore(withGap) // now the merge has the missing link

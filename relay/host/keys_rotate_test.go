@@ -130,7 +130,7 @@ func TestARotationReleasesItsOwnMailOnly(t *testing.T) {
 	}
 	testkit.Equal(t, "quarantined", beta.relayPassOnly().Quarantined, 2)
 	testkit.NoError(t, rotateAt(beta, alpha))
-	testkit.Equal(t, "in quarantine", queryValue[int64](beta, "SELECT count(*) FROM quarantine WHERE reason = 'rejected:bad signature'"), 2)
+	testkit.Equal(t, "in quarantine", beta.queryValue[int64]("SELECT count(*) FROM quarantine WHERE reason = 'rejected:bad signature'"), 2)
 	testkit.Equal(t, "inbox", beta.inbox(), 0)
 }
 
@@ -178,15 +178,15 @@ func rotateCutShort(t *testing.T, point string, overLAN bool) {
 	if _, err := os.Stat(filepath.Join(alpha.opts.Home, hostdir.NextKeysFile)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("%s: got %v; want it gone", hostdir.NextKeysFile, err)
 	}
-	testkit.Equal(t, "peers to notify", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 1)
+	testkit.Equal(t, "peers to notify", alpha.queryValue[int64]("SELECT count(*) FROM rotation_peers"), 1)
 	testkit.Equal(t, "audited", alpha.auditCount("keys.rotated"), 1)
 
 	alpha.tick()
 	testkit.Equal(t, "the relay knows the new key", w.relay.live(next), true)
 	testkit.Equal(t, "and not the old one", w.relay.live(old), false)
 	if overLAN {
-		testkit.Equal(t, "beta knows the new key", queryValue[int64](beta, "SELECT count(*) FROM peers WHERE key = ?", next[:]), 1)
-		testkit.Equal(t, "peers left to notify", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 0)
+		testkit.Equal(t, "beta knows the new key", beta.queryValue[int64]("SELECT count(*) FROM peers WHERE key = ?", next[:]), 1)
+		testkit.Equal(t, "peers left to notify", alpha.queryValue[int64]("SELECT count(*) FROM rotation_peers"), 0)
 	} else {
 		testkit.NoError(t, rotateAt(beta, alpha))
 	}
@@ -239,7 +239,7 @@ func TestSeveralRotationsAtOnce(t *testing.T) {
 		keys = append(keys, alpha.Key())
 	}
 	alpha.ahead.Store(0)
-	testkit.Equal(t, "pending announcements", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 6)
+	testkit.Equal(t, "pending announcements", alpha.queryValue[int64]("SELECT count(*) FROM rotation_peers"), 6)
 
 	w.relay.Start()
 	beta.lanUp.Store(true)
@@ -250,10 +250,10 @@ func TestSeveralRotationsAtOnce(t *testing.T) {
 		testkit.Equal(t, "enrolled", w.relay.live(key), i == len(keys)-1)
 	}
 	own := alpha.Key()
-	testkit.Equal(t, "beta's key of alpha", queryValue[int64](beta, "SELECT count(*) FROM peers WHERE key = ?", own[:]), 1)
+	testkit.Equal(t, "beta's key of alpha", beta.queryValue[int64]("SELECT count(*) FROM peers WHERE key = ?", own[:]), 1)
 	testkit.Equal(t, "keys retired at beta", beta.count("retired_keys"), 6)
 	testkit.Equal(t, "pending announcements", alpha.count("rotation_peers"), 0)
-	testkit.Equal(t, "refused", queryValue[int64](alpha, "SELECT count(*) FROM rotations WHERE refused <> ''")+int64(alpha.auditCount("rotation.refused")), 0)
+	testkit.Equal(t, "refused", alpha.queryValue[int64]("SELECT count(*) FROM rotations WHERE refused <> ''")+int64(alpha.auditCount("rotation.refused")), 0)
 	alpha.send(beta, "hello")
 	alpha.tick()
 	testkit.Equal(t, "inbox", beta.inbox(), 1)
@@ -304,7 +304,7 @@ func TestPeerRotationVerification(t *testing.T) {
 	}
 	testkit.Equal(t, "audited", alpha.auditCount("peer.rotated"), 3)
 	testkit.Equal(t, "retired", alpha.count("retired_keys"), 3)
-	testkit.Equal(t, "the sealing key", queryValue[int64](alpha, "SELECT count(*) FROM peers WHERE fold = 'beta' AND enc_key = ?", enc[:]), 1)
+	testkit.Equal(t, "the sealing key", alpha.queryValue[int64]("SELECT count(*) FROM peers WHERE fold = 'beta' AND enc_key = ?", enc[:]), 1)
 }
 
 // Mail in transit during a rotation still arrives, whether it was signed with the old key
@@ -360,7 +360,7 @@ func TestRotationResponseLost(t *testing.T) {
 	}
 	alpha.relayPassOnly()
 	testkit.Equal(t, "inbox", alpha.inbox(), 4)
-	testkit.Equal(t, "rotations not yet sent to the relay", queryValue[int64](alpha, "SELECT count(*) FROM rotations WHERE relay = ''"), 0)
+	testkit.Equal(t, "rotations not yet sent to the relay", alpha.queryValue[int64]("SELECT count(*) FROM rotations WHERE relay = ''"), 0)
 }
 
 // If the relay refuses a rotation, the host records the reason and keeps using the relay.
@@ -374,10 +374,10 @@ func TestRelayRefusesARotation(t *testing.T) {
 		testkit.Equal(t, "state", alpha.relayPassOnly().State, "ok")
 	}
 	testkit.Equal(t, "audited once", alpha.auditCount("relay.rotation_refused"), 1)
-	testkit.Contains(t, "why", queryValue[string](alpha, "SELECT refused FROM rotations"), "revoked")
+	testkit.Contains(t, "why", alpha.queryValue[string]("SELECT refused FROM rotations"), "revoked")
 	w.relay.intercept(nil)
 	testkit.Equal(t, "state", alpha.relayPassOnly().State, "ok")
-	testkit.Equal(t, "refused still", queryValue[string](alpha, "SELECT refused FROM rotations"), "")
+	testkit.Equal(t, "refused still", alpha.queryValue[string]("SELECT refused FROM rotations"), "")
 }
 
 // After a peer rotates its keys, mail in the outbox is sealed again for the new key, and
@@ -394,7 +394,7 @@ func TestPeerRotatesWhileMailWaits(t *testing.T) {
 	alpha.lanFailedTwice()
 	alpha.relayPassOnly()
 	w.relay.intercept(nil)
-	sealed := queryValue[string](alpha, "SELECT hash FROM wires WHERE msg = ?", waiting)
+	sealed := alpha.queryValue[string]("SELECT hash FROM wires WHERE msg = ?", waiting)
 
 	testkit.Must(beta.RotateKey(ctx))
 	beta.relayPassOnly()
@@ -402,7 +402,7 @@ func TestPeerRotatesWhileMailWaits(t *testing.T) {
 	testkit.Equal(t, "outbox", alpha.outbox(), 1)
 	testkit.NoError(t, rotateAt(alpha, beta))
 	testkit.Equal(t, "to the new key", alpha.relayPassOnly().Accepted, 1)
-	if now := queryValue[string](alpha, "SELECT hash FROM wires WHERE msg = ?", waiting); now == sealed {
+	if now := alpha.queryValue[string]("SELECT hash FROM wires WHERE msg = ?", waiting); now == sealed {
 		t.Errorf("wire hash: got %s; want another one than for the old key", now)
 	}
 	beta.relayPassOnly()
@@ -425,7 +425,7 @@ func TestRotatedByAnotherProcess(t *testing.T) {
 	alpha.tick()
 	testkit.Equal(t, "the key", alpha.Key(), next)
 	testkit.Equal(t, "the relay's", w.relay.live(next), true)
-	testkit.Equal(t, "beta's", queryValue[int64](beta, "SELECT count(*) FROM peers WHERE key = ?", next[:]), 1)
+	testkit.Equal(t, "beta's", beta.queryValue[int64]("SELECT count(*) FROM peers WHERE key = ?", next[:]), 1)
 	alpha.send(beta, "hello")
 	testkit.Equal(t, "sent", alpha.tick().LAN.Sent, 1)
 }
@@ -440,12 +440,12 @@ func TestRotationIsAnnouncedLater(t *testing.T) {
 	testkit.Must(alpha.RotateKey(t.Context()))
 	wait := 5 * time.Second
 	for range 3 {
-		before := queryValue[int64](alpha, "SELECT attempts FROM rotation_peers")
+		before := alpha.queryValue[int64]("SELECT attempts FROM rotation_peers")
 		alpha.tick()
-		testkit.Equal(t, "attempts", queryValue[int64](alpha, "SELECT attempts FROM rotation_peers"), before+1)
+		testkit.Equal(t, "attempts", alpha.queryValue[int64]("SELECT attempts FROM rotation_peers"), before+1)
 		w.clock.Advance(wait - time.Millisecond)
 		alpha.tick()
-		testkit.Equal(t, "attempts before "+wait.String(), queryValue[int64](alpha, "SELECT attempts FROM rotation_peers"), before+1)
+		testkit.Equal(t, "attempts before "+wait.String(), alpha.queryValue[int64]("SELECT attempts FROM rotation_peers"), before+1)
 		w.clock.Advance(time.Millisecond)
 		wait *= 2
 	}
@@ -467,7 +467,7 @@ func TestReceiptOfTheOldKeyAfterTheRelayLostTheRotation(t *testing.T) {
 	rotated, err := beta.RotateKey(t.Context())
 	testkit.NoError(t, err)
 	testkit.Equal(t, "peers to notify", rotated.Peers, 1)
-	record := queryValue[[]byte](beta, "SELECT record FROM rotations")
+	record := beta.queryValue[[]byte]("SELECT record FROM rotations")
 	results, err := alpha.Rotate(t.Context(), [][]byte{record})
 	testkit.NoError(t, err)
 	testkit.Equal(t, "the record over the LAN", results[0], "rotated")
@@ -478,7 +478,7 @@ func TestReceiptOfTheOldKeyAfterTheRelayLostTheRotation(t *testing.T) {
 	}
 	testkit.Equal(t, "state", alpha.sentState(msg), "settled")
 	testkit.Equal(t, "inbox", beta.inbox(), 1)
-	testkit.Equal(t, "pending receipts", queryValue[int64](beta, "SELECT count(*) FROM receipts_out"), 0)
+	testkit.Equal(t, "pending receipts", beta.queryValue[int64]("SELECT count(*) FROM receipts_out"), 0)
 }
 
 // If a host pairs using a key that another process has just replaced, it announces the

@@ -85,7 +85,7 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 		if lt.now().Sub(started) > maxTimePerPeer {
 			break // the rest stays due, so that the peer's receipts are not held up
 		}
-		next, err := hostdb.ReadValue(ctx, lt.db, func(t *tx) ([]outboxRow, error) { return lt.orderForLAN(t, messages, after) })
+		next, err := lt.db.ReadValue(ctx, func(t *tx) ([]outboxRow, error) { return lt.orderForLAN(t, messages, after) })
 		if err != nil {
 			return report, err
 		}
@@ -139,7 +139,7 @@ func (lt *lanTransport) sealBatch(ctx context.Context, messages []outboxRow, enc
 	size := 0
 	for i, row := range messages {
 		var sealedBytes []byte
-		env, err := hostdb.ReadValue(ctx, lt.db, row.load)
+		env, err := lt.db.ReadValue(ctx, row.load)
 		if errors.Is(err, errNotQueued) {
 			continue
 		}

@@ -39,7 +39,7 @@ func TestLANOffGivesMailToTheRelayAtOnce(t *testing.T) {
 	testkit.Equal(t, "receipts given to the relay", r.Relay.ReceiptsSent, 1)
 	testkit.Equal(t, "receipts over the LAN", r.Receipts, ReceiptReport{})
 	testkit.Equal(t, "receipts applied", alpha.tick().Relay.Receipts, 1)
-	testkit.Equal(t, "confirmations", queryValue[int64](alpha, "SELECT count(*) FROM confirmations WHERE msg = ?", msg), 1)
+	testkit.Equal(t, "confirmations", alpha.queryValue[int64]("SELECT count(*) FROM confirmations WHERE msg = ?", msg), 1)
 }
 
 // With the LAN off, a failed push is retried after the usual backoff.

@@ -49,7 +49,7 @@ var errNoReceiptResult = errors.New("the host's response has no result for this 
 
 func (lt *lanTransport) sendReceiptsTo(ctx context.Context, hostID string, due []pendingReceipt) (report ReceiptReport, err error) {
 	var all []pendingReceipt // receipts that the relay has not accepted in this tick
-	p, err := hostdb.ReadValue(ctx, lt.db, func(t *tx) (*hostdb.Peer, error) {
+	p, err := lt.db.ReadValue(ctx, func(t *tx) (*hostdb.Peer, error) {
 		for _, o := range due {
 			if queued, err := o.IsQueued(t); err != nil {
 				return nil, err

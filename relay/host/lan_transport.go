@@ -63,7 +63,7 @@ func (lt *lanTransport) saveListenAddr(ctx context.Context, addr string) error {
 }
 
 func (lt *lanTransport) savedListenAddr(ctx context.Context) (string, error) {
-	return hostdb.Load(ctx, lt.db, hostdb.Fact, hostdb.LANAddrFact)
+	return lt.db.Load(ctx, hostdb.Fact, hostdb.LANAddrFact)
 }
 
 // sendTo is a peer's job. It announces this host's rotations if announce is set, and then
@@ -181,7 +181,7 @@ func (lt *lanTransport) probePeers(ctx context.Context) error {
 	if lt.off.Load() {
 		return nil
 	}
-	peers, err := hostdb.ReadValue(ctx, lt.db, hostdb.AllPeers)
+	peers, err := lt.db.ReadValue(ctx, hostdb.AllPeers)
 	if err != nil {
 		return err
 	}

@@ -32,7 +32,7 @@ var ErrCannotNotify = errors.New("cannot notify the peers")
 
 // PlanLeave returns what [Host.Leave] would give up, apart from mail that it has yet to fetch.
 func (h *Host) PlanLeave(ctx context.Context) (Departure, error) {
-	return hostdb.ReadValue(ctx, h.db, h.planDeparture)
+	return h.db.ReadValue(ctx, h.planDeparture)
 }
 
 func (h *Host) planDeparture(t *tx) (d Departure, err error) {

@@ -13,14 +13,14 @@ import (
 
 // notifyPeers sends each peer the notice of this host's departure, through the relay or over the LAN.
 func (x *relayExit) notifyPeers(ctx context.Context, force bool) error {
-	_, err := withCurrentKey(ctx, x.Host, func() (struct{}, error) { return struct{}{}, x.notifyThroughRelay(ctx) })
+	_, err := x.Host.withCurrentKey(ctx, func() (struct{}, error) { return struct{}{}, x.notifyThroughRelay(ctx) })
 	if err != nil && !force {
 		return fmt.Errorf("%w: %w", ErrCannotNotify, err)
 	}
 	if err != nil {
 		x.log.Warn("leaving without the relay: mail that waits there for this host is not counted", "err", err)
 	}
-	peers, err := hostdb.ReadValue(ctx, x.db, hostdb.AllPeers)
+	peers, err := x.db.ReadValue(ctx, hostdb.AllPeers)
 	for _, p := range peers {
 		if slices.Contains(x.notified, p.Name) { // if it unpaired now, it would quarantine the mail that is still at the relay
 			continue
@@ -44,7 +44,7 @@ func (x *relayExit) notifyThroughRelay(ctx context.Context) error {
 	if err := x.fetchMail(ctx); err != nil {
 		return err
 	}
-	paired, err := hostdb.ReadValue(ctx, x.db, hostdb.AllPeers)
+	paired, err := x.db.ReadValue(ctx, hostdb.AllPeers)
 	if err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func (x *relayExit) pushNotices(ctx context.Context, match func(Peer) bool) erro
 		return err
 	}
 	peers = slices.DeleteFunc(peers, func(p Peer) bool { return !match(p) || slices.Contains(x.notified, p.Name) })
-	requests, err := hostdb.ReadValue(ctx, x.db, func(t *tx) ([]*controlMail, error) { return x.unsentRequests(t, peers) })
+	requests, err := x.db.ReadValue(ctx, func(t *tx) ([]*controlMail, error) { return x.unsentRequests(t, peers) })
 	if err != nil || len(peers) == 0 {
 		return err
 	}

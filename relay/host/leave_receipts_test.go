@@ -33,7 +33,7 @@ func TestLeaveSendsReceiptsFirst(t *testing.T) {
 			runRounds(worker)
 			worker.wantPeers()
 			testkit.EqualSlices(t, "alerts", worker.alerts("reviewer"), nil)
-			testkit.Equal(t, "the reply", queryValue[string](worker, "SELECT state FROM confirmations WHERE msg = ?", reply), StateAcked)
+			testkit.Equal(t, "the reply", worker.queryValue[string]("SELECT state FROM confirmations WHERE msg = ?", reply), StateAcked)
 		})
 	}
 }
@@ -46,7 +46,7 @@ func TestLeaveAcksNothing(t *testing.T) {
 			testkit.Equal(t, "unacked", testkit.Must(job.Leave(t.Context(), false)).Unacked, 1)
 			runRounds(worker)
 			testkit.EqualSlices(t, "alerts", worker.alerts("reviewer"), want)
-			testkit.Equal(t, "the reply", queryValue[string](worker, "SELECT state FROM confirmations WHERE msg = ?", reply), StateDelivered)
+			testkit.Equal(t, "the reply", worker.queryValue[string]("SELECT state FROM confirmations WHERE msg = ?", reply), StateDelivered)
 		})
 	}
 }

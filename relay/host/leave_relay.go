@@ -28,7 +28,7 @@ const maxLeaveRequests = 6
 var errLeft = &relayError{state: hostdb.RelayUnavailable, detail: "this host has left the relay: to use it again, run agentmbx join LINK"}
 
 func (e *env) checkNotLeft(ctx context.Context) error {
-	left, err := hostdb.ReadValue(ctx, e.db, hostdb.HasLeft)
+	left, err := e.db.ReadValue(ctx, hostdb.HasLeft)
 	if left {
 		return errLeft
 	}
@@ -149,7 +149,7 @@ func (x *relayExit) confirmNotEnrolled(ctx context.Context, caller client.Caller
 	if x.session != nil { // the relay has just accepted this key and clock
 		return nil
 	}
-	lost, err := hostdb.ReadValue(ctx, x.db, x.lostKeys)
+	lost, err := x.db.ReadValue(ctx, x.lostKeys)
 	if err != nil {
 		return err
 	}
@@ -159,7 +159,7 @@ func (x *relayExit) confirmNotEnrolled(ctx context.Context, caller client.Caller
 	if !refusal.Date.IsZero() && x.now().Sub(refusal.Date).Abs() > wire.HopSkew {
 		return errors.New("the relay's clock differs from this host's: correct the clock that is wrong")
 	}
-	unsent, err := hostdb.ReadValue(ctx, x.db, func(t *tx) ([]string, error) { return hostdb.RotationRefusals(t, x.url) })
+	unsent, err := x.db.ReadValue(ctx, func(t *tx) ([]string, error) { return hostdb.RotationRefusals(t, x.url) })
 	if len(unsent) > 0 {
 		return errors.New("the relay has not accepted this host's key rotation")
 	}

@@ -16,7 +16,7 @@ func TestAddressesUseThePeersSpelling(t *testing.T) {
 	alpha, beta := w.enrolledPair()
 	to := []string{"reviewer@BETA", "tester", "tester@Beta"}
 	sent := alpha.sendBytes(1, to...)
-	e := testkit.Must(storedEnvelope(queryValue[[]byte](alpha, "SELECT envelope FROM messages WHERE id = ?", sent.ID)))
+	e := testkit.Must(storedEnvelope(alpha.queryValue[[]byte]("SELECT envelope FROM messages WHERE id = ?", sent.ID)))
 	testkit.Equal(t, "to", strings.Join(e.To, " "), "reviewer@beta tester tester@beta")
 	testkit.Equal(t, "the draft", to[0], "reviewer@BETA")
 	alpha.lanFailedTwice()

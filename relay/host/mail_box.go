@@ -61,7 +61,7 @@ func (h *Host) Mailboxes(ctx context.Context) (boxes []Mailbox, err error) {
 	if err := h.catchUpOnRemovals(ctx); err != nil {
 		return nil, err
 	}
-	rows, err := hostdb.ReadValue(ctx, h.db, hostdb.AllMailboxes)
+	rows, err := h.db.ReadValue(ctx, hostdb.AllMailboxes)
 	boxes = make([]Mailbox, len(rows))
 	for i, m := range rows {
 		boxes[i] = Mailbox{Name: m.Name, Roles: strings.Fields(m.Roles), Open: m.Open, Withheld: m.Withheld}
@@ -84,7 +84,7 @@ func (h *Host) listMail(ctx context.Context, mailbox, after string, filter hostd
 	if err := h.catchUpOnRemovals(ctx); err != nil {
 		return nil, err
 	}
-	return hostdb.ReadValue(ctx, h.db, func(t *tx) ([]Message, error) {
+	return h.db.ReadValue(ctx, func(t *tx) ([]Message, error) {
 		from, err := positionAfter(t, mailbox, after)
 		if err != nil {
 			return nil, err
@@ -277,7 +277,7 @@ func emptyMeta() wire.Meta {
 
 // MailboxesWith returns the names of the local mailboxes that hold the message id.
 func (h *Host) MailboxesWith(ctx context.Context, id string) (boxes []string, err error) {
-	return hostdb.ReadValue(ctx, h.db, func(t *tx) ([]string, error) {
+	return h.db.ReadValue(ctx, func(t *tx) ([]string, error) {
 		return hostdb.MailboxesWith(t, id)
 	})
 }
@@ -287,7 +287,7 @@ func (h *Host) MailboxesWithOpenMail(ctx context.Context) ([]string, error) {
 	if err := h.catchUpOnRemovals(ctx); err != nil {
 		return nil, err
 	}
-	return hostdb.ReadValue(ctx, h.db, hostdb.MailboxesWithOpenMail)
+	return h.db.ReadValue(ctx, hostdb.MailboxesWithOpenMail)
 }
 
 // Errors returned by RemoveMailbox.

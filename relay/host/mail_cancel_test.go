@@ -64,7 +64,7 @@ func TestCancelKeepsToItsPlan(t *testing.T) {
 
 // openTasks counts the messages that the mailbox reviewer has not acked.
 func (h *testHost) openTasks() int {
-	return queryValue[int](h, "SELECT count(*) FROM deliveries WHERE mailbox = 'reviewer' AND state <> 'acked'")
+	return h.queryValue[int]("SELECT count(*) FROM deliveries WHERE mailbox = 'reviewer' AND state <> 'acked'")
 }
 
 func TestCancelledTaskIsStopped(t *testing.T) {
@@ -181,7 +181,7 @@ func TestRefusedStopIsRetriedRarelyAndExpires(t *testing.T) {
 	alpha.cancelAll()
 	alpha.tickHourlyFor(day)
 	alpha.tick()
-	wait := queryValue[int64](alpha, "SELECT value ->> 'next_at' FROM facts WHERE name GLOB 'query *'") - w.clock.Now().UnixMilli()
+	wait := alpha.queryValue[int64]("SELECT value ->> 'next_at' FROM facts WHERE name GLOB 'query *'") - w.clock.Now().UnixMilli()
 	testkit.Equal(t, "the delay is over a minute", wait > maxQueryBackoff.Milliseconds(), true)
 	w.clock.Advance(stopRequestLife)
 	alpha.tick()

@@ -91,7 +91,7 @@ func (s *session) pushControlBatches(ctx context.Context, mail []*controlMail) e
 
 func (ps *pusher) sealControl(ctx context.Context, m *controlMail) (it outgoingItem, err error) {
 	it.attempt = &m.attempt
-	if it.peer, err = hostdb.Load(ctx, ps.db, hostdb.FindPeer, wire.FoldName(m.peer)); err != nil {
+	if it.peer, err = ps.db.Load(ctx, hostdb.FindPeer, wire.FoldName(m.peer)); err != nil {
 		return it, err
 	}
 	if it.peer == nil {

@@ -41,7 +41,7 @@ func replacedIDs(tags []string) (ids []string) {
 // ExpiredMail returns the view's mail that expired at the relay and that [Host.Resend] can replace
 // with new messages, oldest first. None of it is in [View.FailedMail].
 func (v View) ExpiredMail(ctx context.Context) ([]Waiting, error) {
-	return hostdb.ReadValue(ctx, v.host.db, func(t *tx) (list []Waiting, err error) {
+	return v.host.db.ReadValue(ctx, func(t *tx) (list []Waiting, err error) {
 		routes, err := hostdb.AllExpired(t)
 		if err != nil {
 			return nil, err
@@ -85,7 +85,7 @@ func (h *Host) keepReplaceable(t *tx, copies []Waiting) (kept []Waiting, err err
 // ExplainNoResend returns, for each Route.Host of a sent message, the reason why that route is not
 // in [View.ExpiredMail], or "" if it is. id must be a full ID.
 func (v View) ExplainNoResend(ctx context.Context, id string) (map[string]string, error) {
-	return hostdb.Load(ctx, v.host.db, v.host.obstaclesToResend, id)
+	return v.host.db.Load(ctx, v.host.obstaclesToResend, id)
 }
 
 // obstaclesToResend is ExplainNoResend in a transaction.

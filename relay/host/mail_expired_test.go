@@ -119,7 +119,7 @@ func TestExpiredMailIsReplacedOnce(t *testing.T) {
 	}
 	alpha.ackAll("builder")
 	alpha.prune(-time.Second)
-	testkit.Equal(t, "facts after pruning", queryValue[int](alpha, "SELECT count(*) FROM facts WHERE name GLOB 'mail * replaced *'"), 0)
+	testkit.Equal(t, "facts after pruning", alpha.queryValue[int]("SELECT count(*) FROM facts WHERE name GLOB 'mail * replaced *'"), 0)
 }
 
 func TestFailedReplacementLeavesNothingBehind(t *testing.T) {

@@ -43,8 +43,8 @@ func TestBackoffTable(t *testing.T) {
 	for i, wait := range want {
 		alpha.tick()
 		name := fmt.Sprintf("attempt %d", i+1)
-		testkit.Equal(t, name+": attempts", queryValue[int64](alpha, "SELECT attempts FROM outbox"), int64(i+1))
-		testkit.Equal(t, name+": wait", queryValue[int64](alpha, "SELECT next_at FROM outbox")-w.clock.Now().UnixMilli(), (wait * time.Second).Milliseconds())
+		testkit.Equal(t, name+": attempts", alpha.queryValue[int64]("SELECT attempts FROM outbox"), int64(i+1))
+		testkit.Equal(t, name+": wait", alpha.queryValue[int64]("SELECT next_at FROM outbox")-w.clock.Now().UnixMilli(), (wait * time.Second).Milliseconds())
 
 		w.clock.Advance(wait*time.Second - time.Millisecond)
 		r := alpha.tick()
@@ -72,8 +72,8 @@ func TestDeadHostDoesNotDelayOthers(t *testing.T) {
 
 			r := alpha.tick()
 			testkit.Equal(t, "sent in the first tick", r.LAN.Sent+r.Relay.Accepted, 1)
-			testkit.Equal(t, "waits for beta", queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE msg = ?", msg), 0)
-			testkit.Equal(t, "waits for the dead host", queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE fold = 'dead'"), 1000)
+			testkit.Equal(t, "waits for beta", alpha.queryValue[int64]("SELECT count(*) FROM outbox WHERE msg = ?", msg), 0)
+			testkit.Equal(t, "waits for the dead host", alpha.queryValue[int64]("SELECT count(*) FROM outbox WHERE fold = 'dead'"), 1000)
 			beta.tick()
 			testkit.Equal(t, "inbox", beta.inbox(), 1)
 
@@ -149,11 +149,11 @@ func TestPruneKeepsWhatIsNotDone(t *testing.T) {
 		id   string
 		kept int64
 	}{{settled, 0}, {done, 0}, {accepted, 1}, {repushed, 1}, {queued, 1}, {open, 1}, {half, 1}, {young, 1}} {
-		testkit.Equal(t, "message "+c.id, queryValue[int64](alpha, "SELECT count(*) FROM messages WHERE id = ?", c.id), c.kept)
+		testkit.Equal(t, "message "+c.id, alpha.queryValue[int64]("SELECT count(*) FROM messages WHERE id = ?", c.id), c.kept)
 	}
-	testkit.Equal(t, "what hung on them", queryValue[int64](alpha, "SELECT count(*) FROM routes WHERE msg = ?1", settled)+
-		queryValue[int64](alpha, "SELECT count(*) FROM relay_sent WHERE msg = ?1", settled)+
-		queryValue[int64](alpha, "SELECT count(*) FROM confirmations WHERE msg = ?1", settled), 0)
+	testkit.Equal(t, "what hung on them", alpha.queryValue[int64]("SELECT count(*) FROM routes WHERE msg = ?1", settled)+
+		alpha.queryValue[int64]("SELECT count(*) FROM relay_sent WHERE msg = ?1", settled)+
+		alpha.queryValue[int64]("SELECT count(*) FROM confirmations WHERE msg = ?1", settled), 0)
 	testkit.Equal(t, "tombstones, for receipts that come late", alpha.count("pruned_ids"), 2)
 	testkit.Equal(t, "a second time", alpha.prune(day).Removed, 0)
 }
@@ -162,7 +162,7 @@ func TestPrunedIDsDoNotExpire(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
 	msg := alpha.sendByRelay(beta, "hello")
-	raw := queryValue[[]byte](alpha, "SELECT wire FROM wires")
+	raw := alpha.queryValue[[]byte]("SELECT wire FROM wires")
 	beta.tick()
 	testkit.Must(beta.Ack(context.Background(), "reviewer", msg, "", ""))
 	w.clock.Advance(time.Millisecond)
@@ -197,14 +197,14 @@ func TestRetryPushesTheSameBytes(t *testing.T) {
 	alpha.lanFailedTwice()
 	w.relay.on("POST", itemsPath, responseLost)
 	alpha.relayPassOnly()
-	hash := queryValue[string](alpha, "SELECT hash FROM wires")
+	hash := alpha.queryValue[string]("SELECT hash FROM wires")
 
 	other := testkit.Must(wire.GenerateEncKey()).Public()
 	alpha.sql("UPDATE peers SET enc_key = ?", other[:])
 	alpha.reopen()
 	w.relay.intercept(nil)
 	testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 1)
-	testkit.Equal(t, "hash", queryValue[string](alpha, "SELECT hash FROM relay_sent"), hash)
+	testkit.Equal(t, "hash", alpha.queryValue[string]("SELECT hash FROM relay_sent"), hash)
 	testkit.Equal(t, "received", beta.tick().Relay.Received, 1)
 }
 

@@ -99,7 +99,7 @@ func TestPruneKeepsTasksThatAreOpenAtTheirRecipient(t *testing.T) {
 	testkit.Equal(t, "kept", pruned.Kept.OpenTasks, int64(len(sent))-pruned.Removed)
 	for _, id := range sent {
 		m := testkit.Must(beta.Read(ctx, "reviewer", id))
-		testkit.Equal(t, "kept a "+m.Kind, queryValue[int](alpha, "SELECT count(*) FROM messages WHERE id = ?", id) == 1, m.IsTask())
+		testkit.Equal(t, "kept a "+m.Kind, alpha.queryValue[int]("SELECT count(*) FROM messages WHERE id = ?", id) == 1, m.IsTask())
 	}
 	beta.ackAll("reviewer")
 	runRounds(beta, alpha)

@@ -94,7 +94,7 @@ func (rt *relayTransport) checkQuarantineSpace(ctx context.Context) error {
 
 // Quarantine returns up to limit quarantined items with IDs greater than after, oldest first.
 func (h *Host) Quarantine(ctx context.Context, after int64, limit int) (list []Quarantined, err error) {
-	rows, err := hostdb.ReadValue(ctx, h.db, func(t *tx) ([]hostdb.Quarantined, error) { return hostdb.ListQuarantined(t, after, limit) })
+	rows, err := h.db.ReadValue(ctx, func(t *tx) ([]hostdb.Quarantined, error) { return hostdb.ListQuarantined(t, after, limit) })
 	list = make([]Quarantined, len(rows))
 	for i, q := range rows {
 		list[i] = Quarantined(q)
@@ -104,7 +104,7 @@ func (h *Host) Quarantine(ctx context.Context, after int64, limit int) (list []Q
 
 // Quarantined returns one quarantined item, including its raw bytes.
 func (h *Host) Quarantined(ctx context.Context, id int64) (q Quarantined, err error) {
-	return hostdb.ReadValue(ctx, h.db, func(t *tx) (Quarantined, error) { return getQuarantined(t, id) })
+	return h.db.ReadValue(ctx, func(t *tx) (Quarantined, error) { return getQuarantined(t, id) })
 }
 
 func getQuarantined(t *tx, id int64) (Quarantined, error) {
@@ -119,7 +119,7 @@ func getQuarantined(t *tx, id int64) (Quarantined, error) {
 // passes, it is applied and removed. Otherwise it stays, with the result as its new reason.
 func (h *Host) RetryQuarantined(ctx context.Context, id int64) (result string, err error) {
 	defer h.requestTick()
-	return hostdb.WriteValue(ctx, h.db, func(t *tx) (string, error) { return h.retryItem(t, id) })
+	return h.db.WriteValue(ctx, func(t *tx) (string, error) { return h.retryItem(t, id) })
 }
 
 func (h *Host) retryItem(t *tx, id int64) (result string, err error) {

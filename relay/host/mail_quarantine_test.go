@@ -49,7 +49,7 @@ func TestQuarantineIsNotRetriedUnderAnotherName(t *testing.T) {
 	for range 3 {
 		testkit.Equal(t, "retried", beta.tick().Retried, 0)
 	}
-	testkit.Equal(t, "tried at all", queryValue[int64](beta, "SELECT max(retried_at) FROM quarantine"), 0)
+	testkit.Equal(t, "tried at all", beta.queryValue[int64]("SELECT max(retried_at) FROM quarantine"), 0)
 	testkit.Equal(t, "reason", beta.quarantineReason(), resultNotPaired)
 	testkit.Equal(t, "inbox", beta.inbox(), 0)
 }
@@ -61,7 +61,7 @@ func TestQuarantineIsNotRetriedForAnotherKey(t *testing.T) {
 	for range 3 {
 		testkit.Equal(t, "retried", beta.tick().Retried, 0)
 	}
-	testkit.Equal(t, "tried at all", queryValue[int64](beta, "SELECT max(retried_at) FROM quarantine"), 0)
+	testkit.Equal(t, "tried at all", beta.queryValue[int64]("SELECT max(retried_at) FROM quarantine"), 0)
 }
 
 // If a retry fails for a new reason, the item is not retried again.
@@ -78,10 +78,10 @@ func TestARetryThatFailsIsTheLast(t *testing.T) {
 	beta.pin(gamma, deadAddr)
 	testkit.Equal(t, "retried", beta.tick().Retried, 0)
 	testkit.Equal(t, "reason", beta.quarantineReason(), "rejected:undecryptable body")
-	at := queryValue[int64](beta, "SELECT retried_at FROM quarantine")
+	at := beta.queryValue[int64]("SELECT retried_at FROM quarantine")
 	w.clock.Advance(time.Second)
 	beta.tick()
-	testkit.Equal(t, "tried again", queryValue[int64](beta, "SELECT retried_at FROM quarantine"), at)
+	testkit.Equal(t, "tried again", beta.queryValue[int64]("SELECT retried_at FROM quarantine"), at)
 }
 
 // Each tick retries at most 100 quarantined items, and the next tick continues with the rest.
@@ -96,7 +96,7 @@ func TestRetriesAreBounded(t *testing.T) {
 	}
 	for _, want := range []int64{100, 150, 150} {
 		beta.tick()
-		testkit.Equal(t, "tried", queryValue[int64](beta, "SELECT count(*) FROM quarantine WHERE retried_at > 0"), want)
+		testkit.Equal(t, "tried", beta.queryValue[int64]("SELECT count(*) FROM quarantine WHERE retried_at > 0"), want)
 	}
 	testkit.Equal(t, "kept", beta.count("quarantine"), 150)
 }

@@ -32,7 +32,7 @@ func (h *testHost) confirmation(msg, recipient string) (c Confirmation) {
 
 // routeState returns the state of the message's only route.
 func (h *testHost) routeState(msg string) string {
-	return queryValue[string](h, "SELECT state FROM routes WHERE msg = ?", msg)
+	return h.queryValue[string]("SELECT state FROM routes WHERE msg = ?", msg)
 }
 
 // pendingReceipts returns the states of the unsent receipts, in order.
@@ -98,7 +98,7 @@ func TestReceiptsComeBack(t *testing.T) {
 	testkit.Equal(t, "sent", beta.tick().Receipts.Sent, 1)
 	c := alpha.confirmation(s.ID, "reviewer@beta")
 	testkit.Equal(t, "alpha shows", c, Confirmation{Recipient: "reviewer@beta", State: "acked", At: w.clock.Now(), Note: "fine", Did: "merged it"})
-	kept := queryValue[[]byte](alpha, "SELECT receipt FROM confirmations WHERE msg = ?", s.ID)
+	kept := alpha.queryValue[[]byte]("SELECT receipt FROM confirmations WHERE msg = ?", s.ID)
 	if signed, err := wire.CheckReceipt(kept); err != nil || !signed.SignedBy(beta.Key()) || signed.Did != "merged it" {
 		t.Errorf("kept: got %s, %v; want the record that beta signed", kept, err)
 	}
@@ -130,7 +130,7 @@ func TestReceiptVerification(t *testing.T) {
 	beta.tick()
 
 	key := beta.self.Keyring().Key
-	seq := queryValue[int64](alpha, "SELECT coalesce(max(seq), 0) FROM confirmations") + 100
+	seq := alpha.queryValue[int64]("SELECT coalesce(max(seq), 0) FROM confirmations") + 100
 	receipt := func(change func(r *wire.Receipt)) []byte {
 		r := wire.Receipt{Msg: msg, Recipient: "reviewer@beta", State: "read", At: w.clock.Now(), Seq: seq}
 		change(&r)
@@ -185,8 +185,8 @@ func TestAPeerWithoutReceipts(t *testing.T) {
 	r := beta.tick().Receipts
 	testkit.Equal(t, "sent", r.Sent, 0)
 	testkit.Equal(t, "deferred", r.Deferred, 1)
-	testkit.Contains(t, "note", queryValue[string](beta, "SELECT error FROM receipts_out"), "older peer")
-	wait := time.Duration(queryValue[int64](beta, "SELECT next_at FROM receipts_out")-w.clock.Now().UnixMilli()) * time.Millisecond
+	testkit.Contains(t, "note", beta.queryValue[string]("SELECT error FROM receipts_out"), "older peer")
+	wait := time.Duration(beta.queryValue[int64]("SELECT next_at FROM receipts_out")-w.clock.Now().UnixMilli()) * time.Millisecond
 	if wait < 55*time.Minute || wait > 65*time.Minute {
 		t.Errorf("next try: got in %s; want in about an hour", wait)
 	}
@@ -272,7 +272,7 @@ func TestReceiptsOutOfOrder(t *testing.T) {
 	alpha, beta := w.pairedHosts(true)
 	msg := alpha.send(beta, "hello")
 	alpha.tick()
-	newest := func() []byte { return queryValue[[]byte](beta, "SELECT wire FROM receipts_out ORDER BY seq DESC") }
+	newest := func() []byte { return beta.queryValue[[]byte]("SELECT wire FROM receipts_out ORDER BY seq DESC") }
 	delivered := newest()
 	testkit.Must(beta.Read(ctx, "reviewer", msg))
 	read := newest()
@@ -296,7 +296,7 @@ func TestAReceiptKeepsItsBytes(t *testing.T) {
 	pendingBytes := func() []byte {
 		t.Helper()
 		testkit.Equal(t, "pending receipts", beta.count("receipts_out"), 1)
-		return queryValue[[]byte](beta, "SELECT wire FROM receipts_out")
+		return beta.queryValue[[]byte]("SELECT wire FROM receipts_out")
 	}
 	first := pendingBytes()
 	testkit.Equal(t, "sent", beta.relayPassOnly().ReceiptsSent, 1)
@@ -304,7 +304,7 @@ func TestAReceiptKeepsItsBytes(t *testing.T) {
 	var second []byte
 	again := func(what string) {
 		t.Helper()
-		env := queryValue[[]byte](alpha, "SELECT wire FROM wires WHERE msg = ?", msg)
+		env := alpha.queryValue[[]byte]("SELECT wire FROM wires WHERE msg = ?", msg)
 		testkit.NoError(t, beta.db.Write(ctx, func(tx *tx) error {
 			_, result, err := beta.receiveEnvelope(tx, env, "", true)
 			testkit.Equal(t, what, result, "duplicate")

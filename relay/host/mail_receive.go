@@ -39,7 +39,7 @@ func (h *Host) Envelopes(ctx context.Context, from lan.Peer, envelopes [][]byte)
 }
 
 func applyAll[R any](ctx context.Context, d *hostdb.DB, docs [][]byte, apply func(t *tx, raw []byte) (R, error)) ([]R, error) {
-	return hostdb.WriteValue(ctx, d, func(t *tx) (results []R, err error) {
+	return d.WriteValue(ctx, func(t *tx) (results []R, err error) {
 		for _, raw := range docs {
 			result, err := apply(t, raw)
 			if err != nil {

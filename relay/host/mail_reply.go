@@ -36,7 +36,7 @@ func (h *Host) reply(ctx context.Context, mailbox, id, state string, d Draft) (S
 		stops = !own
 	}
 	defer h.requestTick()
-	return hostdb.WriteValue(ctx, h.db, func(t *tx) (Sent, error) {
+	return h.db.WriteValue(ctx, func(t *tx) (Sent, error) {
 		s, err := h.storeReply(t, mailbox, id, state, d)
 		if err != nil || !stops || s.Repeated {
 			return s, err
@@ -98,7 +98,7 @@ func requestStop(t *tx, mailbox, id string) error {
 // StopRequests counts the failed replies to a message that did not come from the work on it; see
 // Options.IsOwnTask. A worker stops that work when the number rises. id must be a full ID.
 func (a Agent) StopRequests(ctx context.Context, id string) (int, error) {
-	return hostdb.ReadValue(ctx, a.host.db, hostdb.StopsOf(id, a.Mailbox()).Load)
+	return a.host.db.ReadValue(ctx, hostdb.StopsOf(id, a.Mailbox()).Load)
 }
 
 // checkFormerPeer returns a result with NotSent if the host that sent m is no longer paired, even

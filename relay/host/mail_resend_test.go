@@ -207,7 +207,7 @@ func TestOnlyTheNewestReceiptsAreReplayed(t *testing.T) {
 		INSERT INTO receipts_sent SELECT i, 'owner@alpha', iif(i = 1, 'gamma', 'beta'), i, x'00', 0, NULL FROM n`, hostdb.MaxReplayed+10)
 	testkit.NoError(t, alpha.db.Write(t.Context(), func(t *tx) error { return hostdb.StartOver(t, w.relay.url) }))
 	testkit.Equal(t, "queued", alpha.count("receipts_out"), hostdb.MaxReplayed+1)
-	testkit.Equal(t, "oldest for beta", queryValue[int](alpha, "SELECT min(seq) FROM receipts_out WHERE fold = 'beta'"), 11)
+	testkit.Equal(t, "oldest for beta", alpha.queryValue[int]("SELECT min(seq) FROM receipts_out WHERE fold = 'beta'"), 11)
 }
 
 func TestConflictAfterAHandoverHasADeadline(t *testing.T) {

@@ -115,5 +115,5 @@ func TestStrangerThatReusesAnIDIsQuarantined(t *testing.T) {
 		items[i].Wire = testkit.Must(wire.Seal(e, worker.self.Keyring().Enc.Public(), stranger, job.Name()))
 	}
 	testkit.Equal(t, "quarantined", worker.receiveAgain(items...).Quarantined, len(items))
-	testkit.Equal(t, "for the right reason", queryValue[int64](worker, "SELECT count(*) FROM quarantine WHERE reason = ?", resultNotPaired), int64(len(items)))
+	testkit.Equal(t, "for the right reason", worker.queryValue[int64]("SELECT count(*) FROM quarantine WHERE reason = ?", resultNotPaired), int64(len(items)))
 }

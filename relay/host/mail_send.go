@@ -86,7 +86,7 @@ func (h *Host) Send(ctx context.Context, d Draft) (s Sent, err error) {
 	if err := d.CheckLimits(); err != nil {
 		return Sent{}, err
 	}
-	s, err = hostdb.WriteValue(ctx, h.db, func(t *tx) (Sent, error) { return h.queueMessage(t, d) })
+	s, err = h.db.WriteValue(ctx, func(t *tx) (Sent, error) { return h.queueMessage(t, d) })
 	if err == nil {
 		h.requestTick()
 	}

@@ -74,7 +74,7 @@ func (h *Host) SentMail(ctx context.Context, id string) (m SentMessage, err erro
 
 // SentMails returns the newest mail that went to other hosts, newest first, without bodies.
 func (h *Host) SentMails(ctx context.Context, limit int) (ms []SentMessage, err error) {
-	return hostdb.ReadValue(ctx, h.db, func(t *tx) ([]SentMessage, error) { return h.View().newestSent(t, "", limit) })
+	return h.db.ReadValue(ctx, func(t *tx) ([]SentMessage, error) { return h.View().newestSent(t, "", limit) })
 }
 
 func (v View) newestSent(t *tx, before string, limit int) ([]SentMessage, error) {
@@ -247,7 +247,7 @@ func (h *Host) Resend(ctx context.Context, mail []Waiting, progress func(done in
 
 func (h *Host) changeMail(ctx context.Context, mail []Waiting, progress func(int), change func(*tx, []Waiting) ([]Waiting, error)) (changed []Waiting, err error) {
 	for batch := range slices.Chunk(mail, hostdb.MaxDue) { // lets a daemon write in between
-		done, err := hostdb.WriteValue(ctx, h.db, func(t *tx) ([]Waiting, error) { return change(t, batch) })
+		done, err := h.db.WriteValue(ctx, func(t *tx) ([]Waiting, error) { return change(t, batch) })
 		if err != nil {
 			return changed, err
 		}

@@ -68,7 +68,7 @@ func (h *Host) NewPairToken(ctx context.Context, life time.Duration) (token stri
 
 // UsesLAN implements lan.Node.
 func (h *Host) UsesLAN(ctx context.Context) (bool, error) {
-	return hostdb.ReadValue(ctx, h.db, hostdb.UsesLAN)
+	return h.db.ReadValue(ctx, hostdb.UsesLAN)
 }
 
 // Identity implements lan.Node.
@@ -76,7 +76,7 @@ func (h *Host) Identity() lan.Identity { return lan.Identity{Host: h.Name(), Hos
 
 // Peer implements lan.Node.
 func (h *Host) Peer(ctx context.Context, name string) (lan.Peer, error) {
-	p, err := hostdb.Load(ctx, h.db, hostdb.FindPeer, wire.FoldName(name))
+	p, err := h.db.Load(ctx, hostdb.FindPeer, wire.FoldName(name))
 	if err == nil && p == nil {
 		err = lan.ErrRefused
 	}
@@ -90,7 +90,7 @@ func (h *Host) Peer(ctx context.Context, name string) (lan.Peer, error) {
 // only as a fallback for when the known address fails. It ignores a request that is not
 // newer than the peer's previous one, because it may be a replay from another address.
 func (h *Host) Seen(ctx context.Context, from lan.Peer, addr string, at time.Time) {
-	p, err := hostdb.Load(ctx, h.db, hostdb.FindPeer, wire.FoldName(from.Name))
+	p, err := h.db.Load(ctx, hostdb.FindPeer, wire.FoldName(from.Name))
 	if err != nil || p == nil || !h.lan.recordIfNewest(p.HostID, at) {
 		return
 	}

@@ -286,7 +286,7 @@ func TestAddressOfAPeer(t *testing.T) {
 	alpha, beta := w.pairedHosts(true)
 	ctx := context.Background()
 	who := lan.Peer{Name: "beta", Key: beta.Key()}
-	addr := func() string { return queryValue[string](alpha, "SELECT addr FROM peers") }
+	addr := func() string { return alpha.queryValue[string]("SELECT addr FROM peers") }
 	w.clock.Advance(time.Second)
 	alpha.Seen(ctx, who, "192.0.2.9:1", w.clock.Now())
 	testkit.Equal(t, "while the known one works", addr(), beta.addr)

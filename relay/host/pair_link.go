@@ -63,7 +63,7 @@ func (h *Host) NewPairLink(ctx context.Context, o LinkOptions) (wire.Link, error
 	if o.GroupUses < 0 || o.GroupUses > wire.MaxLinkUses {
 		return wire.Link{}, ErrBadLinkUses
 	}
-	return withCurrentKey(ctx, h, func() (wire.Link, error) { return h.offerLink(ctx, o) })
+	return h.withCurrentKey(ctx, func() (wire.Link, error) { return h.offerLink(ctx, o) })
 }
 
 func (h *Host) offerLink(ctx context.Context, o LinkOptions) (wire.Link, error) {

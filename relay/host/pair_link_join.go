@@ -76,7 +76,7 @@ func (e *env) linkRefusal(reason string, link hostdb.PairLink) error {
 // the daemon undoes the pairing if the reply is a refusal. JoinLink is safe to repeat, also after
 // the link has expired. If the error matches ErrRateLimited or ErrRelayDown, repeat it after a few seconds.
 func (h *Host) JoinLink(ctx context.Context, link wire.Link) (confirmed bool, err error) {
-	return withCurrentKey(ctx, h, func() (bool, error) { return h.joinLink(ctx, link) })
+	return h.withCurrentKey(ctx, func() (bool, error) { return h.joinLink(ctx, link) })
 }
 
 func (h *Host) joinLink(ctx context.Context, link wire.Link) (confirmed bool, err error) {
@@ -89,7 +89,7 @@ func (h *Host) joinLink(ctx context.Context, link wire.Link) (confirmed bool, er
 		join.PairLink, join.Uses = h.pairLinkOf(link.Host), link.Host.Uses
 	}
 	// This check comes first, so that a useless link does not spend its invite.
-	done, err := hostdb.ReadValue(ctx, h.db, func(t *tx) (bool, error) { return h.checkJoin(t, &join) })
+	done, err := h.db.ReadValue(ctx, func(t *tx) (bool, error) { return h.checkJoin(t, &join) })
 	if err != nil {
 		return false, err
 	}
@@ -101,7 +101,7 @@ func (h *Host) joinLink(ctx context.Context, link wire.Link) (confirmed bool, er
 		confirmed, err := s.startJoin(ctx, join)
 		return confirmed, s.markOutage(err)
 	}
-	id, err := hostdb.WriteValue(ctx, h.db, func(t *tx) (string, error) { return hostdb.MarkLinkUsed(t, join.Digest) })
+	id, err := h.db.WriteValue(ctx, func(t *tx) (string, error) { return hostdb.MarkLinkUsed(t, join.Digest) })
 	if err != nil || link.Host == nil {
 		return false, err
 	}
@@ -315,7 +315,7 @@ func (s *session) sendRequest(ctx context.Context, key wire.LinkKey) (wire.PairR
 
 // syncJoin repeats the request for a link that this host has used, until there is a reply.
 func (s *session) syncJoin(ctx context.Context, join hostdb.PairJoin) error {
-	peer, err := hostdb.ReadValue(ctx, s.db, func(t *tx) (*hostdb.Peer, error) { return hostdb.PeerWithKey(t, join.HostKey) })
+	peer, err := s.db.ReadValue(ctx, func(t *tx) (*hostdb.Peer, error) { return hostdb.PeerWithKey(t, join.HostKey) })
 	if err != nil {
 		return err
 	}
@@ -382,9 +382,9 @@ func (h *Host) Rename(ctx context.Context, name string) error {
 	if err := checkHostName(name); err != nil {
 		return err
 	}
-	refused, errFact := hostdb.Load(ctx, h.db, hostdb.Fact, hostdb.RefusedNameFact)
-	hasPeers, errPeers := hostdb.ReadValue(ctx, h.db, hostdb.AnyPeers)
-	r, errRelay := hostdb.Load(ctx, h.db, hostdb.LoadRelay, h.relayURL())
+	refused, errFact := h.db.Load(ctx, hostdb.Fact, hostdb.RefusedNameFact)
+	hasPeers, errPeers := h.db.ReadValue(ctx, hostdb.AnyPeers)
+	r, errRelay := h.db.Load(ctx, hostdb.LoadRelay, h.relayURL())
 	if err := errors.Join(errFact, errPeers, errRelay); err != nil {
 		return err
 	}

@@ -29,7 +29,7 @@ var errForgedPairing = errors.New("the relay passed on a pairing message that wa
 // syncPairings exchanges the messages of unfinished pairings with the relay. A failure must not
 // hold up mail, so it is only logged and stored for doctor.
 func (s *session) syncPairings(ctx context.Context) error {
-	p, err := hostdb.ReadValue(ctx, s.db, hostdb.LoadPairings)
+	p, err := s.db.ReadValue(ctx, hostdb.LoadPairings)
 	if err != nil || len(p.Offers)+len(p.Joins) == 0 {
 		return err
 	}
@@ -102,7 +102,7 @@ func currentOffers(t *tx) ([]hostdb.PairOffer, error) {
 // syncOffers publishes this host's links and replies to the requests that they have received.
 // Once no request can come, it publishes again only if the relay may lack the replies.
 func (s *session) syncOffers(ctx context.Context) error {
-	offers, err := hostdb.ReadValue(ctx, s.db, currentOffers)
+	offers, err := s.db.ReadValue(ctx, currentOffers)
 	if err != nil {
 		return err
 	}
@@ -152,7 +152,7 @@ func (s *session) publishReplies(ctx context.Context, decided []wire.LinkKey) er
 	if err := s.admitNewPeers(ctx); err != nil {
 		return err
 	}
-	offers, err := hostdb.ReadValue(ctx, s.db, currentOffers)
+	offers, err := s.db.ReadValue(ctx, currentOffers)
 	if err != nil {
 		return err
 	}

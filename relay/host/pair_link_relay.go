@@ -18,7 +18,7 @@ func (h *Host) useRelayOf(ctx context.Context, link wire.Link) error {
 	if _, err := h.tryFinishMove(ctx); err != nil {
 		return err
 	}
-	current, err := hostdb.Load(ctx, h.db, hostdb.LoadRelay, h.relayURL())
+	current, err := h.db.Load(ctx, hostdb.LoadRelay, h.relayURL())
 	if err != nil {
 		return err
 	}
@@ -56,7 +56,7 @@ func (h *Host) useRelayOf(ctx context.Context, link wire.Link) error {
 
 // checkLinkKey returns ErrOtherRelay if this host trusts another key at url.
 func (h *Host) checkLinkKey(ctx context.Context, url, fingerprint string) error {
-	r, err := hostdb.Load(ctx, h.db, hostdb.LoadRelay, url)
+	r, err := h.db.Load(ctx, hostdb.LoadRelay, url)
 	if err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func (h *Host) checkLinkKey(ctx context.Context, url, fingerprint string) error 
 
 // pinLinkRelay calls SetRelay unless that would change nothing.
 func (h *Host) pinLinkRelay(ctx context.Context, url, fingerprint string) error {
-	r, err := hostdb.Load(ctx, h.db, hostdb.LoadRelay, url)
+	r, err := h.db.Load(ctx, hostdb.LoadRelay, url)
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,7 @@ import (
 // returns at once if the hosts that the recipients in to resolve to cannot depend on that. The error
 // is ErrNoMail after w.Timeout, and matches ErrLinkRefused if this host is not admitted.
 func (h *Host) WaitForMembers(ctx context.Context, to []string, w Wait) error {
-	awaited, err := hostdb.ReadValue(ctx, h.db, func(t *tx) ([]string, error) { return h.listsNeededFor(t, to) })
+	awaited, err := h.db.ReadValue(ctx, func(t *tx) ([]string, error) { return h.listsNeededFor(t, to) })
 	if err != nil || len(awaited) == 0 {
 		return err
 	}

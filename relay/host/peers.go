@@ -80,7 +80,7 @@ func (h *Host) checkPairable(t *tx, hostID string, key wire.PublicKey) (*hostdb.
 
 // Peers lists the paired hosts.
 func (h *Host) Peers(ctx context.Context) (peers []Peer, err error) {
-	return hostdb.ReadValue(ctx, h.db, listPeers)
+	return h.db.ReadValue(ctx, listPeers)
 }
 
 func listPeers(t *tx) ([]Peer, error) {
@@ -113,7 +113,7 @@ func listPeers(t *tx) ([]Peer, error) {
 }
 
 func (h *Host) pairedPeer(ctx context.Context, name string) (*hostdb.Peer, error) {
-	p, err := hostdb.Load(ctx, h.db, hostdb.FindPeer, wire.FoldName(name))
+	p, err := h.db.Load(ctx, hostdb.FindPeer, wire.FoldName(name))
 	if err == nil && p == nil {
 		err = fmt.Errorf("%s: %w", name, ErrNoPeer)
 	}

@@ -106,7 +106,7 @@ type Resumption struct {
 // Resume ends the pause of a host that the relay has reported as stolen. That report cannot pause it again.
 func (h *Host) Resume(ctx context.Context, name string) (Resumption, error) {
 	defer h.requestTick()
-	return hostdb.WriteValue(ctx, h.db, func(t *tx) (r Resumption, err error) {
+	return h.db.WriteValue(ctx, func(t *tx) (r Resumption, err error) {
 		hosts, err := hostdb.PausedHosts(t)
 		if err != nil {
 			return r, err

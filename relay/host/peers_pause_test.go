@@ -282,7 +282,7 @@ func TestPausedPeerGetsNoResponseButCanStopItsTask(t *testing.T) {
 	alpha.lookUpPeers()
 	testkit.NoError(t, beta.View().QueueStop(t.Context(), []string{task}))
 	beta.tick()
-	testkit.Equal(t, "responses", queryValue[int](alpha, "SELECT count(*) FROM facts WHERE name GLOB 'query *'"), 0)
+	testkit.Equal(t, "responses", alpha.queryValue[int]("SELECT count(*) FROM facts WHERE name GLOB 'query *'"), 0)
 	testkit.Contains(t, "a request for its mailboxes", fmt.Sprint(errorOf(alpha.View().PeerMailboxes(t.Context(), "beta", Wait{}))), "it is paused")
 	testkit.Equal(t, "resumption", alpha.resume(beta), Resumption{})
 	alpha.wantOffered()

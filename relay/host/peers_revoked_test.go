@@ -165,7 +165,7 @@ func TestRevocationReportsCarryNoText(t *testing.T) {
 		w.relay.on(http.MethodPost, lookupPath, refusing(c.status, `{"rotations":[],"more":false,`+c.member+`}`))
 		alpha.lookUpPeers()
 		alpha.wantRevoked(c.revoked, map[bool]int{true: 1}[c.revoked])
-		shown := DoctorOnline(t.Context(), alpha.opts).String() + queryValue[string](alpha, "SELECT coalesce(group_concat(envelope), '') FROM messages")
+		shown := DoctorOnline(t.Context(), alpha.opts).String() + alpha.queryValue[string]("SELECT coalesce(group_concat(envelope), '') FROM messages")
 		if strings.Contains(shown, orders) {
 			t.Errorf("%s: got the relay's text in\n%s", c.member, shown)
 		}

@@ -24,7 +24,7 @@ func TestRemovedPeerLeavesNothingWaiting(t *testing.T) {
 	testkit.Equal(t, "undelivered", removed.Undelivered, maxAlerts+1)
 	testkit.Equal(t, "outbox", alpha.outbox(), 0)
 	testkit.Equal(t, "held: state", alpha.sentState(held), "unconfirmed")
-	testkit.Equal(t, "bytes kept", queryValue[int64](alpha, "SELECT count(*) FROM wires"), 0)
+	testkit.Equal(t, "bytes kept", alpha.queryValue[int64]("SELECT count(*) FROM wires"), 0)
 	alerts := alpha.alerts("builder")
 	testkit.Equal(t, "alerts", len(alerts), 2)
 	testkit.Equal(t, "about what waited", alerts[0], fmt.Sprintf("Undelivered to beta: %d messages", maxAlerts+1))

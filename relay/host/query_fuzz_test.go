@@ -36,7 +36,7 @@ func FuzzQueryBody(f *testing.F) {
 		q, body := awaited, []byte(strings.ReplaceAll(text, id, task))
 		testkit.ErrorIs(t, "the transaction", beta.db.Write(t.Context(), func(x *tx) error {
 			testkit.NoError(t, beta.applyControl(x, q.peer, controlRequest, body), beta.applyControl(x, q.peer, controlResponse, body))
-			state := testkit.Must(hostdb.Value[string](x, "SELECT state FROM deliveries WHERE msg = ?", task))
+			state := testkit.Must(x.Value[string]("SELECT state FROM deliveries WHERE msg = ?", task))
 			testkit.Equal(t, "the local task", state, "delivered")
 			responded := testkit.Must(reloadQueries(x, []*peerQuery{&q}))
 			testkit.Equal(t, "the response was stored", responded, queryID(body) == task)

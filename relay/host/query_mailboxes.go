@@ -34,7 +34,7 @@ type MailboxListing struct {
 // This host's own name needs no daemon. The error matches ErrNoPeer, ErrNoResponse or ErrDeclined if that is the cause.
 func (v View) PeerMailboxes(ctx context.Context, name string, w Wait) (MailboxListing, error) {
 	if wire.FoldName(name) == wire.FoldName(v.host.Name()) {
-		r, err := hostdb.ReadValue(ctx, v.host.db, addressableMailboxes)
+		r, err := v.host.db.ReadValue(ctx, addressableMailboxes)
 		return MailboxListing{Host: v.host.Name(), Mailboxes: r.Mailboxes, Omitted: r.Omitted}, err
 	}
 	p, err := v.host.pairedPeer(ctx, name)
@@ -96,7 +96,7 @@ func addressableMailboxes(t *tx) (r queryResponse, err error) {
 
 // ListsMailboxes reports whether this host lists its mailboxes to a peer that asks. It does by default.
 func (h *Host) ListsMailboxes(ctx context.Context) (bool, error) {
-	off, err := hostdb.ReadValue(ctx, h.db, hostdb.IsListingOff)
+	off, err := h.db.ReadValue(ctx, hostdb.IsListingOff)
 	return !off, err
 }
 

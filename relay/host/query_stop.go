@@ -67,7 +67,7 @@ func (s *TaskStop) setEffect(e stopEffect) {
 // It includes the messages with which [Host.Resend] has replaced them, and prevents further ones.
 // A w.Timeout of zero means 30 seconds. If an ID is unknown or is not that of a task, nothing changes.
 func (v View) StopTasks(ctx context.Context, ids []string, w Wait) ([]TaskStop, error) {
-	plan, err := hostdb.WriteValue(ctx, v.host.db, func(t *tx) (*stopPlan, error) { return v.beginStop(t, ids) })
+	plan, err := v.host.db.WriteValue(ctx, func(t *tx) (*stopPlan, error) { return v.beginStop(t, ids) })
 	if err != nil {
 		return nil, err
 	}

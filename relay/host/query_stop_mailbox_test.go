@@ -36,6 +36,6 @@ func TestAckOfAReplacementDoesNotMakeAMistypedMailboxReal(t *testing.T) {
 	replacement := alpha.replaceExpiredMail()
 	alpha.tick()
 	beta.tick()
-	testkit.Equal(t, "state", queryValue[string](beta, "SELECT state FROM deliveries WHERE msg = ?", replacement), StateAcked)
+	testkit.Equal(t, "state", beta.queryValue[string]("SELECT state FROM deliveries WHERE msg = ?", replacement), StateAcked)
 	wantNewMailbox(t, alpha, beta)
 }

@@ -110,7 +110,7 @@ func tasksToStop(t *tx, w Waiting) (ids []string, err error) {
 
 // CountStops counts the messages in mail for which [Host.Cancel] queues a stop.
 func (h *Host) CountStops(ctx context.Context, mail []Waiting) (int, error) {
-	return hostdb.ReadValue(ctx, h.db, func(t *tx) (n int, err error) {
+	return h.db.ReadValue(ctx, func(t *tx) (n int, err error) {
 		for _, w := range mail {
 			ids, err := tasksToStop(t, w)
 			if err != nil {

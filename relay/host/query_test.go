@@ -24,7 +24,7 @@ func whileRunning(hosts ...*testHost) Wait {
 }
 
 func (h *testHost) queries() int {
-	return queryValue[int](h, "SELECT count(*) FROM facts WHERE name GLOB '*query *'")
+	return h.queryValue[int]("SELECT count(*) FROM facts WHERE name GLOB '*query *'")
 }
 
 // stop stops tasks while the other hosts run, and returns the hosts and outcomes.
@@ -59,10 +59,10 @@ func TestPeerListsItsMailboxes(t *testing.T) {
 			ctx := t.Context()
 			testkit.NoError(t, beta.AddMailbox(ctx, "tester", []string{"qa", "lint"}))
 			beta.sendLocal("owner", "mistyped", Draft{})
-			before := queryValue[int](beta, "SELECT count(*) FROM messages")
+			before := beta.queryValue[int]("SELECT count(*) FROM messages")
 			got := testkit.Must(alpha.View().PeerMailboxes(ctx, "BETA", whileRunning(alpha, beta)))
 			testkit.Equal(t, "listing", fmt.Sprint(got), "{beta [{owner []} {tester [qa lint]}] 0}")
-			testkit.Equal(t, "messages on the peer", queryValue[int](beta, "SELECT count(*) FROM messages"), before)
+			testkit.Equal(t, "messages on the peer", beta.queryValue[int]("SELECT count(*) FROM messages"), before)
 
 			testkit.NoError(t, beta.SetListsMailboxes(ctx, false))
 			_, err := alpha.View().PeerMailboxes(ctx, "beta", whileRunning(alpha, beta))
@@ -244,7 +244,7 @@ func TestStopIsSentAgainIfARestoreBringsBackOnlyTheTask(t *testing.T) {
 	alpha.tick()
 	restore := w.relay.snapshot()
 	testkit.Equal(t, "outcome", alpha.stop([]string{task}), "beta unknown")
-	testkit.Equal(t, "rows that each check reads", queryValue[int](alpha, "SELECT count(*) FROM facts WHERE name GLOB 'query *'"), 0)
+	testkit.Equal(t, "rows that each check reads", alpha.queryValue[int]("SELECT count(*) FROM facts WHERE name GLOB 'query *'"), 0)
 	restore()
 	w.relay.newEpoch()
 	runRounds(alpha)
@@ -326,7 +326,7 @@ func TestOnlyTheAskedHostResponds(t *testing.T) {
 	pair(alpha, w.host("gamma"), true)
 	respond := func(from, content string) error {
 		_, err := alpha.View().PeerMailboxes(t.Context(), "beta", afterEachCheck(alpha, func() {
-			id := queryValue[string](alpha, "SELECT value ->> 'id' FROM facts WHERE name GLOB 'query *'")
+			id := alpha.queryValue[string]("SELECT value ->> 'id' FROM facts WHERE name GLOB 'query *'")
 			alpha.receiveControl(from, controlResponse, fmt.Sprintf(`{"id":%q,%s}`, id, content))
 		}))
 		return err
@@ -352,7 +352,7 @@ func TestLargeResponsesAreLimitedByTheirSize(t *testing.T) {
 	for range 150 {
 		beta.receiveControl("alpha", controlRequest, fmt.Sprintf(`{"id":%q,"type":"mailboxes"}`, wire.NewID(w.clock.Now())))
 	}
-	size := queryValue[int](beta, "SELECT sum(length(value)) FROM facts WHERE name GLOB 'query *'")
+	size := beta.queryValue[int]("SELECT sum(length(value)) FROM facts WHERE name GLOB 'query *'")
 	if size < maxResponseBytes || size > maxResponseBytes+maxQueryBody {
 		t.Errorf("got %d bytes of responses; want just over %d", size, maxResponseBytes)
 	}

@@ -62,7 +62,7 @@ func TestExpiryNotices(t *testing.T) {
 	w.relay.plantNotice(w.relay.Key, alpha, m4, beta.Key())
 	alpha.tick()
 	testkit.Equal(t, "state", alpha.sentState(m4), "expired")
-	testkit.Equal(t, "outbox", queryValue[string](alpha, "SELECT group_concat(msg) FROM outbox"), m3)
+	testkit.Equal(t, "outbox", alpha.queryValue[string]("SELECT group_concat(msg) FROM outbox"), m3)
 	testkit.Equal(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to beta: m1; Undelivered to beta: m4")
 }
 
@@ -80,12 +80,12 @@ func TestNoticeForAnotherTarget(t *testing.T) {
 
 	w.relay.plantNotice(w.relay.Key, alpha, s.ID, testkit.Must(wire.GenerateKey()).Public())
 	testkit.Equal(t, "for an unknown key: notices", alpha.relayPassOnly().Notices, 1)
-	testkit.Equal(t, "for an unknown key: open rows", queryValue[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state = 'relay-accepted'"), 2)
+	testkit.Equal(t, "for an unknown key: open rows", alpha.queryValue[int64]("SELECT count(*) FROM relay_sent WHERE state = 'relay-accepted'"), 2)
 
 	w.relay.plantNotice(w.relay.Key, alpha, s.ID, gamma.Key())
 	testkit.Equal(t, "for gamma: notices", alpha.relayPassOnly().Notices, 1)
-	testkit.Equal(t, "for gamma: state", queryValue[string](alpha, "SELECT state FROM relay_sent WHERE fold = 'gamma'"), "expired")
-	testkit.Equal(t, "for gamma: beta's state", queryValue[string](alpha, "SELECT state FROM relay_sent WHERE fold = 'beta'"), "relay-accepted")
+	testkit.Equal(t, "for gamma: state", alpha.queryValue[string]("SELECT state FROM relay_sent WHERE fold = 'gamma'"), "expired")
+	testkit.Equal(t, "for gamma: beta's state", alpha.queryValue[string]("SELECT state FROM relay_sent WHERE fold = 'beta'"), "relay-accepted")
 	testkit.Equal(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to gamma: both")
 	testkit.Equal(t, "beta received", beta.tick().Relay.Received, 1)
 }
@@ -115,14 +115,14 @@ func TestRepushRules(t *testing.T) {
 	testkit.Equal(t, "sent", r.LAN.Sent, 0)
 	testkit.Equal(t, "failed", r.LAN.Failed+r.LAN.Rejected+r.GivenUp+r.Relay.Failed, 0)
 	testkit.Equal(t, "outbox", alpha.outbox(), 1)
-	testkit.Equal(t, "row", queryValue[string](alpha, "SELECT state FROM outbox"), "repush")
+	testkit.Equal(t, "row", alpha.queryValue[string]("SELECT state FROM outbox"), "repush")
 	testkit.Equal(t, "alerts", len(alpha.alerts("builder")), 0)
 	p = alpha.prune(day)
 	testkit.Equal(t, "pruned", p.Removed, 0)
 	testkit.Equal(t, "kept, outbox", p.Kept.Outbox, 1)
 
 	// The deadline set when the relay accepted the mail still applies.
-	deadline := queryValue[int64](alpha, "SELECT deadline FROM relay_sent")
+	deadline := alpha.queryValue[int64]("SELECT deadline FROM relay_sent")
 	if limit := w.clock.Now().Add(14*day + 24*time.Hour + time.Minute).UnixMilli(); deadline > limit {
 		t.Errorf("deadline: got %d; want at most %d", deadline, limit)
 	}
@@ -180,7 +180,7 @@ func TestPrunedMailComesOnceMore(t *testing.T) {
 	r := beta.tick()
 	testkit.Equal(t, "stored", r.Relay.Received, 0)
 	testkit.Equal(t, "duplicates", r.Relay.Duplicates, 1)
-	testkit.Equal(t, "messages", queryValue[int64](beta, "SELECT count(*) FROM messages WHERE origin <> ''"), 0)
+	testkit.Equal(t, "messages", beta.queryValue[int64]("SELECT count(*) FROM messages WHERE origin <> ''"), 0)
 	testkit.Equal(t, "inbox", beta.inbox(), 0)
 	testkit.Equal(t, "relay holds", w.relay.queued(beta), 0)
 
@@ -210,7 +210,7 @@ func TestRepushRowsOnTheLAN(t *testing.T) {
 	alpha.relayPassOnly()
 	w.relay.Stop()
 	beta.lanUp.Store(true)
-	testkit.Equal(t, "rows to push again", queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE state = 'repush'"), 2)
+	testkit.Equal(t, "rows to push again", alpha.queryValue[int64]("SELECT count(*) FROM outbox WHERE state = 'repush'"), 2)
 	testkit.Equal(t, "LAN deliveries while the relay is set", alpha.tick().LAN, LANReport{})
 	alpha.Host.opts.RelayURL = ""
 	testkit.NoError(t, alpha.reloadSettings(t.Context()))
@@ -220,7 +220,7 @@ func TestRepushRowsOnTheLAN(t *testing.T) {
 	alpha.sql("UPDATE outbox SET next_at = ? WHERE msg = ?", w.clock.Now().Add(time.Hour).UnixMilli(), right)
 	testkit.Equal(t, "rejected", alpha.tick().LAN.Rejected, 1)
 	testkit.Equal(t, "state", alpha.sentState(wrong), "rejected")
-	testkit.Equal(t, "outbox", queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE msg = ?", wrong), 0)
+	testkit.Equal(t, "outbox", alpha.queryValue[int64]("SELECT count(*) FROM outbox WHERE msg = ?", wrong), 0)
 	testkit.Equal(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to beta: wrong key")
 	testkit.Contains(t, "alert", alpha.alertText("builder"), "undecryptable body")
 	testkit.Equal(t, "inbox", beta.inbox(), 0)

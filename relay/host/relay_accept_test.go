@@ -120,7 +120,7 @@ func TestAcceptOfAnOlderEpoch(t *testing.T) {
 	testkit.Equal(t, "state after the replay", alpha.sentState(msg), "repush")
 	testkit.Equal(t, "outbox after the replay", alpha.outbox(), 1)
 	testkit.Equal(t, "accepted again", alpha.relayPassOnly().Accepted, 1)
-	testkit.Equal(t, "epoch", queryValue[string](alpha, "SELECT epoch FROM relay_sent"), alpha.relayRow().Epoch)
+	testkit.Equal(t, "epoch", alpha.queryValue[string]("SELECT epoch FROM relay_sent"), alpha.relayRow().Epoch)
 	beta.tick()
 	beta.tick()
 	alpha.tick()
@@ -172,8 +172,8 @@ func TestAcceptTimesAreClamped(t *testing.T) {
 				}
 			})
 			testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 1)
-			testkit.Equal(t, "accepted at", queryValue[int64](alpha, "SELECT accepted_at FROM relay_sent"), c.acceptedAt.UnixMilli())
-			testkit.Equal(t, "deadline", queryValue[int64](alpha, "SELECT deadline FROM relay_sent"), c.acceptedAt.Add(c.deadline).UnixMilli())
+			testkit.Equal(t, "accepted at", alpha.queryValue[int64]("SELECT accepted_at FROM relay_sent"), c.acceptedAt.UnixMilli())
+			testkit.Equal(t, "deadline", alpha.queryValue[int64]("SELECT deadline FROM relay_sent"), c.acceptedAt.Add(c.deadline).UnixMilli())
 		})
 	}
 }
@@ -194,7 +194,7 @@ func TestReceiptOvertakesThePushResponse(t *testing.T) {
 		}
 		altering(func(body []byte) []byte {
 			testkit.Equal(t, "received", beta.relayPassOnly().Received, 1)
-			receipt := queryValue[[]byte](beta, "SELECT wire FROM receipts_out")
+			receipt := beta.queryValue[[]byte]("SELECT wire FROM receipts_out")
 			results, err := beta.lan.client.Receipts(in.Context(), beta.lan.signingCaller(), alpha.addr, [][]byte{receipt})
 			testkit.NoError(t, err)
 			testkit.Equal(t, "receipt", results[0], resultAccepted)
@@ -204,9 +204,9 @@ func TestReceiptOvertakesThePushResponse(t *testing.T) {
 	alpha.relayPassOnly()
 	testkit.Equal(t, "outbox", alpha.outbox(), 0)
 	testkit.Equal(t, "bytes kept", alpha.count("wires"), 0)
-	testkit.Equal(t, "open at the relay", queryValue[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state IN ('relay-accepted', 'repush')"), 0)
-	testkit.Equal(t, "route", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", msg), "confirmed")
-	testkit.Equal(t, "the relay's copy", queryValue[string](alpha, "SELECT state FROM relay_sent WHERE msg = ?", msg), "settled")
+	testkit.Equal(t, "open at the relay", alpha.queryValue[int64]("SELECT count(*) FROM relay_sent WHERE state IN ('relay-accepted', 'repush')"), 0)
+	testkit.Equal(t, "route", alpha.queryValue[string]("SELECT state FROM routes WHERE msg = ?", msg), "confirmed")
+	testkit.Equal(t, "the relay's copy", alpha.queryValue[string]("SELECT state FROM relay_sent WHERE msg = ?", msg), "settled")
 
 	w.relay.intercept(nil)
 	w.clock.Advance(16 * day)

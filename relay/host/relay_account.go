@@ -251,7 +251,7 @@ func (s *session) renewToken(ctx context.Context) error {
 	if s.transport.tokens.kindFor(s.url) == account.ByNone {
 		return nil
 	}
-	row, err := hostdb.Load(ctx, s.db, hostdb.LoadSession, s.url)
+	row, err := s.db.Load(ctx, hostdb.LoadSession, s.url)
 	if err != nil {
 		return err
 	}
@@ -300,7 +300,7 @@ func (s *session) renewToken(ctx context.Context) error {
 // Login signs this host in at an accounts issuer; see account.Login.
 func (h *Host) Login(ctx context.Context, base string, show func(account.Prompt) error) (account.Record, error) {
 	url := h.relayURL()
-	last, err := hostdb.Load(ctx, h.db, hostdb.LoadSession, url)
+	last, err := h.db.Load(ctx, hostdb.LoadSession, url)
 	if err != nil {
 		return account.Record{}, err
 	}

@@ -57,7 +57,7 @@ func (s *session) ackReceipts(ctx context.Context) error {
 
 // ackStored acknowledges every stored item, unless that has been done.
 func (s *session) ackStored(ctx context.Context) (restored bool, err error) {
-	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
+	r, err := s.db.Load(ctx, hostdb.LoadRelay, s.url)
 	if err != nil || r.Epoch != s.epoch || r.Acked >= r.Position {
 		return false, err
 	}
@@ -79,7 +79,7 @@ func (rt *relayTransport) ackBeforeStop(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopAckTimeout)
 	defer cancel()
-	r, err := hostdb.Load(ctx, rt.db, hostdb.LoadRelay, s.url)
+	r, err := rt.db.Load(ctx, hostdb.LoadRelay, s.url)
 	if err == nil && r.State != hostdb.RelayMismatch && !hostdb.IsRefusal(r.State) {
 		_, err = s.ackStored(ctx)
 	}

@@ -30,7 +30,7 @@ func (e *env) explainFailure(ctx context.Context, url string, failure *relayErro
 	if !failure.cause.IsAboutAccount() {
 		return failure.detail
 	}
-	fix, err := hostdb.ReadValue(ctx, e.db, func(t *tx) (string, error) {
+	fix, err := e.db.ReadValue(ctx, func(t *tx) (string, error) {
 		_, fix, err := e.describeAccount(t, url, failure.cause)
 		return fix, err
 	})

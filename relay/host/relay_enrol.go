@@ -19,7 +19,7 @@ func (s *session) ensureRotated(ctx context.Context, before *hostdb.Relay, you *
 	if err != nil {
 		return nil, err
 	}
-	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
+	r, err := s.db.Load(ctx, hostdb.LoadRelay, s.url)
 	if err != nil {
 		return nil, err
 	}
@@ -40,7 +40,7 @@ func (s *session) ensureRotated(ctx context.Context, before *hostdb.Relay, you *
 	if err := s.checkNotLeft(ctx); err != nil {
 		return nil, err
 	}
-	restored, err := hostdb.ReadValue(ctx, s.db, func(t *tx) (bool, error) {
+	restored, err := s.db.ReadValue(ctx, func(t *tx) (bool, error) {
 		l, err := hostdb.LoadLink(t, s.url)
 		if err != nil {
 			return false, err
@@ -108,7 +108,7 @@ func (s *session) enrolmentID() string {
 
 // ensureEnrolled enrols this host unless the relay knows it under this name and key.
 func (s *session) ensureEnrolled(ctx context.Context, you *client.You) error {
-	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
+	r, err := s.db.Load(ctx, hostdb.LoadRelay, s.url)
 	if err != nil {
 		return err
 	}

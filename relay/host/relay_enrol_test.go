@@ -492,5 +492,5 @@ func TestRelaySetAppliesWhileASessionOpens(t *testing.T) {
 	alpha.sql("UPDATE relays SET expected = '0000-0000-0000-0000'")
 	err := alpha.relay.checkRelayKey(t.Context(), snapshot, w.relay.Key.Public())
 	testkit.Contains(t, "the session", fmt.Sprint(err), hostdb.RelayMismatch)
-	testkit.Equal(t, "pinned", queryValue[int64](alpha, "SELECT count(*) FROM relays WHERE key IS NOT NULL"), 0)
+	testkit.Equal(t, "pinned", alpha.queryValue[int64]("SELECT count(*) FROM relays WHERE key IS NOT NULL"), 0)
 }

@@ -67,8 +67,8 @@ func TestRestoreIsDetectedByEveryCall(t *testing.T) {
 			w.relay.intercept(nil)
 			testkit.Equal(t, "m2 accepted", r.Accepted, 1)
 			testkit.Equal(t, "m1 state", alpha.sentState(m1), "repush")
-			testkit.Equal(t, "m1 row", queryValue[string](alpha, "SELECT state FROM outbox WHERE msg = ?", m1), "repush")
-			testkit.Equal(t, "m1 due", queryValue[int64](alpha, "SELECT next_at <= ? FROM outbox WHERE msg = ?", w.clock.Now().UnixMilli(), m1), 1)
+			testkit.Equal(t, "m1 row", alpha.queryValue[string]("SELECT state FROM outbox WHERE msg = ?", m1), "repush")
+			testkit.Equal(t, "m1 due", alpha.queryValue[int64]("SELECT next_at <= ? FROM outbox WHERE msg = ?", w.clock.Now().UnixMilli(), m1), 1)
 			changed, rewound := 1, 0
 			if c.rewind {
 				changed, rewound = 0, 1
@@ -88,7 +88,7 @@ func TestRestoreIsDetectedByEveryCall(t *testing.T) {
 			testkit.Equal(t, "alpha's inbox", alpha.inbox(), 2)
 			testkit.Equal(t, "beta's inbox", beta.inbox(), 2)
 			testkit.Equal(t, "alpha's position", alpha.relayRow().Position >= 2, true)
-			testkit.Equal(t, "settled", queryValue[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state = 'settled'"), 2)
+			testkit.Equal(t, "settled", alpha.queryValue[int64]("SELECT count(*) FROM relay_sent WHERE state = 'settled'"), 2)
 			testkit.Equal(t, "outbox", alpha.outbox(), 0)
 			testkit.Equal(t, "relay holds", w.relay.queued(alpha)+w.relay.queued(beta), 0)
 			testkit.Equal(t, "later epoch changes", alpha.auditCount("relay.epoch_changed"), changed)

@@ -73,7 +73,7 @@ func (s *session) translateError(err error) error {
 		if err := s.db.Write(context.Background(), func(t *tx) error { return hostdb.ForgetEnrolment(t, s.url) }); err != nil {
 			return err
 		}
-		token, readErr := hostdb.Load(context.Background(), s.db, hostdb.LoadSession, s.url)
+		token, readErr := s.db.Load(context.Background(), hostdb.LoadSession, s.url)
 		if readErr != nil {
 			return readErr
 		}

@@ -43,7 +43,7 @@ func setLimits(l *hostdb.Link, info client.Info) {
 // updateLink applies change to the stored hostdb.Link for url. It writes nothing if the
 // value stays the same.
 func (rt *relayTransport) updateLink(ctx context.Context, url string, change func(*hostdb.Link)) error {
-	old, err := hostdb.Load(ctx, rt.db, hostdb.LoadLink, url)
+	old, err := rt.db.Load(ctx, hostdb.LoadLink, url)
 	next := old
 	change(&next)
 	if err != nil || next == old {

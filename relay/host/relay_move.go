@@ -41,7 +41,7 @@ func (s *session) followMove(ctx context.Context, signed []byte, admitted bool) 
 	if sameMove && triedRecently && couldNotFollow {
 		return nil
 	}
-	newest, err := hostdb.Load(ctx, s.db, hostdb.Fact, s.newestMoveFact())
+	newest, err := s.db.Load(ctx, hostdb.Fact, s.newestMoveFact())
 	switch url, _ := client.ParseURL(m.To); {
 	case err != nil:
 		return err

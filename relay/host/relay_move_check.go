@@ -103,7 +103,7 @@ func (s *session) checkSigned(ctx context.Context) error {
 // enrolAndCheck makes this host's key known to the relay and repeats checkSigned, because a
 // relay refuses an unknown key just as it refuses a damaged request.
 func (s *session) enrolAndCheck(ctx context.Context, unsigned client.Info) error {
-	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
+	r, err := s.db.Load(ctx, hostdb.LoadRelay, s.url)
 	if err != nil {
 		return err
 	}
@@ -113,7 +113,7 @@ func (s *session) enrolAndCheck(ctx context.Context, unsigned client.Info) error
 	if _, err := s.sendRotations(ctx, false); err != nil {
 		return err
 	}
-	link, err := hostdb.Load(ctx, s.db, hostdb.LoadLink, s.url)
+	link, err := s.db.Load(ctx, hostdb.LoadLink, s.url)
 	if err != nil {
 		return err
 	}

@@ -100,9 +100,9 @@ func TestHostsFollowAMove(t *testing.T) {
 	testkit.Equal(t, "pulled again", r.Duplicates+r.Quarantined, 0)
 	testkit.Equal(t, "position", alpha.relayRow().Position, before.Position)
 	for _, table := range []string{"relay_sent", "quarantine", "rotations"} {
-		testkit.Equal(t, table, queryValue[string](alpha, "SELECT group_concat(DISTINCT relay) FROM "+table), url)
+		testkit.Equal(t, table, alpha.queryValue[string]("SELECT group_concat(DISTINCT relay) FROM "+table), url)
 	}
-	testkit.Equal(t, "the old URL's pin", testkit.Must(hostdb.Load(t.Context(), alpha.db, hostdb.LoadRelay, before.URL)).Key, before.Key)
+	testkit.Equal(t, "the old URL's pin", testkit.Must(alpha.db.Load(t.Context(), hostdb.LoadRelay, before.URL)).Key, before.Key)
 	w.relay.Stop()
 	w.relay.Start()
 	testkit.Equal(t, "alpha is listed as moved", w.relay.hasMoved(m, alpha), true)
@@ -412,7 +412,7 @@ func TestMoveKeepsAKeyThatTheOwnerConfirmed(t *testing.T) {
 			down.Store(false)
 			alpha.opts.RelayURL = url
 			testkit.Equal(t, "state", alpha.runOnce().Relay.State, hostdb.RelayOK)
-			testkit.Equal(t, "pin", testkit.Must(hostdb.Load(t.Context(), alpha.db, hostdb.LoadRelay, url)).Key, w.relay.Key.Public())
+			testkit.Equal(t, "pin", testkit.Must(alpha.db.Load(t.Context(), hostdb.LoadRelay, url)).Key, w.relay.Key.Public())
 		})
 	}
 }
@@ -448,7 +448,7 @@ func TestMoveDropsAKeyThatTheOwnerReplaced(t *testing.T) {
 	w.relay.Key = testkit.Must(wire.GenerateKey())
 	w.relay.wipe()
 	testkit.Must(alpha.SetRelay(t.Context(), w.relay.url, w.relay.Key.Public().Fingerprint()))
-	testkit.Equal(t, "pin", testkit.Must(hostdb.Load(t.Context(), alpha.db, hostdb.LoadRelay, url)).Key, w.relay.Key.Public())
+	testkit.Equal(t, "pin", testkit.Must(alpha.db.Load(t.Context(), hostdb.LoadRelay, url)).Key, w.relay.Key.Public())
 	alpha.opts.RelayURL = url
 	testkit.Equal(t, "state", alpha.runOnce().Relay.State, hostdb.RelayOK)
 }

@@ -219,7 +219,7 @@ func TestLastingFaultsCauseFewResends(t *testing.T) {
 					c.eachMinute(p)
 					p.pass(time.Minute)
 				}
-				if got := queryValue[int](p.alpha, "SELECT max(resends) FROM relay_sent"); got > c.most {
+				if got := p.alpha.queryValue[int]("SELECT max(resends) FROM relay_sent"); got > c.most {
 					t.Errorf("got %d resends of a message; want at most %d", got, c.most)
 				}
 			})

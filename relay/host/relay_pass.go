@@ -44,7 +44,7 @@ func (r RelayReport) receivedAny() bool { return r.Received+r.Receipts+r.Notices
 // failure.
 func (rt *relayTransport) runPass(ctx context.Context, rows []outboxRow, receipts []pendingReceipt, pull bool) (report RelayReport, more bool, err error) {
 	url := rt.relayURL()
-	left, err := hostdb.ReadValue(ctx, rt.db, hostdb.HasLeft)
+	left, err := rt.db.ReadValue(ctx, hostdb.HasLeft)
 	if url == "" || left || err != nil {
 		rt.sessions.set(nil)
 		return report, false, err
@@ -186,7 +186,7 @@ func (p *pass) ensureSession(ctx context.Context) (err error) {
 // pushFirst pushes the mail before s publishes its records again, because it needs none of them.
 func (p *pass) pushFirst(ctx context.Context, s *session) error {
 	if s.newEpoch { // the batch lacks the mail that was requeued, which is older
-		due, err := hostdb.ReadValue(ctx, p.db, hostdb.MailQueue.DueHosts)
+		due, err := p.db.ReadValue(ctx, hostdb.MailQueue.DueHosts)
 		if err != nil || len(due) == 0 {
 			return err
 		}

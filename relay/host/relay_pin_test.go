@@ -30,7 +30,7 @@ func (h *testHost) stateAt(url string) string {
 
 // storedPin returns the key in the row of exactly this URL, which is where version 0.12.0 reads it.
 func (h *testHost) storedPin(url string) string {
-	return queryValue[string](h, "SELECT lower(hex(key)) FROM relays WHERE url = ?", url)
+	return h.queryValue[string]("SELECT lower(hex(key)) FROM relays WHERE url = ?", url)
 }
 
 func pinOf(key wire.PrivateKey) string {

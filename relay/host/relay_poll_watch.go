@@ -51,7 +51,7 @@ func (s *session) awaitPage(ctx context.Context, q client.PageQuery) (client.Pag
 // checkPollCurrent returns errRestarted if a new poll would differ from q, or would begin with an ack.
 func (s *session) checkPollCurrent(ctx context.Context, q client.PageQuery) error {
 	rt := s.transport
-	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
+	r, err := s.db.Load(ctx, hostdb.LoadRelay, s.url)
 	if err != nil {
 		return err
 	}

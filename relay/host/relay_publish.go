@@ -26,7 +26,7 @@ const (
 // if it expires soon, and otherwise once a day. The rotation chain and the sender list are
 // republished with it, unless the relay has shown that it has them.
 func (s *session) publishEncKey(ctx context.Context, you *client.You) error {
-	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
+	r, err := s.db.Load(ctx, hostdb.LoadRelay, s.url)
 	if err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ const sendersAhead = 4 * time.Minute
 // publishSenderList publishes the keys of this host's peers as the senders that it accepts.
 // A host that has never had a peer publishes nothing.
 func (s *session) publishSenderList(ctx context.Context) error {
-	keys, err := hostdb.ReadValue(ctx, s.db, hostdb.PeerKeys)
+	keys, err := s.db.ReadValue(ctx, hostdb.PeerKeys)
 	if err != nil {
 		return err
 	}
@@ -109,7 +109,7 @@ func (s *session) publishSenderList(ctx context.Context) error {
 }
 
 func (s *session) publishSenders(ctx context.Context, keys []wire.PublicKey) error {
-	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
+	r, err := s.db.Load(ctx, hostdb.LoadRelay, s.url)
 	if err != nil {
 		return err
 	}

@@ -80,7 +80,7 @@ func (s *session) readQueue(ctx context.Context, wait time.Duration, report *Rel
 		if s.now().Sub(started) > wait+maxPassDuration {
 			return true, nil
 		}
-		r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
+		r, err := s.db.Load(ctx, hostdb.LoadRelay, s.url)
 		if err != nil {
 			return false, err
 		}
@@ -157,7 +157,7 @@ func (s *session) readQueue(ctx context.Context, wait time.Duration, report *Rel
 // without the long poll, which some proxies cut off, and then with smaller and smaller
 // pages, down to one item.
 func (s *session) pullPage(ctx context.Context, after int64, wait time.Duration, previous []client.PulledItem) (client.Page, error) {
-	l, err := hostdb.Load(ctx, s.db, hostdb.LoadLink, s.url)
+	l, err := s.db.Load(ctx, hostdb.LoadLink, s.url)
 	if err != nil {
 		return client.Page{}, err
 	}

@@ -76,7 +76,7 @@ func (s *session) pushMail(ctx context.Context, rows []outboxRow, receipts []pen
 	if err != nil || len(items) == 0 {
 		return err
 	}
-	l, err := hostdb.Load(ctx, s.db, hostdb.LoadLink, s.url)
+	l, err := s.db.Load(ctx, hostdb.LoadLink, s.url)
 	if err != nil {
 		return err
 	}

@@ -41,7 +41,7 @@ func (rt *relayTransport) handleRelayChange(ctx context.Context) error {
 // either side was restored. before is the stored state from before the info request, which
 // is needed because a long poll may advance the position meanwhile.
 func (s *session) detectRestore(ctx context.Context, before *hostdb.Relay, info client.Info) error {
-	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
+	r, err := s.db.Load(ctx, hostdb.LoadRelay, s.url)
 	if err != nil {
 		return err
 	}

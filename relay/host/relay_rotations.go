@@ -30,7 +30,7 @@ func (s *session) sendRotations(ctx context.Context, keyKnown bool) (sent sentRo
 	if err := s.sendUnsentRotations(ctx, &sent); err != nil {
 		return sent, err
 	}
-	unchecked, err := hostdb.Load(ctx, s.db, hostdb.UncheckedRotations, s.url)
+	unchecked, err := s.db.Load(ctx, hostdb.UncheckedRotations, s.url)
 	if err != nil || len(unchecked) == 0 {
 		return sent, err
 	}
@@ -55,7 +55,7 @@ func (s *session) sendRotations(ctx context.Context, keyKnown bool) (sent sentRo
 }
 
 func (s *session) sendUnsentRotations(ctx context.Context, sent *sentRotations) error {
-	records, err := hostdb.ReadValue(ctx, s.db, hostdb.UnsentRotations)
+	records, err := s.db.ReadValue(ctx, hostdb.UnsentRotations)
 	if err != nil {
 		return err
 	}
@@ -127,7 +127,7 @@ func (s *session) sendRotation(ctx context.Context, record []byte, sent *sentRot
 // confirmRotations looks up the rotations that the relay is assumed to have, and sends those that it
 // lacks. A restored store may have a former key live beside the current one, or another copy's rotation.
 func (s *session) confirmRotations(ctx context.Context) error {
-	records, err := hostdb.ReadValue(ctx, s.db, hostdb.AssumedRotations)
+	records, err := s.db.ReadValue(ctx, hostdb.AssumedRotations)
 	wholeChain := s.published.features.Rotations && len(records) > 0 && slices.EqualFunc(records, s.self.Keyring().Rotations, bytes.Equal)
 	for err == nil && len(records) > 0 {
 		n := len(records) // a relay without lookups cannot confirm them

@@ -67,7 +67,7 @@ func TestRestoreResendsOnlyMissingRotations(t *testing.T) {
 			testkit.Equal(t, "rotation requests", calls.count(callRotate), tt.requests)
 			testkit.Equal(t, "enrolments", calls.count("POST /v1/relay/enrol"), 0)
 			testkit.Equal(t, "copies of the mail in the backup", beta.copiesOf(waiting), 1)
-			testkit.Equal(t, "rotations left to check", queryValue[int](beta, "SELECT count(*) FROM rotations WHERE relay <> ?", w.relay.url), 0)
+			testkit.Equal(t, "rotations left to check", beta.queryValue[int]("SELECT count(*) FROM rotations WHERE relay <> ?", w.relay.url), 0)
 			w.relay.revokeKey(former[0])
 			testkit.Equal(t, "the current key is live after the first is revoked", w.relay.live(beta.Key()), false)
 		})

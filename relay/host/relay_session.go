@@ -70,7 +70,7 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 	if err != nil { // config.json was edited to hold an invalid URL
 		return nil, &relayError{state: hostdb.RelayUnavailable, detail: err.Error()}
 	}
-	r, err := hostdb.Load(ctx, rt.db, hostdb.LoadRelay, url)
+	r, err := rt.db.Load(ctx, hostdb.LoadRelay, url)
 	if err != nil {
 		return nil, err
 	}
@@ -200,7 +200,7 @@ func (s *session) syncRecords(ctx context.Context, you *client.You) error {
 
 // ifRepublishing calls do if the host has published its records before, and must do so again.
 func (s *session) ifRepublishing(ctx context.Context, do func(*session) error) error {
-	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
+	r, err := s.db.Load(ctx, hostdb.LoadRelay, s.url)
 	if err != nil || r.AdFor != "" || r.AdAt == 0 {
 		return err
 	}

@@ -231,7 +231,7 @@ func (rt *relayTransport) connectTo(ctx context.Context, url string) (*session, 
 	if err := rt.db.Write(ctx, func(t *tx) error { return hostdb.EndRelayBackoff(t, url) }); err != nil {
 		return nil, err
 	}
-	s, err := withCurrentKey(ctx, rt.host, func() (*session, error) { return rt.openSession(ctx, url, true, nil) })
+	s, err := rt.host.withCurrentKey(ctx, func() (*session, error) { return rt.openSession(ctx, url, true, nil) })
 	if err == nil {
 		rt.dropInvite(url)
 		return s, rt.recordState(ctx, s.url, hostdb.RelayOK, nil)

@@ -27,7 +27,7 @@ func TestOneItemForSeveralRecipientsOnAHost(t *testing.T) {
 	testkit.Equal(t, "relay holds", w.relay.queued(beta), 1)
 
 	testkit.Equal(t, "received", beta.tick().Relay.Received, 1)
-	testkit.Equal(t, "deliveries", queryValue[string](beta, "SELECT group_concat(mailbox, ' ') FROM (SELECT mailbox FROM deliveries WHERE msg = ? ORDER BY mailbox)", s.ID), "reviewer tester")
+	testkit.Equal(t, "deliveries", beta.queryValue[string]("SELECT group_concat(mailbox, ' ') FROM (SELECT mailbox FROM deliveries WHERE msg = ? ORDER BY mailbox)", s.ID), "reviewer tester")
 	testkit.Equal(t, "receipts", beta.tick().Relay.ReceiptsSent, 2)
 	testkit.Equal(t, "receipts applied", alpha.tick().Relay.Receipts, 2)
 	testkit.Equal(t, "state", alpha.sentState(s.ID), "settled")
@@ -91,8 +91,8 @@ func TestRelayIsAskedForPinnedKeysOnly(t *testing.T) {
 			beta.tick()
 			gamma.tick()
 			const boxes = "SELECT coalesce(group_concat(mailbox, ' '), '') FROM (SELECT mailbox FROM deliveries WHERE msg = ? ORDER BY mailbox)"
-			testkit.Equal(t, "at beta", queryValue[string](beta, boxes, s.ID), c.beta)
-			testkit.Equal(t, "at gamma", queryValue[string](gamma, boxes, s.ID), c.gamma)
+			testkit.Equal(t, "at beta", beta.queryValue[string](boxes, s.ID), c.beta)
+			testkit.Equal(t, "at gamma", gamma.queryValue[string](boxes, s.ID), c.gamma)
 			testkit.Equal(t, "in quarantine", beta.count("quarantine")+gamma.count("quarantine"), 0)
 		})
 	}
@@ -107,14 +107,14 @@ func TestPeerRotatesBeforeThePush(t *testing.T) {
 	alpha.lanFailedTwice()
 	w.relay.on("POST", itemsPath, requestLost)
 	alpha.relayPassOnly()
-	first := queryValue[string](alpha, "SELECT hash FROM wires")
+	first := alpha.queryValue[string]("SELECT hash FROM wires")
 	w.relay.intercept(nil)
 
 	rotate(t, beta, alpha)
 	pushed := w.relay.pushes()
 	testkit.Equal(t, "accepted", alpha.relayPassOnly().Accepted, 1)
 	testkit.Equal(t, "targets", strings.Join(pushed()[msg], " "), beta.Key().String())
-	testkit.Equal(t, "sealed again", queryValue[string](alpha, "SELECT hash FROM relay_sent") != first, true)
+	testkit.Equal(t, "sealed again", alpha.queryValue[string]("SELECT hash FROM relay_sent") != first, true)
 	testkit.Equal(t, "received", beta.tick().Relay.Received, 1)
 	testkit.Equal(t, "in quarantine", beta.count("quarantine"), 0)
 	beta.tick()
@@ -132,7 +132,7 @@ func TestPeerRotatesDuringAPush(t *testing.T) {
 	alpha.lanFailedTwice()
 	w.relay.on("POST", itemsPath, responseLost)
 	alpha.relayPassOnly()
-	first := queryValue[string](alpha, "SELECT hash FROM wires")
+	first := alpha.queryValue[string]("SELECT hash FROM wires")
 	w.relay.intercept(nil)
 
 	rotate(t, beta, alpha)
@@ -141,7 +141,7 @@ func TestPeerRotatesDuringAPush(t *testing.T) {
 	testkit.Equal(t, "sealed again: rejected", r.Rejected, 1)
 	testkit.Contains(t, "sealed again: reason", alpha.rowError(msg), "conflict")
 	testkit.Equal(t, "original bytes: accepted", alpha.relayPassOnly().Accepted, 1)
-	testkit.Equal(t, "original bytes: hash", queryValue[string](alpha, "SELECT hash FROM relay_sent"), first)
+	testkit.Equal(t, "original bytes: hash", alpha.queryValue[string]("SELECT hash FROM relay_sent"), first)
 	testkit.Equal(t, "outbox", alpha.outbox(), 0)
 
 	for range 3 {
@@ -186,5 +186,5 @@ func TestMailOverTheRelaysLimitWaitsForTheLAN(t *testing.T) {
 	testkit.Equal(t, "sent over the LAN", alpha.tick().LAN.Sent, 1)
 	beta.tick()
 	testkit.Equal(t, "inbox", beta.inbox(), 2)
-	testkit.Equal(t, "bytes kept", queryValue[int64](alpha, "SELECT count(*) FROM wires WHERE msg = ?", s.ID), 0)
+	testkit.Equal(t, "bytes kept", alpha.queryValue[int64]("SELECT count(*) FROM wires WHERE msg = ?", s.ID), 0)
 }

@@ -157,7 +157,7 @@ func (rt *relayTransport) recordState(ctx context.Context, url, state string, fa
 		}
 	}
 	rt.logState(ctx, url, state, failure)
-	r, err := hostdb.Load(ctx, rt.db, hostdb.LoadRelay, url)
+	r, err := rt.db.Load(ctx, hostdb.LoadRelay, url)
 	if err != nil {
 		return err
 	}

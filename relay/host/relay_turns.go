@@ -53,7 +53,7 @@ func (s *session) checkKey() error {
 }
 
 // withCurrentKey runs a command's step, and repeats it with the new key if it fails after a rotation.
-func withCurrentKey[T any](ctx context.Context, h *Host, step func() (T, error)) (T, error) {
+func (h *Host) withCurrentKey[T any](ctx context.Context, step func() (T, error)) (T, error) {
 	for races := 0; ; races++ {
 		key := h.Key()
 		result, err := step()

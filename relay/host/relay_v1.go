@@ -19,7 +19,7 @@ func (s *session) openV1(ctx context.Context, r *hostdb.Relay) error {
 	if r.Enrolled == want {
 		return nil
 	}
-	if _, err := hostdb.WriteValue(ctx, s.db, func(t *tx) (*hostdb.Relay, error) { return hostdb.EnsureRelay(t, s.url) }); err != nil {
+	if _, err := s.db.WriteValue(ctx, func(t *tx) (*hostdb.Relay, error) { return hostdb.EnsureRelay(t, s.url) }); err != nil {
 		return err
 	}
 	if err := s.answerChallenge(ctx, nil); err != nil {
@@ -156,7 +156,7 @@ func (s *session) pullV1(ctx context.Context, report *RelayReport) error {
 		return err
 	}
 	defer s.transport.receiving.Release(1)
-	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
+	r, err := s.db.Load(ctx, hostdb.LoadRelay, s.url)
 	if err != nil {
 		return err
 	}

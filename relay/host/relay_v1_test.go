@@ -189,7 +189,7 @@ func TestAKeySignedByThePinnedHostIsEnough(t *testing.T) {
 	w.relay.onlyV1()
 	alpha, beta := w.pairedHosts(false)
 	beta.relayPassOnly()
-	testkit.Equal(t, "pinned sealing keys", queryValue[int64](alpha, "SELECT count(*) FROM peers WHERE enc_key IS NOT NULL"), 0)
+	testkit.Equal(t, "pinned sealing keys", alpha.queryValue[int64]("SELECT count(*) FROM peers WHERE enc_key IS NOT NULL"), 0)
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 	testkit.Equal(t, "pushed", alpha.relayPassOnly().Accepted, 1)
@@ -317,7 +317,7 @@ func TestV1RelayStartedAgain(t *testing.T) {
 	testkit.Equal(t, "received", r.Received, 1)
 	testkit.Equal(t, "quarantined", r.Quarantined, 1)
 	testkit.Equal(t, "inbox", beta.inbox(), 2)
-	testkit.Equal(t, "both messages stay in quarantine", queryValue[int64](beta, "SELECT count(DISTINCT item_id) FROM quarantine"), 2)
+	testkit.Equal(t, "both messages stay in quarantine", beta.queryValue[int64]("SELECT count(DISTINCT item_id) FROM quarantine"), 2)
 }
 
 // Once a relay key is pinned or expected, the host never falls back to v1, whose responses

@@ -37,10 +37,10 @@ func TestMailOverTheRelayEndToEnd(t *testing.T) {
 
 	r = alpha.tick()
 	testkit.Equal(t, "receipts applied", r.Relay.Receipts, 1)
-	testkit.Equal(t, "confirmations", queryValue[int64](alpha, "SELECT count(*) FROM confirmations"), 1)
+	testkit.Equal(t, "confirmations", alpha.queryValue[int64]("SELECT count(*) FROM confirmations"), 1)
 	testkit.Equal(t, "state", alpha.sentState(msg), "settled")
 	testkit.Equal(t, "unconfirmed", r.Unconfirmed, 0)
-	testkit.Equal(t, "bytes kept", queryValue[int64](alpha, "SELECT count(*) FROM wires"), 0)
+	testkit.Equal(t, "bytes kept", alpha.queryValue[int64]("SELECT count(*) FROM wires"), 0)
 }
 
 func TestPushResponseLostAfterTheCommit(t *testing.T) {
@@ -54,11 +54,11 @@ func TestPushResponseLostAfterTheCommit(t *testing.T) {
 	testkit.Equal(t, "outbox", alpha.outbox(), 1)
 	testkit.Equal(t, "bytes stored", alpha.count("wires"), 1)
 	testkit.Equal(t, "relay holds", w.relay.queued(beta), 1)
-	hash := queryValue[string](alpha, "SELECT hash FROM wires WHERE msg = ?", msg)
+	hash := alpha.queryValue[string]("SELECT hash FROM wires WHERE msg = ?", msg)
 
 	w.relay.intercept(nil)
 	testkit.Equal(t, "retry accepted", alpha.relayPassOnly().Accepted, 1)
-	testkit.Equal(t, "hash", queryValue[string](alpha, "SELECT hash FROM relay_sent WHERE msg = ?", msg), hash)
+	testkit.Equal(t, "hash", alpha.queryValue[string]("SELECT hash FROM relay_sent WHERE msg = ?", msg), hash)
 	testkit.Equal(t, "outbox after the retry", alpha.outbox(), 0)
 	testkit.Equal(t, "relay holds after the retry", w.relay.queued(beta), 1)
 	testkit.Equal(t, "received", beta.tick().Relay.Received, 1)
@@ -157,19 +157,19 @@ func TestRelayStoreEmptiedInANewEpoch(t *testing.T) {
 	msg := alpha.sendByRelay(beta, "hello")
 	testkit.Equal(t, "delivered", beta.receiveSilently().Received, 1)
 	testkit.Equal(t, "acked", w.relay.queued(beta), 0)
-	hash := queryValue[string](alpha, "SELECT hash FROM wires")
+	hash := alpha.queryValue[string]("SELECT hash FROM wires")
 
 	w.relay.wipe()
 	testkit.Equal(t, "pushed in the pass that notices", alpha.relayPassOnly().Accepted, 0)
 	testkit.Equal(t, "outbox", alpha.outbox(), 1)
-	testkit.Equal(t, "row", queryValue[string](alpha, "SELECT state FROM outbox WHERE msg = ?", msg), "repush")
+	testkit.Equal(t, "row", alpha.queryValue[string]("SELECT state FROM outbox WHERE msg = ?", msg), "repush")
 	testkit.Equal(t, "state", alpha.sentState(msg), "repush")
 
 	r := beta.tick() // enrols again
 	testkit.Equal(t, "received from the empty store", r.Relay.Received, 0)
 	testkit.Equal(t, "re-push accepted", alpha.relayPassOnly().Accepted, 1)
 	testkit.Equal(t, "state", alpha.sentState(msg), "relay-accepted")
-	testkit.Equal(t, "same bytes", queryValue[string](alpha, "SELECT hash FROM relay_sent"), hash)
+	testkit.Equal(t, "same bytes", alpha.queryValue[string]("SELECT hash FROM relay_sent"), hash)
 
 	r = beta.tick()
 	testkit.Equal(t, "accepted", r.Relay.Received, 0)
@@ -206,7 +206,7 @@ func TestDeadlineWithoutAnyNotice(t *testing.T) {
 	alpha, beta := w.enrolledPair()
 	sent := w.clock.Now()
 	msg := alpha.sendByRelay(beta, "hello")
-	deadline := time.UnixMilli(queryValue[int64](alpha, "SELECT deadline FROM relay_sent"))
+	deadline := time.UnixMilli(alpha.queryValue[int64]("SELECT deadline FROM relay_sent"))
 	if least := sent.Add(14*day + 24*time.Hour - time.Minute); deadline.Before(least) {
 		t.Errorf("deadline: got %s; want at least %s", deadline, least)
 	}

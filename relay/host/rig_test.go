@@ -298,7 +298,7 @@ func (h *testHost) sql(query string, args ...any) int64 {
 }
 
 // queryValue reads one value from h's database.
-func queryValue[T any](h *testHost, query string, args ...any) T {
+func (h *testHost) queryValue[T any](query string, args ...any) T {
 	h.w.t.Helper()
 	var v T
 	testkit.NoError(h.w.t, h.db.Read(context.Background(), func(t *tx) error {
@@ -350,16 +350,16 @@ func (h *testHost) tickAsDaemon() Report {
 	return testkit.Must(d.runRound(context.Background()))
 }
 
-func (h *testHost) outbox() int { return int(queryValue[int64](h, "SELECT count(*) FROM outbox")) }
+func (h *testHost) outbox() int { return int(h.queryValue[int64]("SELECT count(*) FROM outbox")) }
 
 // inbox counts the messages from other hosts in the reviewer mailbox.
 func (h *testHost) inbox() int {
-	return int(queryValue[int64](h, "SELECT count(*) FROM deliveries d JOIN messages m ON m.id = d.msg WHERE d.mailbox = 'reviewer' AND m.origin <> ''"))
+	return int(h.queryValue[int64]("SELECT count(*) FROM deliveries d JOIN messages m ON m.id = d.msg WHERE d.mailbox = 'reviewer' AND m.origin <> ''"))
 }
 
 // sentState returns the state of msg in relay_sent, or "" if it has no row there.
 func (h *testHost) sentState(msg string) string {
-	return queryValue[string](h, "SELECT state FROM relay_sent WHERE msg = ?", msg)
+	return h.queryValue[string]("SELECT state FROM relay_sent WHERE msg = ?", msg)
 }
 
 // alerts returns the subjects of the alerts in a mailbox.
@@ -377,13 +377,13 @@ func (h *testHost) alerts(mailbox string) (subjects []string) {
 
 // auditCount counts the audit log entries for event.
 func (h *testHost) auditCount(event string) int {
-	return int(queryValue[int64](h, "SELECT count(*) FROM audit WHERE event = ?", event))
+	return int(h.queryValue[int64]("SELECT count(*) FROM audit WHERE event = ?", event))
 }
 
 // relayRow returns the host's stored state for its relay.
 func (h *testHost) relayRow() *hostdb.Relay {
 	h.w.t.Helper()
-	r, err := hostdb.Load(context.Background(), h.db, hostdb.LoadRelay, h.relayURL())
+	r, err := h.db.Load(context.Background(), hostdb.LoadRelay, h.relayURL())
 	testkit.NoError(h.w.t, err)
 	return r
 }

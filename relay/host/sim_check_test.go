@@ -85,7 +85,7 @@ func (s *sim) checkOrder(id string) {
 }
 
 func (m *simMail) wasPushed() bool {
-	return queryValue[bool](m.from.testHost, "SELECT count(*) > 0 FROM wires WHERE msg = ?", m.id)
+	return m.from.testHost.queryValue[bool]("SELECT count(*) > 0 FROM wires WHERE msg = ?", m.id)
 }
 
 // excuseLargeMail runs before h sends. On a faulty link, its large mail may be overtaken.
@@ -105,8 +105,8 @@ func (s *sim) excuseStuckReceipts(h *simHost) {
 	if s.steps >= h.linkFaultsEnd() {
 		return
 	}
-	stuck := testkit.Must(hostdb.ReadValue(s.t.Context(), h.db, func(t *tx) ([]string, error) {
-		return hostdb.Column[string](t, "SELECT msg FROM receipts_out WHERE queued_at < ?", t.Now-hostdb.OutboxLife.Milliseconds())
+	stuck := testkit.Must(h.db.ReadValue(s.t.Context(), func(t *tx) ([]string, error) {
+		return t.Column[string]("SELECT msg FROM receipts_out WHERE queued_at < ?", t.Now-hostdb.OutboxLife.Milliseconds())
 	}))
 	for _, m := range s.mail {
 		m.receiptLost = m.receiptLost || m.to == h && slices.Contains(stuck, m.id)
@@ -115,16 +115,16 @@ func (s *sim) excuseStuckReceipts(h *simHost) {
 
 // checkVerdicts checks each change of state in a host's sent mail.
 func (s *sim) checkVerdicts(h *simHost) {
-	if n := queryValue[int](h.testHost, "SELECT count(*) FROM outbox WHERE attempts > 0 AND error = ''"); n > 0 {
+	if n := h.testHost.queryValue[int]("SELECT count(*) FROM outbox WHERE attempts > 0 AND error = ''"); n > 0 {
 		s.t.Errorf("step %d: %s shows no cause for %d waiting messages", s.steps, h.Name(), n)
 	}
 	var states map[string]string
-	testkit.NoError(s.t, json.Unmarshal(queryValue[[]byte](h.testHost, "SELECT json_group_object(msg, state) FROM routes"), &states))
+	testkit.NoError(s.t, json.Unmarshal(h.testHost.queryValue[[]byte]("SELECT json_group_object(msg, state) FROM routes"), &states))
 	for _, m := range s.mail {
 		state := states[m.id]
 		s.checkStaysStopped(m, state)
 		if state == "queued" {
-			m.extensions = queryValue[int](h.testHost, "SELECT coalesce(max(extensions), 0) FROM outbox WHERE msg = ?", m.id)
+			m.extensions = h.testHost.queryValue[int]("SELECT coalesce(max(extensions), 0) FROM outbox WHERE msg = ?", m.id)
 		}
 		if state == "" || state == m.state {
 			continue
@@ -142,7 +142,7 @@ func (s *sim) checkVerdicts(h *simHost) {
 				s.t.Errorf("step %d: %s is %s, but has not arrived", s.steps, m, state)
 			}
 		case "undelivered", "unconfirmed":
-			alerted := queryValue[bool](h.testHost, "SELECT count(*) > 0 FROM messages WHERE kind = 'alert' AND instr(CAST(envelope AS TEXT), ?)", m.id)
+			alerted := h.testHost.queryValue[bool]("SELECT count(*) > 0 FROM messages WHERE kind = 'alert' AND instr(CAST(envelope AS TEXT), ?)", m.id)
 			if route.At.After(m.senderRestored) && !s.mayFail(m, state) || route.Error == "" || !alerted {
 				s.t.Errorf("step %d: %s is %s (cause %q, alert %t)", s.steps, m, state, route.Error, alerted)
 			}
@@ -153,11 +153,11 @@ func (s *sim) checkVerdicts(h *simHost) {
 // checkNoClone fails if a host suspects a clone, since it has none. Only a restore of host.db
 // may cause the warning, and only a second one the failure. The owner then clears it.
 func (s *sim) checkNoClone(h *simHost) {
-	f := testkit.Must(hostdb.ReadValue(s.t.Context(), h.db, hostdb.LoadFetched))
+	f := testkit.Must(h.db.ReadValue(s.t.Context(), hostdb.LoadFetched))
 	if f.GapAt != 0 && h.restores == 0 || f.Cloned && h.restores < 2 {
 		s.t.Errorf("step %d: %s suspects a clone after %d restores: %+v", s.steps, h.Name(), h.restores, f)
 	}
-	if lost := testkit.Must(hostdb.ReadValue(s.t.Context(), h.db, h.lostKeys)); len(lost) > 0 {
+	if lost := testkit.Must(h.db.ReadValue(s.t.Context(), h.lostKeys)); len(lost) > 0 {
 		s.t.Errorf("step %d: %s believes that it has lost a key: %+v", s.steps, h.Name(), lost)
 	}
 	if f.Cloned {
@@ -177,7 +177,7 @@ func (s *sim) mayFail(m *simMail, state string) bool {
 		return m.discarded || m.receiptLost || m.paused || m.mayBeStoppedUnseen() || s.steps <= max(faultEnds, m.from.asleep)+1 || m.senderRestored.Sub(m.at) > 13*simDay
 	}
 	key := m.from.Key()
-	if m.extensions == hostdb.MaxExtensions && queryValue[bool](m.to.testHost, "SELECT count(*) = 0 FROM peers WHERE key = ?", key[:]) {
+	if m.extensions == hostdb.MaxExtensions && m.to.testHost.queryValue[bool]("SELECT count(*) = 0 FROM peers WHERE key = ?", key[:]) {
 		faultEnds = max(faultEnds, m.from.asleep)
 	}
 	return state == "undelivered" && age >= hostdb.OutboxLife && s.steps <= faultEnds
@@ -217,6 +217,6 @@ func (s *sim) checkHosts() {
 		if s.announced && !h.overrides {
 			testkit.Equal(s.t, h.Name()+"'s relay after a move", h.RelayURL(), s.url)
 		}
-		testkit.Equal(s.t, h.Name()+"'s mail in quarantine", queryValue[int](h.testHost, "SELECT count(*) FROM quarantine WHERE kind = 'envelope'"), 0)
+		testkit.Equal(s.t, h.Name()+"'s mail in quarantine", h.testHost.queryValue[int]("SELECT count(*) FROM quarantine WHERE kind = 'envelope'"), 0)
 	}
 }

@@ -198,7 +198,7 @@ func (g *groupSim) retire(m *simMachine) {
 }
 
 func (g *groupSim) removeOnMember(m *simMachine) {
-	if other := pick(g.sim, g.machines[1:]...); m != g.home && m.peers[other] {
+	if other := g.sim.pick(g.machines[1:]...); m != g.home && m.peers[other] {
 		g.logf("  %s", other)
 		testkit.Must(m.Remove(g.t.Context(), other.Name()))
 		m.refused[other] = true
@@ -255,12 +255,12 @@ func (g *groupSim) step() {
 	g.steps++
 	for range 3 {
 		g.clock.Advance(time.Second)
-		if m := pick(g.sim, append([]*simMachine{g.home}, g.machines...)...); !m.left {
+		if m := g.sim.pick(append([]*simMachine{g.home}, g.machines...)...); !m.left {
 			g.event(m)
 		}
-		g.tick(pick(g.sim, g.home, pick(g.sim, g.machines...)))
+		g.tick(g.sim.pick(g.home, g.sim.pick(g.machines...)))
 	}
-	g.clock.Advance(pick(g.sim, time.Minute, 20*time.Minute, 3*time.Hour, 12*time.Hour))
+	g.clock.Advance(g.sim.pick(time.Minute, 20*time.Minute, 3*time.Hour, 12*time.Hour))
 	if g.rand.IntN(2) == 0 {
 		g.round()
 	}
@@ -393,7 +393,7 @@ func (g *groupSim) checkMail() {
 	g.round()
 	for _, to := range g.members() {
 		for from, id := range sent {
-			arrived := queryValue[bool](to.testHost, "SELECT count(*) > 0 FROM messages WHERE id = ? AND origin <> ''", id)
+			arrived := to.testHost.queryValue[bool]("SELECT count(*) > 0 FROM messages WHERE id = ? AND origin <> ''", id)
 			testkit.Equal(g.t, fmt.Sprintf("mail from %s reached %s", from, to), arrived, from.peers[to] && to.peers[from])
 		}
 	}

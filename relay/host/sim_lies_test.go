@@ -118,7 +118,7 @@ func (s *sim) checkNotToPaused(mail []*simMail) {
 }
 
 func (h *testHost) hasPaused(name string) bool {
-	paused := testkit.Must(hostdb.ReadValue(h.w.t.Context(), h.db, hostdb.PausedHosts))
+	paused := testkit.Must(h.db.ReadValue(h.w.t.Context(), hostdb.PausedHosts))
 	return slices.ContainsFunc(paused, func(k hostdb.KnownHost) bool { return k.Name == name })
 }
 

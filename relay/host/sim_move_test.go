@@ -46,7 +46,7 @@ func (s *sim) announceMove(h *simHost) {
 		s.checkVerdicts(h)
 	}
 	for range s.rand.IntN(4) {
-		switch what := pick(s, "rotates its key", "connects in a command", "continues"); what {
+		switch what := s.pick("rotates its key", "connects in a command", "continues"); what {
 		case "rotates its key":
 			s.logf("  %s %s", h.Name(), what)
 			testkit.Must(h.RotateKey(ctx))
@@ -89,7 +89,7 @@ func (s *sim) proxyRequest(host string, in *http.Request) *http.Request {
 
 // announceFaultyMove announces a URL to which no host may switch.
 func (s *sim) announceFaultyMove(h *simHost) {
-	name := pick(s, slices.Sorted(maps.Keys(proxyFaults))...)
+	name := s.pick(slices.Sorted(maps.Keys(proxyFaults))...)
 	s.logf("  it %s", name)
 	s.announced = false
 	m := s.relay.announce("http://" + faultyHost(name))

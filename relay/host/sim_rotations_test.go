@@ -21,7 +21,7 @@ func (s *sim) ageHosts() {
 	s.round()
 	for _, times := range [][]int{{0, 4}, {0, 2}} {
 		for _, h := range s.hosts {
-			h.rotateTimes(pick(s, times...))
+			h.rotateTimes(s.pick(times...))
 		}
 		s.round()
 		s.saveRelay()

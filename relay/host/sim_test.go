@@ -164,8 +164,8 @@ func newSim(t *testing.T, seed uint64) *sim { return newSimIn(newWorld(t), seed)
 func newSimIn(w *world, seed uint64) *sim {
 	s := &sim{world: w, seed: seed, rand: rand.New(rand.NewPCG(seed, 0)), liar: rand.New(rand.NewPCG(seed, 99)), url: simURLs[0]}
 	s.relay.Stop()
-	s.relay.Limits.RetentionDays = pick(s, int64(14), 60)
-	s.lanWeight = pick(s, 1, 8)
+	s.relay.Limits.RetentionDays = s.pick(int64(14), 60)
+	s.lanWeight = s.pick(1, 8)
 	s.relay.SeqNow = nil // number items as in production, not 1, 2, 3
 	s.relay.Start()
 	return s
@@ -193,7 +193,7 @@ func (s *sim) addPairedHosts() {
 	}
 }
 
-func pick[T any](s *sim, from ...T) T { return from[s.rand.IntN(len(from))] }
+func (s *sim) pick[T any](from ...T) T { return from[s.rand.IntN(len(from))] }
 
 func (s *sim) logf(format string, args ...any) {
 	s.events = append(s.events, fmt.Sprintf("%2d %11s ", s.steps, s.clock.Now().Sub(t0).Round(time.Second))+fmt.Sprintf(format, args...))
@@ -261,10 +261,10 @@ func (s *sim) step() {
 	s.raiseQuota()
 	s.lieAboutThefts()
 	for range 4 {
-		s.event(pick(s, s.hosts...))
-		s.tick(pick(s, s.hosts...))
+		s.event(s.pick(s.hosts...))
+		s.tick(s.pick(s.hosts...))
 	}
-	s.skip(pick(s, time.Minute, 20*time.Minute, 3*time.Hour, 12*time.Hour, simDay))
+	s.skip(s.pick(time.Minute, 20*time.Minute, 3*time.Hour, 12*time.Hour, simDay))
 	if s.rand.IntN(50) == 0 {
 		s.logf("all hosts sleep for 23 days")
 		s.skip(23 * simDay)
@@ -304,7 +304,7 @@ func (s *sim) round() {
 // tick lets h work. Daemons all work at once, and may be in mid-request at the next event.
 func (s *sim) tick(h *simHost) {
 	if s.network != nil {
-		s.runDaemons(pick(s, simInstant, time.Second, 3*time.Second), slowNetwork)
+		s.runDaemons(s.pick(simInstant, time.Second, 3*time.Second), slowNetwork)
 		return
 	}
 	if s.steps < h.asleep {
@@ -340,7 +340,7 @@ func (s *sim) checkAfterWork(h *simHost) {
 }
 
 func (s *sim) event(h *simHost) {
-	until := s.steps + 1 + s.rand.IntN(pick(s, 2, 4, 14))
+	until := s.steps + 1 + s.rand.IntN(s.pick(2, 4, 14))
 	s.runOneOf(h.Name(), []simEvent{
 		{36, "sends", func() { s.send(h) }},
 		{8, "acks and prunes", func() { s.ackAndPrune(h) }},
@@ -348,11 +348,11 @@ func (s *sim) event(h *simHost) {
 		{3, fmt.Sprint("is offline until step ", until), func() { h.offline = until }},
 		{2, fmt.Sprint("gets a proxy's error pages until step ", until), func() { h.gatewayDown = until }},
 		{3, fmt.Sprint("loses requests and responses, or is refused as busy, until step ", until), func() { h.lossy = until }},
-		{3, fmt.Sprint("has a size cap until step ", until), func() { h.capped, h.maxBody = until, pick(s, 12_000, 40_000) }},
+		{3, fmt.Sprint("has a size cap until step ", until), func() { h.capped, h.maxBody = until, s.pick(12_000, 40_000) }},
 		{3, fmt.Sprint("lowers the relay's quota until step ", until), func() { s.lowerQuota(until) }},
 		{s.lanWeight, "joins the LAN", func() { s.joinLAN(h) }},
 		{3, "leaves the LAN", func() { h.lanUp.Store(false) }},
-		{4, "rotates its key", func() { h.rotateTimes(pick(s, 1, 1, 1, 3)) }},
+		{4, "rotates its key", func() { h.rotateTimes(s.pick(1, 1, 1, 3)) }},
 		{4, "copies host.db", h.save},
 		{1, "restores host.db", h.restore},
 		{3, "backs the relay up", s.saveRelay},
@@ -378,7 +378,7 @@ func (s *sim) runOneOf(host string, events []simEvent) {
 	for i, e := range events {
 		lots = append(lots, slices.Repeat([]int{i}, e.weight)...)
 	}
-	e := events[pick(s, lots...)]
+	e := events[s.pick(lots...)]
 	s.logf("%s %s", host, e.name)
 	e.do()
 }
@@ -403,9 +403,9 @@ func (h *simHost) probePeers() {
 
 func (s *sim) send(from *simHost) {
 	to := s.hosts[(slices.Index(s.hosts, from)+1+s.rand.IntN(2))%3]
-	for range pick(s, 1, 1, 1, 3) {
+	for range s.pick(1, 1, 1, 3) {
 		s.clock.Advance(time.Millisecond) // IDs for different peers then sort the same way in every run
-		m := &simMail{from: from, to: to, at: s.clock.Now(), body: strings.Repeat("x", pick(s, 10, 10, 2000, 8000))}
+		m := &simMail{from: from, to: to, at: s.clock.Now(), body: strings.Repeat("x", s.pick(10, 10, 2000, 8000))}
 		m.id = testkit.Must(from.Send(s.t.Context(), Draft{From: "builder", To: []string{"reviewer@" + to.Name()}, Subject: "s", Body: m.body})).ID
 		s.mail = append(s.mail, m)
 		s.logf("  %s", m)
@@ -464,22 +464,22 @@ func (s *sim) replaceRelay() {
 	}
 	r, how := s.relay, "empty"
 	if len(s.backups) > 0 {
-		how = pick(s, "restored in place", "restored on a new volume", "copied back with its epoch", "empty")
+		how = s.pick("restored in place", "restored on a new volume", "copied back with its epoch", "empty")
 	}
 	switch how {
 	case "empty":
 		r.wipe()
 	case "copied back with its epoch":
-		pick(s, s.backups...).copyBack()
+		s.pick(s.backups...).copyBack()
 	default:
 		r.Stop()
 		if how == "restored on a new volume" {
 			r.Dir = s.t.TempDir()
 		}
-		r.restoreFile(pick(s, s.backups...).file)
+		r.restoreFile(s.pick(s.backups...).file)
 		r.Start()
 	}
-	s.url, s.announced = pick(s, append([]string{s.url, s.url}, simURLs...)...), false
+	s.url, s.announced = s.pick(append([]string{s.url, s.url}, simURLs...)...), false
 	s.logf("  %s, at %s", how, s.url)
 }
 

@@ -27,10 +27,10 @@ func TestSimulationOfThefts(t *testing.T) {
 				x.revoke(true)
 			}
 			for range 5 {
-				x.event(pick(s, s.hosts...))
-				x.work(pick(s, s.hosts...))
+				x.event(s.pick(s.hosts...))
+				x.work(s.pick(s.hosts...))
 			}
-			s.skip(pick(s, time.Minute, 3*time.Hour, simDay, 5*simDay))
+			s.skip(s.pick(time.Minute, 3*time.Hour, simDay, 5*simDay))
 		}
 		s.endFaults()
 		for range 3 {
@@ -82,7 +82,7 @@ func (x *theftSim) event(h *simHost) {
 		{1, "backs the relay up", x.saveRelay},
 		{1, "restores the relay in place", func() {
 			x.relay.Stop()
-			x.relay.restoreFile(pick(x.sim, x.backups...).file)
+			x.relay.restoreFile(x.sim.pick(x.backups...).file)
 			x.relay.Start()
 		}},
 	})
@@ -91,7 +91,7 @@ func (x *theftSim) event(h *simHost) {
 func (x *theftSim) sendFrom(h *simHost) {
 	to := x.stolen
 	if h == x.stolen {
-		to = pick(x.sim, x.peers...)
+		to = x.sim.pick(x.peers...)
 	}
 	x.clock.Advance(time.Millisecond)
 	sent, err := h.Send(x.t.Context(), Draft{From: "builder", To: []string{"reviewer@" + to.Name()}, Kind: "task", Subject: "s"})

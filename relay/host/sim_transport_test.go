@@ -105,7 +105,7 @@ func (s *sim) checkPush(in *http.Request) []*simMail {
 	pushed := s.mailIn(in, itemsPath)
 	s.checkNotToPaused(pushed)
 	for _, m := range pushed {
-		if left := queryValue[int64](m.from.testHost, "SELECT next_at - ? FROM outbox WHERE msg = ?", s.clock.Now().UnixMilli(), m.id); left > 0 {
+		if left := m.from.testHost.queryValue[int64]("SELECT next_at - ? FROM outbox WHERE msg = ?", s.clock.Now().UnixMilli(), m.id); left > 0 {
 			s.t.Errorf("step %d: %s was pushed %d ms before the end of its backoff", s.steps, m, left)
 		}
 	}
@@ -148,8 +148,8 @@ func (s *sim) isOverBytes(m *simMail) bool {
 
 // checkNotHeldUp fails if a message waits for a quota that has refused only larger mail for its size.
 func (s *sim) checkNotHeldUp(h *simHost) {
-	waiting := testkit.Must(hostdb.ReadValue(s.t.Context(), h.db, func(t *tx) ([]string, error) {
-		return hostdb.Column[string](t, "SELECT msg FROM outbox WHERE fault IN ('quota', 'quota-size')")
+	waiting := testkit.Must(h.db.ReadValue(s.t.Context(), func(t *tx) ([]string, error) {
+		return t.Column[string]("SELECT msg FROM outbox WHERE fault IN ('quota', 'quota-size')")
 	}))
 	for _, m := range s.mail {
 		if slices.Contains(waiting, m.id) && !s.isOverBytes(m) && !s.anyThrough(m, func(other *simMail) bool { return other.overItems }) {

@@ -98,7 +98,7 @@ func TestPagesShrinkUntilTheyArrive(t *testing.T) {
 	runRounds(alpha, beta)
 	wantConfirmedOnce(alpha, beta, big)
 	beta.wantHealthy()
-	testkit.Equal(t, "page size an hour later", currentSize(testkit.Must(hostdb.Load(t.Context(), beta.db, hostdb.LoadLink, w.relay.url)).Pull, w.clock.Now().Add(time.Hour), maxPageBytes), maxPageBytes)
+	testkit.Equal(t, "page size an hour later", currentSize(testkit.Must(beta.db.Load(t.Context(), hostdb.LoadLink, w.relay.url)).Pull, w.clock.Now().Add(time.Hour), maxPageBytes), maxPageBytes)
 }
 
 func TestProxyThatCutsLongPolls(t *testing.T) {

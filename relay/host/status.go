@@ -52,7 +52,7 @@ func (v View) Status(ctx context.Context) (Status, error) {
 	if s.Peers, err = h.Peers(ctx); err != nil {
 		return Status{}, err
 	}
-	distrusted, err := hostdb.ReadValue(ctx, h.db, listDistrusted)
+	distrusted, err := h.db.ReadValue(ctx, listDistrusted)
 	if err != nil {
 		return Status{}, err
 	}

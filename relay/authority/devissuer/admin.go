@@ -133,31 +133,31 @@ func Dial(dir string) (*Client, error) {
 
 // Approve calls [Issuer.Approve].
 func (c *Client) Approve(ctx context.Context, code, account, org string) (l Login, err error) {
-	return invoke[Login](ctx, c, "/approve", approval{Code: code, Account: account, Org: org})
+	return c.invoke[Login](ctx, "/approve", approval{Code: code, Account: account, Org: org})
 }
 
 // Deny calls [Issuer.Deny].
 func (c *Client) Deny(ctx context.Context, code string) (l Login, err error) {
-	return invoke[Login](ctx, c, "/approve", approval{Code: code, Deny: true})
+	return c.invoke[Login](ctx, "/approve", approval{Code: code, Deny: true})
 }
 
 // Hosts calls [Issuer.Hosts].
 func (c *Client) Hosts(ctx context.Context) (hosts []Host, err error) {
-	return invoke[[]Host](ctx, c, "/hosts", struct{}{})
+	return c.invoke[[]Host](ctx, "/hosts", struct{}{})
 }
 
 // Rotate calls [Issuer.Rotate].
 func (c *Client) Rotate(ctx context.Context, drop bool) (r Rotated, err error) {
-	return invoke[Rotated](ctx, c, "/rotate", map[string]bool{"drop": drop})
+	return c.invoke[Rotated](ctx, "/rotate", map[string]bool{"drop": drop})
 }
 
 // Revoke calls [Issuer.Revoke].
 func (c *Client) Revoke(ctx context.Context, who, reason string) (r Revoked, err error) {
-	return invoke[Revoked](ctx, c, "/revoke", map[string]string{"who": who, "reason": reason})
+	return c.invoke[Revoked](ctx, "/revoke", map[string]string{"who": who, "reason": reason})
 }
 
 // invoke calls an admin endpoint and returns its decoded response.
-func invoke[T any](ctx context.Context, c *Client, path string, q any) (result T, err error) {
+func (c *Client) invoke[T any](ctx context.Context, path string, q any) (result T, err error) {
 	err = c.postJSON(ctx, path, q, &result)
 	return result, err
 }

@@ -56,7 +56,7 @@ func optionalTime(ms sql.NullInt64) time.Time {
 
 // Claim implements [evidence.Outbox].
 func (o *Outbox) Claim(ctx context.Context, n int, now time.Time) (claimed []evidence.Row, err error) {
-	return inWriteTx(ctx, o, func(t *sql.Tx) ([]evidence.Row, error) {
+	return o.inWriteTx(ctx, func(t *sql.Tx) ([]evidence.Row, error) {
 		claimed, err := backend.Collect(ctx, t, scanRow, queryDue, now.UnixMilli(), n)
 		if err != nil || len(claimed) == 0 {
 			return nil, err
@@ -78,7 +78,7 @@ func (o *Outbox) Claim(ctx context.Context, n int, now time.Time) (claimed []evi
 
 // Finish implements [evidence.Outbox].
 func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done int, err error) {
-	lost, err := inWriteTx(ctx, o, func(t *sql.Tx) (lost []int, err error) {
+	lost, err := o.inWriteTx(ctx, func(t *sql.Tx) (lost []int, err error) {
 		st, err := t.PrepareContext(ctx, `UPDATE outbox SET state = ?1, reason = ?2, attempts = attempts - (?1 = 'pending'),
 			available_at = iif(?1 IN ('pending', 'failed'), ?3, available_at), delivered_at = iif(?1 = 'delivered', ?4, NULL)
 			WHERE id = ?5 AND attempts = ?6 AND claimed_at = ?7 AND state = 'in_flight'`)
@@ -126,7 +126,7 @@ func (o *Outbox) Recover(ctx context.Context, claimedBefore, now time.Time) (rec
 
 // execWrite runs one statement in a transaction and returns the number of rows that it changed.
 func (o *Outbox) execWrite(ctx context.Context, query string, args ...any) (rows int, err error) {
-	return inWriteTx(ctx, o, func(t *sql.Tx) (int, error) { return backend.Affected(t.ExecContext(ctx, query, args...)) })
+	return o.inWriteTx(ctx, func(t *sql.Tx) (int, error) { return backend.Affected(t.ExecContext(ctx, query, args...)) })
 }
 
 // Fence implements [evidence.Outbox].

@@ -73,7 +73,7 @@ func (o *Outbox) migrate(ctx context.Context) error {
 
 // inWriteTx runs fn in a transaction and returns its result after the commit. On error,
 // nothing is stored.
-func inWriteTx[T any](ctx context.Context, o *Outbox, fn func(t *sql.Tx) (T, error)) (T, error) {
+func (o *Outbox) inWriteTx[T any](ctx context.Context, fn func(t *sql.Tx) (T, error)) (T, error) {
 	var result, zero T
 	select { // queue here, because SQLite would make writers poll
 	case o.writeLock <- struct{}{}:

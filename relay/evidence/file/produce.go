@@ -21,7 +21,7 @@ func (o *Outbox) Put(ctx context.Context, events []evidence.Event) (written int,
 			return 0, err
 		}
 	}
-	return inWriteTx(ctx, o, func(t *sql.Tx) (int, error) { return insertEvents(ctx, t, checked, now) })
+	return o.inWriteTx(ctx, func(t *sql.Tx) (int, error) { return insertEvents(ctx, t, checked, now) })
 }
 
 func insertEvents(ctx context.Context, t *sql.Tx, events []evidence.Event, now time.Time) (written int, err error) {

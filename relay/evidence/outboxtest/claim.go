@@ -18,18 +18,18 @@ var claimTests = []subtest{
 		rows := h.mustClaim(2)
 		wantEvents(h, "two of them", rows, first[:2]...)
 		for _, r := range rows {
-			want(h, "state", r.State, evidence.InFlight)
-			want(h, "attempts", r.Attempts, 1)
-			want(h, "claimed at", r.ClaimedAt, h.Now())
-			want(h, "available at", r.AvailableAt, startTime)
+			h.want("state", r.State, evidence.InFlight)
+			h.want("attempts", r.Attempts, 1)
+			h.want("claimed at", r.ClaimedAt, h.Now())
+			h.want("available at", r.AvailableAt, startTime)
 		}
 		wantEvents(h, "the others", h.mustClaim(10), append(first[2:], second...)...)
-		want(h, "after them", len(h.mustClaim(10)), 0)
+		h.want("after them", len(h.mustClaim(10)), 0)
 	}},
 	{"an event is not claimed before it is due", func(h *harness) {
 		h.mustPut(h.newEvent())
-		want(h, "before it was written", len(must(h.Claim(h.Context(), 10, h.Now().Add(-time.Millisecond)))(h, "claim")), 0)
-		want(h, "when it was", len(h.mustClaim(10)), 1)
+		h.want("before it was written", len(must(h.Claim(h.Context(), 10, h.Now().Add(-time.Millisecond)))(h, "claim")), 0)
+		h.want("when it was", len(h.mustClaim(10)), 1)
 	}},
 	{"a corrupt event is claimed too", func(h *harness) {
 		if h.subject.Spoil == nil {
@@ -39,8 +39,8 @@ var claimTests = []subtest{
 		h.mustPut(events...)
 		must(0, h.subject.Spoil(h.Context(), events[1].ID))(h, "spoil")
 		for i, r := range h.mustClaim(10) {
-			want(h, "event", r.Event.ID, events[i].ID)
-			want(h, "projectable", evidence.CheckProjectable(r.Event) == nil, i != 1)
+			h.want("event", r.Event.ID, events[i].ID)
+			h.want("projectable", evidence.CheckProjectable(r.Event) == nil, i != 1)
 		}
 	}},
 	{"a claim survives a reopen", func(h *harness) {
@@ -48,7 +48,7 @@ var claimTests = []subtest{
 		rows := h.mustClaim(1)
 		h.reopen()
 		h.clock.Advance(24 * time.Hour)
-		want(h, "a day later, after a reopen", len(h.mustClaim(10)), 1)
+		h.want("a day later, after a reopen", len(h.mustClaim(10)), 1)
 		h.mustFinish(1, evidence.Outcome{State: evidence.Delivered}, rows...)
 	}},
 	{"concurrent claims do not overlap", func(h *harness) {
@@ -87,8 +87,8 @@ var claimTests = []subtest{
 		}
 		all.Wait()
 		slices.Sort(ids)
-		want(h, "claims", len(ids), events)
-		want(h, "events claimed", len(slices.Compact(ids)), events)
+		h.want("claims", len(ids), events)
+		h.want("events claimed", len(slices.Compact(ids)), events)
 	}},
 }
 
@@ -103,9 +103,9 @@ var finishTests = []subtest{
 			{ID: rows[1].ID, Attempts: 1, ClaimedAt: h.Now(), State: evidence.Failed, AvailableAt: back, Reason: "the sink was away"},
 			{ID: rows[2].ID, Attempts: 1, ClaimedAt: h.Now(), State: evidence.Poison, Reason: "no good"},
 		})
-		want(h, "finished", done, 3)
+		h.want("finished", done, 3)
 		wantErr(h, "finish", err, nil)
-		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Delivered: 1, evidence.Failed: 1, evidence.Poison: 1})
+		h.want("counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Delivered: 1, evidence.Failed: 1, evidence.Poison: 1})
 		h.reopen()
 		fresh := h.newEvent()
 		h.mustPut(fresh)
@@ -114,9 +114,9 @@ var finishTests = []subtest{
 		h.clock.Advance(time.Millisecond)
 		rows = h.mustClaim(10)
 		wantEvents(h, "at its time", rows, events[1])
-		want(h, "attempts", rows[0].Attempts, 2)
-		want(h, "available at", rows[0].AvailableAt, back)
-		want(h, "reason", rows[0].Reason, "the sink was away")
+		h.want("attempts", rows[0].Attempts, 2)
+		h.want("available at", rows[0].AvailableAt, back)
+		h.want("reason", rows[0].Reason, "the sink was away")
 	}},
 	{"only the current claim can be finished, once", func(h *harness) {
 		h.mustPut(h.newEvents(2)...)
@@ -128,12 +128,12 @@ var finishTests = []subtest{
 		}
 		h.mustFinish(0, delivered, as(row.ID+1, 0, h.Now()), as(row.ID+1, 1, h.Now()), as(row.ID+99, 1, h.Now()))
 		h.mustFinish(0, delivered, as(row.ID, 2, h.Now()), as(row.ID, 0, h.Now()), as(row.ID, 1, h.Now().Add(-time.Millisecond)))
-		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1, evidence.InFlight: 1})
+		h.want("counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1, evidence.InFlight: 1})
 		list := []evidence.Outcome{{ID: row.ID + 99, Attempts: 1, ClaimedAt: h.Now(), State: evidence.Poison}, {ID: row.ID, Attempts: 1, ClaimedAt: h.Now(), State: evidence.Delivered}}
-		want(h, "finish one of two", must(h.Finish(h.Context(), list))(h, "finish"), 1)
-		want(h, "what is left of their states", []evidence.State{list[0].State, list[1].State}, []evidence.State{"", evidence.Delivered})
+		h.want("finish one of two", must(h.Finish(h.Context(), list))(h, "finish"), 1)
+		h.want("what is left of their states", []evidence.State{list[0].State, list[1].State}, []evidence.State{"", evidence.Delivered})
 		h.mustFinish(0, evidence.Outcome{State: evidence.Poison}, row)
-		want(h, "counts after its end", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1, evidence.Delivered: 1})
+		h.want("counts after its end", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1, evidence.Delivered: 1})
 	}},
 	{"a pending outcome does not use an attempt", func(h *harness) {
 		e := h.newEvent()
@@ -141,13 +141,13 @@ var finishTests = []subtest{
 		for range 3 {
 			rows := h.mustClaim(10)
 			wantEvents(h, "claimed", rows, e)
-			want(h, "attempts", rows[0].Attempts, 1)
+			h.want("attempts", rows[0].Attempts, 1)
 			h.mustFinish(1, evidence.Outcome{State: evidence.Pending, AvailableAt: h.Now().Add(time.Second), Reason: "the sink was away"}, rows...)
-			want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1})
-			want(h, "before its time", len(h.mustClaim(10)), 0)
+			h.want("counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1})
+			h.want("before its time", len(h.mustClaim(10)), 0)
 			h.clock.Advance(time.Second)
 		}
-		want(h, "reason", h.mustClaim(10)[0].Reason, "the sink was away")
+		h.want("reason", h.mustClaim(10)[0].Reason, "the sink was away")
 	}},
 	{"any reason is accepted", func(h *harness) {
 		rows := h.putPoisoned(1)
@@ -175,20 +175,20 @@ var recoverTests = []subtest{
 		recover := func(before time.Time) int {
 			return must(h.Recover(h.Context(), before, h.Now()))(h, "recover")
 		}
-		want(h, "recovered of those before the first", recover(startTime), 0)
+		h.want("recovered of those before the first", recover(startTime), 0)
 		h.clock.Advance(time.Second)
-		want(h, "recovered", recover(startTime.Add(time.Minute)), 1)
-		want(h, "recovered again", recover(startTime.Add(time.Minute)), 0)
-		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1, evidence.InFlight: 1, evidence.Delivered: 1})
+		h.want("recovered", recover(startTime.Add(time.Minute)), 1)
+		h.want("recovered again", recover(startTime.Add(time.Minute)), 0)
+		h.want("counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1, evidence.InFlight: 1, evidence.Delivered: 1})
 		h.mustFinish(0, delivered, old...)
 		again := h.mustClaim(10)
 		wantEvents(h, "claimed again", again, old[0].Event)
-		want(h, "attempts", again[0].Attempts, 2)
-		want(h, "available at", again[0].AvailableAt, h.Now())
+		h.want("attempts", again[0].Attempts, 2)
+		h.want("available at", again[0].AvailableAt, h.Now())
 		h.mustFinish(0, failed, old...)
 		h.mustFinish(0, failed, done...)
 		h.mustFinish(2, delivered, again[0], young[0])
-		want(h, "counts at the end", h.nonZeroCounts(), map[evidence.State]int64{evidence.Delivered: 3})
+		h.want("counts at the end", h.nonZeroCounts(), map[evidence.State]int64{evidence.Delivered: 3})
 	}},
 	{"an old claim cannot be finished after a requeue", func(h *harness) {
 		h.mustPut(h.newEvent())
@@ -198,7 +198,7 @@ var recoverTests = []subtest{
 		h.mustFinish(1, evidence.Outcome{State: evidence.Poison}, h.mustClaim(1)...)
 		must(0, h.Requeue(h.Context(), old[0].ID, h.Now()))(h, "requeue")
 		again := h.mustClaim(1)
-		want(h, "attempts", again[0].Attempts, old[0].Attempts)
+		h.want("attempts", again[0].Attempts, old[0].Attempts)
 		h.mustFinish(0, evidence.Outcome{State: evidence.Delivered}, old...)
 		h.mustFinish(1, evidence.Outcome{State: evidence.Delivered}, again...)
 	}},
@@ -213,12 +213,12 @@ var recoverTests = []subtest{
 		h.mustFinish(1, evidence.Outcome{State: evidence.Poison}, rows[1])
 		must(0, h.Requeue(h.Context(), rows[1].ID, h.Now()))(h, "requeue")
 		h.clock.Advance(-time.Minute)
-		want(h, "recovered of what may be of a clock a little ahead", recover(), 0)
-		want(h, "claimed of that", len(h.mustClaim(10)), 0)
+		h.want("recovered of what may be of a clock a little ahead", recover(), 0)
+		h.want("claimed of that", len(h.mustClaim(10)), 0)
 		h.clock.Advance(-30 * 24 * time.Hour)
-		want(h, "recovered", recover(), 1)
+		h.want("recovered", recover(), 1)
 		h.clock.Advance(time.Millisecond)
-		want(h, "claimed", len(h.mustClaim(10)), 4)
-		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.InFlight: 4})
+		h.want("claimed", len(h.mustClaim(10)), 4)
+		h.want("counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.InFlight: 4})
 	}},
 }

@@ -21,7 +21,7 @@ var poisonTests = []subtest{
 		}
 		all := page(0, 10)
 		wantEvents(h, "all", all, events...)
-		want(h, "the first as it stands", []any{all[0].ID, all[0].State, all[0].Attempts, all[0].Reason}, []any{rows[0].ID, evidence.Poison, 1, "no good"})
+		h.want("the first as it stands", []any{all[0].ID, all[0].State, all[0].Attempts, all[0].Reason}, []any{rows[0].ID, evidence.Poison, 1, "no good"})
 		wantEvents(h, "a page", page(0, 2), events[:2]...)
 		wantEvents(h, "the next one", page(rows[1].ID, 2), events[2:4]...)
 		wantEvents(h, "the last one", page(rows[3].ID, 2), events[4])
@@ -34,14 +34,14 @@ var poisonTests = []subtest{
 		wantErr(h, "requeue again", h.Requeue(h.Context(), rows[0].ID, h.Now()), evidence.ErrNoEvent)
 		again := h.mustClaim(10)
 		wantEvents(h, "claimed", again, rows[0].Event)
-		want(h, "attempts", again[0].Attempts, 1)
-		want(h, "available at", again[0].AvailableAt, h.Now())
+		h.want("attempts", again[0].Attempts, 1)
+		h.want("available at", again[0].AvailableAt, h.Now())
 	}},
 	{"discard deletes the event", func(h *harness) {
 		rows := h.putPoisoned(2)
 		wantErr(h, "discard", h.Discard(h.Context(), rows[0].ID), nil)
 		wantErr(h, "discard again", h.Discard(h.Context(), rows[0].ID), evidence.ErrNoEvent)
-		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Poison: 1})
+		h.want("counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Poison: 1})
 		h.mustPut(rows[0].Event) // its ID can be used again
 	}},
 	{"only poison can be requeued or discarded", func(h *harness) {
@@ -53,39 +53,39 @@ var poisonTests = []subtest{
 			wantErr(h, "requeue", h.Requeue(h.Context(), id, h.Now()), evidence.ErrNoEvent)
 			wantErr(h, "discard", h.Discard(h.Context(), id), evidence.ErrNoEvent)
 		}
-		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1, evidence.InFlight: 1, evidence.Delivered: 1, evidence.Failed: 1})
+		h.want("counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1, evidence.InFlight: 1, evidence.Delivered: 1, evidence.Failed: 1})
 	}},
 }
 
 var keepTests = []subtest{
 	{"counts report the oldest waiting event", func(h *harness) {
 		oldest := func() time.Time { return must(h.Counts(h.Context()))(h, "counts").Oldest }
-		want(h, "of none", oldest(), time.Time{})
+		h.want("of none", oldest(), time.Time{})
 		for _, minutes := range []time.Duration{3, 1, 2} {
 			e := h.newEvent()
 			e.At = startTime.Add(-minutes * time.Minute)
 			h.mustPut(e)
 		}
-		want(h, "of three", oldest(), startTime.Add(-3*time.Minute))
+		h.want("of three", oldest(), startTime.Add(-3*time.Minute))
 		rows := h.mustClaim(1)
-		want(h, "of two, one being claimed", oldest(), startTime.Add(-2*time.Minute))
+		h.want("of two, one being claimed", oldest(), startTime.Add(-2*time.Minute))
 		h.mustFinish(1, evidence.Outcome{State: evidence.Failed, AvailableAt: h.Now().Add(time.Hour)}, rows...)
-		want(h, "of three, one of them failed", oldest(), startTime.Add(-3*time.Minute))
+		h.want("of three, one of them failed", oldest(), startTime.Add(-3*time.Minute))
 		h.claimAndDeliver(2)
 		h.clock.Advance(time.Hour)
 		h.claimAndDeliver(1)
-		want(h, "of none any more", oldest(), time.Time{})
+		h.want("of none any more", oldest(), time.Time{})
 	}},
 	{"counts report the oldest claim", func(h *harness) {
 		oldest := func() time.Time { return must(h.Counts(h.Context()))(h, "counts").Claimed }
 		h.mustPut(h.newEvents(3)...)
-		want(h, "of none", oldest(), time.Time{})
+		h.want("of none", oldest(), time.Time{})
 		rows := h.mustClaim(1)
 		h.clock.Advance(time.Minute)
 		h.mustClaim(1)
-		want(h, "of two", oldest(), startTime)
+		h.want("of two", oldest(), startTime)
 		h.mustFinish(1, evidence.Outcome{State: evidence.Delivered}, rows...)
-		want(h, "of one", oldest(), startTime.Add(time.Minute))
+		h.want("of one", oldest(), startTime.Add(time.Minute))
 	}},
 	{"old delivered events are pruned in batches", func(h *harness) {
 		h.putPoisoned(1)
@@ -95,11 +95,11 @@ var keepTests = []subtest{
 		h.claimAndDeliver(1)
 		h.mustClaim(1)
 		prune := func(before time.Time, n int) int { return must(h.Prune(h.Context(), before, n))(h, "prune") }
-		want(h, "before the first", prune(startTime, 10), 0)
-		want(h, "two of them", prune(h.Now(), 2), 2)
-		want(h, "the third", prune(h.Now(), 2), 1)
-		want(h, "after them", prune(h.Now(), 2), 0)
-		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1, evidence.InFlight: 1, evidence.Delivered: 1, evidence.Poison: 1})
+		h.want("before the first", prune(startTime, 10), 0)
+		h.want("two of them", prune(h.Now(), 2), 2)
+		h.want("the third", prune(h.Now(), 2), 1)
+		h.want("after them", prune(h.Now(), 2), 0)
+		h.want("counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1, evidence.InFlight: 1, evidence.Delivered: 1, evidence.Poison: 1})
 		h.mustPut(eventsOf(old)...) // their IDs can be used again
 	}},
 	{"delivered events are replayed once, in batches", func(h *harness) {
@@ -118,19 +118,19 @@ var keepTests = []subtest{
 		h.clock.Advance(time.Hour)
 		began := h.Now()
 		replay := func(n int) int { return must(o.Replay(h.Context(), since, began, n))(h, "replay") }
-		want(h, "before any was delivered", must(o.Replay(h.Context(), startTime, startTime, 10))(h, "replay"), 0)
-		want(h, "two of them", replay(2), 2)
-		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 3, evidence.InFlight: 1, evidence.Delivered: 2, evidence.Poison: 1})
+		h.want("before any was delivered", must(o.Replay(h.Context(), startTime, startTime, 10))(h, "replay"), 0)
+		h.want("two of them", replay(2), 2)
+		h.want("counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 3, evidence.InFlight: 1, evidence.Delivered: 2, evidence.Poison: 1})
 		h.claimAndDeliver(3) // deliver these again before the others are replayed
-		want(h, "the third", replay(2), 1)
-		want(h, "after them", replay(2), 0)
+		h.want("the third", replay(2), 1)
+		h.want("after them", replay(2), 0)
 		h.reopen()
 		rows := h.mustClaim(10)
-		want(h, "claimed again", len(rows), 1)
-		want(h, "attempts", rows[0].Attempts, 1)
-		want(h, "available at", rows[0].AvailableAt, began)
+		h.want("claimed again", len(rows), 1)
+		h.want("attempts", rows[0].Attempts, 1)
+		h.want("available at", rows[0].AvailableAt, began)
 		h.mustFinish(1, evidence.Outcome{State: evidence.Delivered}, rows...)
-		want(h, "counts at the end", h.nonZeroCounts(), map[evidence.State]int64{evidence.InFlight: 1, evidence.Delivered: 5, evidence.Poison: 1})
+		h.want("counts at the end", h.nonZeroCounts(), map[evidence.State]int64{evidence.InFlight: 1, evidence.Delivered: 5, evidence.Poison: 1})
 	}},
 	{"it is ready", func(h *harness) { wantErr(h, "ready", h.Ready(h.Context()), nil) }},
 }
@@ -142,7 +142,7 @@ var fenceTests = []subtest{
 			h.Helper()
 			e := h.newEvent()
 			e.Fence = f
-			want(h, what, must(h.Fence(h.Context(), e))(h, "fence"), expected)
+			h.want(what, must(h.Fence(h.Context(), e))(h, "fence"), expected)
 		}
 		first, other := h.fence, must(h.Begin(h.Context(), org))(h, "begin")
 		look("begun", first, evidence.Alive)
@@ -172,9 +172,9 @@ var fenceTests = []subtest{
 			h.Helper()
 			e := h.newEvent()
 			e.Fence = evidence.Fence{Resource: evidence.Session, ID: long, Version: version}
-			want(h, what, must(h.Fence(h.Context(), e))(h, "fence"), expected)
+			h.want(what, must(h.Fence(h.Context(), e))(h, "fence"), expected)
 			e.OrgID = uuid.New()
-			want(h, what+", another organization's", must(h.Fence(h.Context(), e))(h, "fence"), evidence.NotFound)
+			h.want(what+", another organization's", must(h.Fence(h.Context(), e))(h, "fence"), evidence.NotFound)
 		}
 		touch := func(version int64) { must(0, producer.Touch(h.Context(), h.org, long, version))(h, "touch") }
 		touch(3)
@@ -189,7 +189,7 @@ var fenceTests = []subtest{
 		must(0, producer.Touch(h.Context(), h.org, "unknown", 1))(h, "touch it")
 		e := h.newEvent()
 		e.Fence.ID = "unknown"
-		want(h, "one that ended before it was known", must(h.Fence(h.Context(), e))(h, "fence"), evidence.Tombstoned)
+		h.want("one that ended before it was known", must(h.Fence(h.Context(), e))(h, "fence"), evidence.Tombstoned)
 		for _, bad := range []struct {
 			org     uuid.UUID
 			session string

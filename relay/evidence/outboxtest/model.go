@@ -51,7 +51,7 @@ func randomCalls(h *harness) {
 		if i%100 == 57 {
 			h.reopen()
 		}
-		want(h, fmt.Sprintf("counts after call %d", i), h.nonZeroCounts(), m.countByState())
+		h.want(fmt.Sprintf("counts after call %d", i), h.nonZeroCounts(), m.countByState())
 	}
 }
 

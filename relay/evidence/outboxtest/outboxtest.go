@@ -198,7 +198,7 @@ func (h *harness) mustFinish(done int, o evidence.Outcome, rows ...evidence.Row)
 		o.ID, o.Attempts, o.ClaimedAt = r.ID, r.Attempts, r.ClaimedAt
 		list = append(list, o)
 	}
-	want(h, fmt.Sprintf("finish %d as %s", len(rows), o.State), must(h.Finish(h.Context(), list))(h, "finish"), done)
+	h.want(fmt.Sprintf("finish %d as %s", len(rows), o.State), must(h.Finish(h.Context(), list))(h, "finish"), done)
 }
 
 // putPoisoned writes n events and marks them poison.
@@ -234,7 +234,7 @@ func must[T any](v T, err error) func(h *harness, what string) T {
 }
 
 // want compares two values by their formatted text.
-func want[T any](h *harness, what string, got, want T) {
+func (h *harness) want[T any](what string, got, want T) {
 	h.Helper()
 	if g, w := fmt.Sprintf("%+v", got), fmt.Sprintf("%+v", want); g != w {
 		h.Errorf("%s: got %s; want %s", what, g, w)
@@ -261,7 +261,7 @@ func wantRefused(h *harness, what string, got error, code string) {
 // canonical form.
 func wantEvents(h *harness, what string, rows []evidence.Row, events ...evidence.Event) {
 	h.Helper()
-	want(h, what, formatEvents(h, eventsOf(rows)), formatEvents(h, events))
+	h.want(what, formatEvents(h, eventsOf(rows)), formatEvents(h, events))
 }
 
 func eventsOf(rows []evidence.Row) (events []evidence.Event) {

@@ -36,7 +36,7 @@ var putTests = []subtest{
 		rows := h.mustClaim(10)
 		wantEvents(h, "claimed", rows, events...)
 		for _, r := range rows[:2] {
-			want(h, "projectable", evidence.CheckProjectable(r.Event), nil)
+			h.want("projectable", evidence.CheckProjectable(r.Event), nil)
 		}
 	}},
 	{"optional fields are filled in", func(h *harness) {
@@ -44,10 +44,10 @@ var putTests = []subtest{
 		e.ID, e.Schema, e.DigestScheme, e.Digest, e.At = uuid.Nil, "", "", "", time.Time{}
 		h.mustPut(e, e) // each gets its own ID
 		rows := h.mustClaim(10)
-		want(h, "events", len(rows), 2)
+		h.want("events", len(rows), 2)
 		for _, r := range rows {
-			want(h, "projectable", evidence.CheckProjectable(r.Event), nil)
-			want(h, "occurred at", r.Event.At, h.Now())
+			h.want("projectable", evidence.CheckProjectable(r.Event), nil)
+			h.want("occurred at", r.Event.At, h.Now())
 		}
 	}},
 	{"a repeated event changes nothing", func(h *harness) {
@@ -68,12 +68,12 @@ var putTests = []subtest{
 		} {
 			when.become()
 			written, err := h.Put(h.Context(), []evidence.Event{again})
-			want(h, when.name+": written", written, 0)
+			h.want(when.name+": written", written, 0)
 			wantErr(h, when.name, err, nil)
-			want(h, when.name+": counts", h.nonZeroCounts(), map[evidence.State]int64{when.state: 1})
+			h.want(when.name+": counts", h.nonZeroCounts(), map[evidence.State]int64{when.state: 1})
 		}
 		written, err := h.Put(h.Context(), []evidence.Event{e, other, other, again})
-		want(h, "beside a new one that is there twice: written", written, 1)
+		h.want("beside a new one that is there twice: written", written, 1)
 		wantErr(h, "beside a new one that is there twice", err, nil)
 		wantEvents(h, "claimed", h.mustClaim(10), other)
 	}},
@@ -97,11 +97,11 @@ var putTests = []subtest{
 		other.ID = fresh.ID
 		_, err := h.Put(h.Context(), []evidence.Event{fresh, other})
 		wantRefused(h, "two in one call", err, evidence.CodeExists)
-		want(h, "claimed after that", len(h.mustClaim(10)), 0)
+		h.want("claimed after that", len(h.mustClaim(10)), 0)
 	}},
 	{"an empty put writes nothing", func(h *harness) {
 		h.mustPut()
-		want(h, "claimed", len(h.mustClaim(10)), 0)
+		h.want("claimed", len(h.mustClaim(10)), 0)
 	}},
 	{"a cancelled call changes nothing", func(h *harness) {
 		h.mustPut(h.newEvent())
@@ -111,7 +111,7 @@ var putTests = []subtest{
 		wantErr(h, "put", err, context.Canceled)
 		_, err = h.Claim(ctx, 10, h.Now())
 		wantErr(h, "claim", err, context.Canceled)
-		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1})
+		h.want("counts", h.nonZeroCounts(), map[evidence.State]int64{evidence.Pending: 1})
 	}},
 }
 
@@ -162,11 +162,11 @@ var refusalTests = []subtest{
 			tt.change(&e)
 			written, err := h.Put(h.Context(), []evidence.Event{h.newEvent(), e, h.newEvent()})
 			wantRefused(h, tt.name, err, tt.code)
-			want(h, tt.name+": written", written, 0)
+			h.want(tt.name+": written", written, 0)
 			if err != nil && strings.Contains(err.Error(), secret) {
 				h.Errorf("%s: got %q; want nothing of the payload in it", tt.name, err)
 			}
 		}
-		want(h, "counts", h.nonZeroCounts(), map[evidence.State]int64{})
+		h.want("counts", h.nonZeroCounts(), map[evidence.State]int64{})
 	}},
 }

@@ -146,7 +146,7 @@ func TestIsolationOfTheDatabase(t *testing.T) {
 	}
 	all.Wait()
 	for who, pool := range map[string]*rolePool{"a relay": d.outbox(t).pool, "a producer": d.producer(t).pool} {
-		if level, err := queryValue[string](t.Context(), pool, "SHOW transaction_isolation"); level != "read committed" || err != nil {
+		if level, err := pool.queryValue[string](t.Context(), "SHOW transaction_isolation"); level != "read committed" || err != nil {
 			t.Errorf("%s: got %s, %v; want read committed", who, level, err)
 		}
 	}

@@ -112,13 +112,13 @@ func (p *rolePool) queryRow(ctx context.Context, query string, args []any, dest 
 }
 
 // queryValue runs a query that returns one value.
-func queryValue[T any](ctx context.Context, p *rolePool, query string, args ...any) (v T, err error) {
+func (p *rolePool) queryValue[T any](ctx context.Context, query string, args ...any) (v T, err error) {
 	err = p.queryRow(ctx, query, args, &v)
 	return v, err
 }
 
 // queryList runs a query and converts each row.
-func queryList[T any](ctx context.Context, p *rolePool, convert pgx.RowToFunc[T], query string, args ...any) (list []T, err error) {
+func (p *rolePool) queryList[T any](ctx context.Context, convert pgx.RowToFunc[T], query string, args ...any) (list []T, err error) {
 	if err := p.runTransaction(ctx, func(b *pgx.Batch) {
 		b.Queue(query, args...).Query(func(rows pgx.Rows) (err error) {
 			list, err = pgx.CollectRows(rows, convert)

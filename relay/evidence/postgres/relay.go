@@ -19,7 +19,7 @@ const columns = `SELECT id, event_id, org_id, aggregate_id, aggregate_seq, schem
 	resource_type, resource_id, resource_version, occurred_at, state, attempts, available_at, claimed_at, reason, payload FROM `
 
 func (o *Outbox) queryEvents(ctx context.Context, function string, args ...any) ([]evidence.Row, error) {
-	return queryList(ctx, o.pool, func(row pgx.CollectableRow) (r evidence.Row, err error) {
+	return o.pool.queryList(ctx, func(row pgx.CollectableRow) (r evidence.Row, err error) {
 		e := &r.Event
 		var payload string
 		var claimed sql.NullTime
@@ -50,7 +50,7 @@ func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done 
 		ids, attempts, claimed = append(ids, e.ID), append(attempts, int32(e.Attempts)), append(claimed, backend.Millis(e.ClaimedAt))
 		states, reasons, available = append(states, string(e.State)), append(reasons, backend.Reason(e.Reason)), append(available, backend.Millis(e.AvailableAt))
 	}
-	ended, err := queryList(ctx, o.pool, pgx.RowTo[int64], "SELECT evidence.finish($1, $2, $3, $4, $5, $6, $7)", ids, attempts, claimed, states, available, reasons, backend.Now(o.Now))
+	ended, err := o.pool.queryList(ctx, pgx.RowTo[int64], "SELECT evidence.finish($1, $2, $3, $4, $5, $6, $7)", ids, attempts, claimed, states, available, reasons, backend.Now(o.Now))
 	if err != nil {
 		return 0, err
 	}
@@ -64,12 +64,12 @@ func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done 
 
 // Recover implements [evidence.Outbox].
 func (o *Outbox) Recover(ctx context.Context, claimedBefore, now time.Time) (recovered int, err error) {
-	return queryValue[int](ctx, o.pool, "SELECT evidence.recover($1, $2)", backend.Millis(claimedBefore), backend.Millis(now))
+	return o.pool.queryValue[int](ctx, "SELECT evidence.recover($1, $2)", backend.Millis(claimedBefore), backend.Millis(now))
 }
 
 // Fence implements [evidence.Outbox].
 func (o *Outbox) Fence(ctx context.Context, e evidence.Event) (evidence.Fencing, error) {
-	return queryValue[evidence.Fencing](ctx, o.pool, "SELECT evidence.fence($1, $2, $3)", e.OrgID.String(), e.Fence.ID, e.Fence.Version)
+	return o.pool.queryValue[evidence.Fencing](ctx, "SELECT evidence.fence($1, $2, $3)", e.OrgID.String(), e.Fence.ID, e.Fence.Version)
 }
 
 // Counts implements [evidence.Maintainer].
@@ -87,12 +87,12 @@ func (o *Outbox) Poisoned(ctx context.Context, before int64, n int) ([]evidence.
 
 // Requeue implements [evidence.Maintainer].
 func (o *Outbox) Requeue(ctx context.Context, id int64, now time.Time) error {
-	return requireFound(queryValue[bool](ctx, o.pool, "SELECT evidence.requeue($1, $2)", id, backend.Millis(now)))
+	return requireFound(o.pool.queryValue[bool](ctx, "SELECT evidence.requeue($1, $2)", id, backend.Millis(now)))
 }
 
 // Discard implements [evidence.Maintainer].
 func (o *Outbox) Discard(ctx context.Context, id int64) error {
-	return requireFound(queryValue[bool](ctx, o.pool, "SELECT evidence.discard($1)", id))
+	return requireFound(o.pool.queryValue[bool](ctx, "SELECT evidence.discard($1)", id))
 }
 
 func requireFound(found bool, err error) error {
@@ -104,10 +104,10 @@ func requireFound(found bool, err error) error {
 
 // Replay implements [evidence.Replayer].
 func (o *Outbox) Replay(ctx context.Context, since, now time.Time, n int) (int, error) {
-	return queryValue[int](ctx, o.pool, "SELECT evidence.replay($1, $2, $3)", backend.Millis(since), backend.Millis(now), n)
+	return o.pool.queryValue[int](ctx, "SELECT evidence.replay($1, $2, $3)", backend.Millis(since), backend.Millis(now), n)
 }
 
 // Prune implements [evidence.Maintainer].
 func (o *Outbox) Prune(ctx context.Context, before time.Time, n int) (int, error) {
-	return queryValue[int](ctx, o.pool, "SELECT evidence.prune($1, $2)", backend.Millis(before), n)
+	return o.pool.queryValue[int](ctx, "SELECT evidence.prune($1, $2)", backend.Millis(before), n)
 }

@@ -31,13 +31,13 @@ func (s *SQLite) Received(ctx context.Context, event uuid.UUID, session string) 
 
 // Tombstones returns the IDs of the tombstoned sessions of all organisations.
 func (s *SQLite) Tombstones(ctx context.Context) (sessions []string, err error) {
-	return collect(ctx, s, scanString, "SELECT DISTINCT resource_id FROM buried")
+	return s.collect(ctx, scanString, "SELECT DISTINCT resource_id FROM buried")
 }
 
 // Sessions returns the IDs of the sessions that have events and no tombstone.
 func (s *SQLite) Sessions(ctx context.Context) (sessions []string, err error) {
 	// This seeks once for each session, where DISTINCT would read every event.
-	return collect(ctx, s, scanString, `WITH RECURSIVE s(id) AS (SELECT min(resource_id) FROM projected
+	return s.collect(ctx, scanString, `WITH RECURSIVE s(id) AS (SELECT min(resource_id) FROM projected
 		UNION ALL SELECT (SELECT min(resource_id) FROM projected WHERE resource_id > s.id) FROM s WHERE s.id NOTNULL)
 		SELECT id FROM s WHERE id NOTNULL EXCEPT SELECT resource_id FROM buried`)
 }

@@ -49,13 +49,13 @@ func (s *SQLite) Query(ctx context.Context, f Filter, n int) (list []Projected, 
 	and(f.Session != "", "resource_id = ?", f.Session)
 	and(!f.Since.IsZero(), "occurred_at >= ?", f.Since.UnixMilli())
 	and(!f.Until.IsZero(), "occurred_at < ?", f.Until.UnixMilli())
-	return collect(ctx, s, scanProjected, `SELECT id, event_id, org_id, aggregate_id, aggregate_seq, schema, event_type, payload, digest_scheme, payload_sha256,
+	return s.collect(ctx, scanProjected, `SELECT id, event_id, org_id, aggregate_id, aggregate_seq, schema, event_type, payload, digest_scheme, payload_sha256,
 			redaction_class, resource_type, resource_id, resource_version, occurred_at, projected_at
 			FROM projected p WHERE `+strings.Join(where, " AND ")+" ORDER BY id DESC LIMIT ?", append(args, n)...)
 }
 
 // collect runs a query on the sink's file and converts each row with scan.
-func collect[T any](ctx context.Context, s *SQLite, scan func(*sql.Rows) (T, error), query string, args ...any) (list []T, err error) {
+func (s *SQLite) collect[T any](ctx context.Context, scan func(*sql.Rows) (T, error), query string, args ...any) (list []T, err error) {
 	err = s.withDB(ctx, func(db *sqlitefile.DB) error {
 		list, err = backend.Collect(ctx, db, scan, query, args...)
 		return err

@@ -82,14 +82,14 @@ func (c *Client) Join(ctx context.Context, addr string, j JoinRequest) (host, ma
 // Rotate sends signed rotations and returns their results in order, sanitised and
 // truncated. There may be fewer results than records.
 func (c *Client) Rotate(ctx context.Context, addr string, records [][]byte) ([]string, error) {
-	return postList[string](ctx, c, nil, addr, "/v1/rotate", "records", MaxRotations, records)
+	return c.postList[string](ctx, nil, addr, "/v1/rotate", "records", MaxRotations, records)
 }
 
 // Envelopes sends mail and returns the results in order, sanitised and truncated. There may
 // be fewer results than envelopes. A result is empty if it was null or had the wrong
 // envelope ID.
 func (c *Client) Envelopes(ctx context.Context, caller Caller, addr string, envelopes [][]byte) ([]Result, error) {
-	got, err := postList[Result](ctx, c, &caller, addr, "/v2/envelopes", "envelopes", MaxEnvelopes, envelopes)
+	got, err := c.postList[Result](ctx, &caller, addr, "/v2/envelopes", "envelopes", MaxEnvelopes, envelopes)
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +108,7 @@ func (c *Client) Envelopes(ctx context.Context, caller Caller, addr string, enve
 // Receipts sends delivery receipts and returns their results in order, sanitised and
 // truncated. There may be fewer results than receipts.
 func (c *Client) Receipts(ctx context.Context, caller Caller, addr string, receipts [][]byte) ([]string, error) {
-	return postList[string](ctx, c, &caller, addr, "/v1/receipts", "receipts", MaxReceipts, receipts)
+	return c.postList[string](ctx, &caller, addr, "/v1/receipts", "receipts", MaxReceipts, receipts)
 }
 
 // EncKey fetches the other host's encryption key. The caller must verify its signature.
@@ -137,7 +137,7 @@ func (c *Client) Unpair(ctx context.Context, caller Caller, addr string) error {
 // postList sends JSON documents unchanged and returns at most one result for each. A
 // response without a results member is an error, not an empty list, because it does not
 // show that anything was rejected.
-func postList[T any](ctx context.Context, c *Client, caller *Caller, addr, path, member string, limit int, list [][]byte) ([]T, error) {
+func (c *Client) postList[T any](ctx context.Context, caller *Caller, addr, path, member string, limit int, list [][]byte) ([]T, error) {
 	if len(list) > limit {
 		return nil, fmt.Errorf("%d %s, at most %d in one call", len(list), member, limit)
 	}

@@ -9,14 +9,14 @@ import (
 
 // handleEnvelopes serves POST /v2/envelopes.
 func (r *request) handleEnvelopes(p Peer) (any, error) {
-	return handleList(r, "envelopes", MaxEnvelopes, func(ctx context.Context, l [][]byte) ([]Result, error) {
+	return r.handleList("envelopes", MaxEnvelopes, func(ctx context.Context, l [][]byte) ([]Result, error) {
 		return r.node.Envelopes(ctx, p, l)
 	})
 }
 
 // handleReceipts serves POST /v1/receipts.
 func (r *request) handleReceipts(p Peer) (any, error) {
-	return handleList(r, "receipts", MaxReceipts, func(ctx context.Context, l [][]byte) ([]string, error) {
+	return r.handleList("receipts", MaxReceipts, func(ctx context.Context, l [][]byte) ([]string, error) {
 		return r.node.Receipts(ctx, p, l)
 	})
 }
@@ -29,7 +29,7 @@ type results[T any] struct {
 // handleList passes the list in the body to the node. It fails the request if the node
 // returns the wrong number of results, so that the peer resends the list instead of giving
 // up on items without a result.
-func handleList[T any](r *request, member string, limit int, do func(context.Context, [][]byte) ([]T, error)) (any, error) {
+func (r *request) handleList[T any](member string, limit int, do func(context.Context, [][]byte) ([]T, error)) (any, error) {
 	list, err := parseList(r.body, member, limit)
 	if err != nil {
 		return nil, err

@@ -139,5 +139,5 @@ func (r *request) handleRotate() (any, error) {
 	if err := r.readBody(); err != nil {
 		return nil, err
 	}
-	return handleList(r, "records", MaxRotations, r.node.Rotate)
+	return r.handleList("records", MaxRotations, r.node.Rotate)
 }

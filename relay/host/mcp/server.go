@@ -65,7 +65,7 @@ const (
 // the host. The tools do not share the limit, so that waits for mail cannot prevent a stop.
 const maxWaits = 64
 
-func addTool[In, Out any](s *server, name string, e effect, call func(context.Context, host.Agent, In) (Out, error), description string) error {
+func (s *server) addTool[In, Out any](name string, e effect, call func(context.Context, host.Agent, In) (Out, error), description string) error {
 	input, errInput := schemaFor[In]()
 	output, errOutput := schemaFor[Out]()
 	if err := errors.Join(errInput, errOutput); err != nil {

@@ -63,7 +63,7 @@ func (t *tx) SetLease(l store.Lease) error {
 }
 
 func (r sharedReader) queryEntries(kind, where string, args ...any) (list []store.Entry, err error) {
-	return tables.Collect(r.conn, func(row tables.Row) store.Entry {
+	return r.conn.Collect(func(row tables.Row) store.Entry {
 		return store.Entry{Kind: kind, Key: row.Text(0), Value: row.Bytes(1), Expires: row.Time(2)}
 	}, "SELECT key, value, expires FROM entries WHERE kind = ? AND "+where, append([]any{kind}, args...)...)
 }

@@ -31,7 +31,7 @@ type Rekey struct {
 // FormerKeys returns the fingerprints of the relay keys that a store had before key,
 // according to its log.
 func FormerKeys(r tables.Reader, key wire.PublicKey) ([]string, error) {
-	receipts, err := tables.Collect(r.Conn, tables.TextOf, "SELECT receipt FROM ops WHERE op = 'rekey'")
+	receipts, err := r.Conn.Collect(tables.TextOf, "SELECT receipt FROM ops WHERE op = 'rekey'")
 	return FormerKeysIn(receipts, key), err
 }
 

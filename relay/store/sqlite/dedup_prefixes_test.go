@@ -131,7 +131,7 @@ func wantFoundByTime(t *testing.T, s *Store) {
 	t.Helper()
 	testkit.NoError(t, s.Check(t.Context()))
 	testkit.NoError(t, s.View(t.Context(), func(r store.Reader) error {
-		want, err := tables.Collect(r.(reader).Conn, tables.DedupKeyOf,
+		want, err := r.(reader).Conn.Collect(tables.DedupKeyOf,
 			"SELECT sender_pubkey, item_id, target_pubkey FROM dedup ORDER BY accepted_at DESC, item_id DESC, sender_pubkey DESC, target_pubkey DESC")
 		testkit.NoError(t, err)
 		end := trafficStart.AddDate(1, 0, 0)

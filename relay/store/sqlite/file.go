@@ -92,7 +92,7 @@ func (f *File) checkWhile(ctx context.Context, checker dbfile.Checker, fn func(c
 
 // Rows counts the rows of every table.
 func (f *File) Rows() (map[string]int64, error) {
-	names, err := tables.Collect(f.db.Conn, tables.TextOf, "SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT LIKE 'sqlite_%'")
+	names, err := f.db.Conn.Collect(tables.TextOf, "SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT LIKE 'sqlite_%'")
 	if err != nil {
 		return nil, dbfile.TranslateError(err, f.db.Path)
 	}

@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
@@ -17,7 +16,7 @@ func FuzzImportRow(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	columns, err := tables.Collect(c, func(r row) [2]string { return [2]string{r.Text(0), r.Text(1)} },
+	columns, err := c.Collect(func(r row) [2]string { return [2]string{r.Text(0), r.Text(1)} },
 		"SELECT s.name, c.name FROM sqlite_schema s, pragma_table_info(s.name) c WHERE s.type = 'table' AND s.name NOT LIKE 'sqlite_%' ORDER BY 1, 2")
 	if err := errors.Join(err, c.Close()); err != nil || len(columns) == 0 {
 		f.Fatalf("got %d columns, %v; want those of the fixture", len(columns), err)

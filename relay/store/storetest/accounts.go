@@ -29,11 +29,11 @@ var accountTests = []subtest{
 		h.putEnrolment(e)
 		e.RevokedAt = epoch0
 		want(h, "without either", h.readEnrolment(a), e)
-		list := collect(h, func(r store.Reader, each func(store.Enrolment) bool) error { return r.Enrolments(nil, each) })
+		list := h.collect(func(r store.Reader, each func(store.Enrolment) bool) error { return r.Enrolments(nil, each) })
 		want(h, "in the list", list, []store.Enrolment{e, h.readEnrolment(b)})
-		want(h, "by name", get(h, func(r store.Reader) ([]store.Enrolment, error) { return r.LiveByName("beta", 2) }), list[1:])
-		want(h, "by fingerprint", get(h, func(r store.Reader) ([]store.Enrolment, error) { return r.ByFingerprint(b.Fingerprint(), 2) }), list[1:])
-		want(h, "in its account", get(h, func(r store.Reader) (store.Enrolment, error) { return r.LiveInAccount("acme", "beta") }), list[1])
+		want(h, "by name", h.get(func(r store.Reader) ([]store.Enrolment, error) { return r.LiveByName("beta", 2) }), list[1:])
+		want(h, "by fingerprint", h.get(func(r store.Reader) ([]store.Enrolment, error) { return r.ByFingerprint(b.Fingerprint(), 2) }), list[1:])
+		want(h, "in its account", h.get(func(r store.Reader) (store.Enrolment, error) { return r.LiveInAccount("acme", "beta") }), list[1])
 	}},
 	{"hosts of a credential are listed by key, revoked ones too", func(h *Harness) {
 		keys := sortedKeys("1", "2", "3", "4")
@@ -57,7 +57,7 @@ var accountTests = []subtest{
 			{"", 9, nil},
 		} {
 			var got []wire.PublicKey
-			for _, e := range get(h, func(r store.Reader) ([]store.Enrolment, error) { return r.ByClientID(tt.client, tt.limit) }) {
+			for _, e := range h.get(func(r store.Reader) ([]store.Enrolment, error) { return r.ByClientID(tt.client, tt.limit) }) {
 				want(h, "listed", e, h.readEnrolment(e.Key))
 				got = append(got, e.Key)
 			}
@@ -88,7 +88,7 @@ var accountTests = []subtest{
 			want(h, tt.name+": session", e.SessionEnds, epoch0.Add(time.Duration(tt.hours)*time.Hour))
 			was := h.readEnrolment(tt.old.Key)
 			want(h, tt.name+": the old key's credential", was.ClientID, tt.old.ClientID)
-			found := get(h, func(r store.Reader) ([]store.Enrolment, error) { return r.ByClientID(tt.client, 100) })
+			found := h.get(func(r store.Reader) ([]store.Enrolment, error) { return r.ByClientID(tt.client, 100) })
 			if !slices.ContainsFunc(found, func(f store.Enrolment) bool { return f.Key == to }) {
 				h.Errorf("%s: the new key is not found by %s", tt.name, tt.client)
 			}
@@ -102,7 +102,7 @@ var accountTests = []subtest{
 			h.rotateLabels(labels[i], labels[i+1], "alpha")
 		}
 		to := func(label string, limit int) (got []string) {
-			for _, k := range get(h, func(r store.Reader) ([]wire.PublicKey, error) { return r.RotatedTo(Key(label), limit) }) {
+			for _, k := range h.get(func(r store.Reader) ([]wire.PublicKey, error) { return r.RotatedTo(Key(label), limit) }) {
 				got = append(got, labels[slices.IndexFunc(labels, func(l string) bool { return Key(l) == k })])
 			}
 			return got
@@ -170,7 +170,7 @@ var accountTests = []subtest{
 				})
 				force.Until, force.Reason = until, "in force"
 				h.addDenials(force)
-				d := get(h, func(r store.Reader) (store.Denial, error) { return r.Denied("fp", "client", epoch0) })
+				d := h.get(func(r store.Reader) (store.Denial, error) { return r.Denied("fp", "client", epoch0) })
 				want(h, "denied until "+formatTime(until), []any{d.Reason, d.HostFP, d.ClientID, d.Until}, []any{"in force", force.HostFP, force.ClientID, until})
 				h.Write(func(tx store.Tx) error { return tx.RemoveDenial(d.ID) })
 			}
@@ -296,9 +296,9 @@ func testDenyLists(h *Harness) {
 	first := put("a", "push", 3, 30) // stored later, but issued earlier
 	put("x", "pull", 1, 10)
 	want(h, "known", state(), "a b x push:b pull:x ")
-	want(h, "whole", get(h, func(r store.Reader) (store.DenyList, error) { return r.DenyList("a") }), first)
+	want(h, "whole", h.get(func(r store.Reader) (store.DenyList, error) { return r.DenyList("a") }), first)
 	put("x", "pull", 2, 11)
-	want(h, "replaced", get(h, func(r store.Reader) (store.DenyList, error) { return r.DenyList("x") }),
+	want(h, "replaced", h.get(func(r store.Reader) (store.DenyList, error) { return r.DenyList("x") }),
 		store.DenyList{ID: "x", Source: "pull", IAT: at(2), Expires: at(11).Add(time.Millisecond)})
 	want(h, "forgotten before any is over", forget(11), 0)
 	put("c", "push", 7, 8)

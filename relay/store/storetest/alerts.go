@@ -13,7 +13,7 @@ import (
 var alertTests = []subtest{
 	{"alerts are listed oldest first, under ids that grow, until they are dropped", func(h *Harness) {
 		texts := func(limit int) (list []string) {
-			for _, a := range get(h, func(r store.Reader) ([]store.Alert, error) { return r.Alerts(limit) }) {
+			for _, a := range h.get(func(r store.Reader) ([]store.Alert, error) { return r.Alerts(limit) }) {
 				list = append(list, a.Text)
 			}
 			return list
@@ -27,14 +27,14 @@ var alertTests = []subtest{
 		want(h, "all", texts(9), []string{"1", "2", "3", "4"})
 		want(h, "two", texts(2), []string{"1", "2"})
 		want(h, "none asked for", texts(0), []string(nil))
-		all := get(h, func(r store.Reader) ([]store.Alert, error) { return r.Alerts(9) })
+		all := h.get(func(r store.Reader) ([]store.Alert, error) { return r.Alerts(9) })
 		want(h, "whole", all[1], store.Alert{ID: all[1].ID, At: epoch0.Add(-time.Hour), Kind: "kind", Subject: "subject", Text: "2"})
 		h.Write(func(tx store.Tx) error { return tx.DropAlerts([]int64{all[0].ID, all[3].ID, all[3].ID + 50}) })
 		h.Write(func(tx store.Tx) error { return tx.DropAlerts([]int64{all[0].ID}) })
 		h.Reopen()
 		want(h, "left", texts(9), []string{"2", "3"})
 		h.Write(func(tx store.Tx) error { return tx.AddAlert(store.Alert{At: epoch0, Kind: "kind", Text: "5"}) })
-		if again := get(h, func(r store.Reader) ([]store.Alert, error) { return r.Alerts(9) }); again[2].ID <= all[3].ID {
+		if again := h.get(func(r store.Reader) ([]store.Alert, error) { return r.Alerts(9) }); again[2].ID <= all[3].ID {
 			h.Errorf("a new alert has the id %d; want one above %d, which another had", again[2].ID, all[3].ID)
 		}
 	}},
@@ -60,10 +60,10 @@ var alertTests = []subtest{
 		} {
 			step.change()
 			h.putDeliveries(d)
-			want(h, step.name, get(h, func(r store.Reader) (store.Delivery, error) { return r.Delivery("01") }), d)
+			want(h, step.name, h.get(func(r store.Reader) (store.Delivery, error) { return r.Delivery("01") }), d)
 		}
 		h.Reopen()
-		want(h, "reopened", get(h, func(r store.Reader) (store.Delivery, error) { return r.Delivery("01") }), d)
+		want(h, "reopened", h.get(func(r store.Reader) (store.Delivery, error) { return r.Delivery("01") }), d)
 		h.Read(func(r store.Reader) error {
 			_, err := r.Delivery("02")
 			wantErr(h, "another", err, store.ErrNotFound)
@@ -111,12 +111,12 @@ var alertTests = []subtest{
 			{"ops", 99, 9, "b a d e"}, {"ops", 3, 9, "b a d"}, {"ops", 99, 2, "b a"}, {"ops", 0, 9, ""}, {"ops", 99, 0, ""},
 			{"mail", 2, 9, "c"}, {"Mail", 99, 9, ""}, {"", 99, 9, ""},
 		} {
-			list := get(h, func(r store.Reader) ([]store.Delivery, error) {
+			list := h.get(func(r store.Reader) ([]store.Delivery, error) {
 				return r.DueDeliveries(tt.channel, minute(tt.at), tt.limit)
 			})
 			want(h, fmt.Sprintf("%q at %d, up to %d", tt.channel, tt.at, tt.limit), idsOf(list), tt.want)
 		}
-		next := func() string { return formatTime(get(h, store.Reader.NextDelivery)) }
+		next := func() string { return formatTime(h.get(store.Reader.NextDelivery)) }
 		want(h, "the first of all", next(), formatTime(minute(1)))
 		for _, id := range []string{"b", "c", "a", "d", "e"} {
 			h.putDeliveries(endedDelivery(id, store.DeliveryDelivered, 5))
@@ -139,12 +139,12 @@ var alertTests = []subtest{
 		}{
 			{"ops", 0, 99, 9, "b a d"}, {"ops", 1, 3, 9, "a d"}, {"ops", 0, 2, 9, "b"}, {"ops", 3, 99, 9, ""}, {"ops", 0, 99, 2, "b a"}, {"mail", 0, 99, 9, "c"}, {"pos", 0, 99, 9, ""},
 		} {
-			list := get(h, func(r store.Reader) ([]store.Delivery, error) {
+			list := h.get(func(r store.Reader) ([]store.Delivery, error) {
 				return r.AskedDeliveries(tt.channel, minute(tt.after), minute(tt.at), tt.limit)
 			})
 			want(h, fmt.Sprintf("%q after %d to %d, up to %d", tt.channel, tt.after, tt.at, tt.limit), idsOf(list), tt.want)
 		}
-		list := get(h, func(r store.Reader) ([]store.Delivery, error) {
+		list := h.get(func(r store.Reader) ([]store.Delivery, error) {
 			return r.AskedDeliveries("ops", time.Time{}, minute(1), 9)
 		})
 		want(h, "after no time", idsOf(list), "b")
@@ -255,7 +255,7 @@ var alertTests = []subtest{
 				return err
 			})
 			want(h, tt.name, pruned, tt.pruned)
-			left := collect(h, func(r store.Reader, each func(store.Delivery) bool) error { return r.Deliveries("", nil, each) })
+			left := h.collect(func(r store.Reader, each func(store.Delivery) bool) error { return r.Deliveries("", nil, each) })
 			slices.Reverse(left)
 			want(h, tt.name+": left", idsOf(left), tt.left)
 		}
@@ -275,7 +275,7 @@ var alertTests = []subtest{
 				return errors.Join(errBoom, err, err2, err3, err4, tx.DropAlerts([]int64{alerts[0].ID, alerts[1].ID}))
 			}), errBoom)
 			h.wantCounts("undone", map[string]int64{store.DeliveryReview: 1})
-			list := get(h, func(r store.Reader) ([]store.Alert, error) { return r.Alerts(9) })
+			list := h.get(func(r store.Reader) ([]store.Alert, error) { return r.Alerts(9) })
 			if len(list) != 1 || list[0].Text != "stays" {
 				h.Errorf("got %+v; want the alert from before", list)
 			}
@@ -320,5 +320,5 @@ func (h *Harness) wantCounts(what string, some map[string]int64) {
 	for _, state := range store.DeliveryStates {
 		all[state] = some[state]
 	}
-	want(h, what, get(h, store.Reader.DeliveryCounts), all)
+	want(h, what, h.get(store.Reader.DeliveryCounts), all)
 }

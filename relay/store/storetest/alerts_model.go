@@ -124,7 +124,7 @@ func (m *model) PruneDeliveries(ended time.Time, limit int) (int64, error) {
 
 // alertStep returns a random operation on alerts or deliveries.
 func (w *generator) alertStep(now time.Time) step {
-	channel, n := pick(w, w.scope.Channels), w.rnd.IntN(4)
+	channel, n := w.pick(w.scope.Channels), w.rnd.IntN(4)
 	ok := func(err error) (string, error) { return "", err }
 	switch w.rnd.IntN(7) {
 	case 0, 1:
@@ -148,7 +148,7 @@ func (w *generator) alertStep(now time.Time) step {
 			return fmt.Sprint(pruned, counts), errors.Join(err, err2)
 		}}
 	}
-	d := endedDelivery(fmt.Sprint("delivery-", w.rnd.IntN(12)), pick(w, store.DeliveryStates), 0)
+	d := endedDelivery(fmt.Sprint("delivery-", w.rnd.IntN(12)), w.pick(store.DeliveryStates), 0)
 	d.Channel, d.Subject, d.CreatedAt, d.StartedAt, d.EndedAt = channel, channel, now, now, now
 	d.Asked = n%2 == 1
 	d.Text, d.Parts, d.Confirmed = strings.Repeat("delivery ", 1+n*n*n*40), n, 1<<n-1

@@ -48,7 +48,7 @@ func (h *Harness) addEvents(list ...store.Evidence) {
 // dueEvents returns the aggregates of the events that are due at the given minute.
 func (h *Harness) dueEvents(at, limit int) string {
 	h.Helper()
-	return eventSubjects(get(h, func(r store.Reader) ([]store.Evidence, error) { return r.DueEvidence(minute(at), limit) }))
+	return eventSubjects(h.get(func(r store.Reader) ([]store.Evidence, error) { return r.DueEvidence(minute(at), limit) }))
 }
 
 func eventSubjects(list []store.Evidence) string {
@@ -81,7 +81,7 @@ func (h *Harness) wantEvents(what string, some map[string]int64) {
 	for _, state := range store.EvidenceStates {
 		all[state] = some[state]
 	}
-	want(h, what, get(h, store.Reader.EvidenceCounts).ByState, all)
+	want(h, what, h.get(store.Reader.EvidenceCounts).ByState, all)
 }
 
 var evidenceTests = []subtest{
@@ -91,7 +91,7 @@ var evidenceTests = []subtest{
 		full := withEventID(newEvent("c", minute(0)), 1, minute(3))
 		h.addEvents(plain, other, full)
 		h.Reopen()
-		list := get(h, func(r store.Reader) ([]store.Evidence, error) { return r.DueEvidence(minute(3), 9) })
+		list := h.get(func(r store.Reader) ([]store.Evidence, error) { return r.DueEvidence(minute(3), 9) })
 		if len(list) != 3 || list[0].EventID == list[1].EventID || list[0].EventID[6]>>4 != 7 || list[0].EventID[8]>>6 != 2 {
 			h.Fatalf("got %+v; want three, with UUIDs of version 7", list)
 		}
@@ -101,9 +101,9 @@ var evidenceTests = []subtest{
 				e.EventID, e.AggregateSeq, e.Class, e.Resource, e.ResourceVersion, e.AvailableAt = list[i].EventID, e.ID, "metadata", "session", 1, e.At
 			}
 			want(h, e.Aggregate, list[i], e)
-			want(h, e.Aggregate+" by its number", get(h, func(r store.Reader) (store.Evidence, error) { return r.Evidence(e.ID) }), e)
+			want(h, e.Aggregate+" by its number", h.get(func(r store.Reader) (store.Evidence, error) { return r.Evidence(e.ID) }), e)
 		}
-		want(h, "by its id", get(h, func(r store.Reader) (store.Evidence, error) { return r.EvidenceOf(full.EventID) }).ID, 3)
+		want(h, "by its id", h.get(func(r store.Reader) (store.Evidence, error) { return r.EvidenceOf(full.EventID) }).ID, 3)
 		h.Read(func(r store.Reader) error {
 			_, err := r.Evidence(4)
 			_, err2 := r.EvidenceOf([16]byte{9})
@@ -123,7 +123,7 @@ var evidenceTests = []subtest{
 		h.floor.Store(1000)
 		h.addEvents(newEvent("d", minute(1)), newEvent("e", minute(1)))
 		var ids []int64
-		for _, e := range get(h, func(r store.Reader) ([]store.Evidence, error) { return r.DueEvidence(minute(1), 9) }) {
+		for _, e := range h.get(func(r store.Reader) ([]store.Evidence, error) { return r.DueEvidence(minute(1), 9) }) {
 			ids = append(ids, e.ID)
 		}
 		want(h, "numbers", ids, []int64{3, 1000, 1001})
@@ -190,7 +190,7 @@ var evidenceTests = []subtest{
 			h.moveEvent(about, store.EvidenceInFlight, []int{3, 2, 3, 9}[i])
 		}
 		stale := func(at, limit int) string {
-			return eventSubjects(get(h, func(r store.Reader) ([]store.Evidence, error) { return r.StaleEvidence(minute(at), limit) }))
+			return eventSubjects(h.get(func(r store.Reader) ([]store.Evidence, error) { return r.StaleEvidence(minute(at), limit) }))
 		}
 		want(h, "before a time", stale(9, 9), "b a c")
 		want(h, "two", stale(10, 2), "b a")
@@ -199,7 +199,7 @@ var evidenceTests = []subtest{
 			h.moveEvent(about, store.EvidencePoison, 10)
 		}
 		poison := func(before int64, limit int) string {
-			return eventSubjects(get(h, func(r store.Reader) ([]store.Evidence, error) { return r.PoisonEvidence(before, limit) }))
+			return eventSubjects(h.get(func(r store.Reader) ([]store.Evidence, error) { return r.PoisonEvidence(before, limit) }))
 		}
 		want(h, "poison", poison(0, 9), "d c a")
 		want(h, "two of them", poison(0, 2), "d c")
@@ -216,12 +216,12 @@ var evidenceTests = []subtest{
 			want         string
 		}{{2, 9, "b a c d"}, {3, 9, "a c d"}, {5, 9, "c d"}, {7, 9, "d"}, {9, 9, ""}, {2, 1, "b"}, {2, 3, "b a c"}, {2, 0, ""}} {
 			want(h, fmt.Sprintf("after %d, up to %d", tt.after, tt.limit),
-				eventSubjects(get(h, func(r store.Reader) ([]store.Evidence, error) { return r.AheadEvidence(minute(tt.after), tt.limit) })), tt.want)
+				eventSubjects(h.get(func(r store.Reader) ([]store.Evidence, error) { return r.AheadEvidence(minute(tt.after), tt.limit) })), tt.want)
 		}
 	}},
 	{"counts and their times follow each event", func(h *Harness) {
 		times := func() string {
-			c := get(h, store.Reader.EvidenceCounts)
+			c := h.get(store.Reader.EvidenceCounts)
 			return strings.Join([]string{formatTime(c.Oldest), formatTime(c.Claimed), formatTime(c.Delivered)}, " ")
 		}
 		at := func(minutes ...int) string {

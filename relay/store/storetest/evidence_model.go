@@ -156,7 +156,7 @@ func (m *model) PruneEvidence(delivered time.Time, limit int) (int64, error) {
 
 // evidenceStep returns a random operation on evidence.
 func (w *generator) evidenceStep(now time.Time) step {
-	about, n := pick(w, w.scope.Channels), w.rnd.IntN(4)
+	about, n := w.pick(w.scope.Channels), w.rnd.IntN(4)
 	switch w.rnd.IntN(6) {
 	case 0, 1:
 		e := newEvent(about, now)
@@ -186,7 +186,7 @@ func (w *generator) evidenceStep(now time.Time) step {
 			return fmt.Sprint(len(list)), err
 		}}
 	}
-	state := pick(w, store.EvidenceStates)
+	state := w.pick(store.EvidenceStates)
 	return step{"evidence is " + state, func(tx store.Tx) (string, error) {
 		due, err := tx.DueEvidence(now, n)
 		stale, err2 := tx.StaleEvidence(now, n)

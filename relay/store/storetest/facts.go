@@ -227,7 +227,7 @@ func (f *factWriter) keyLabels(keys []wire.PublicKey, sorted bool) (list []strin
 // Facts returns the store's [Facts] for a scope.
 func (h *Harness) Facts(sc Scope) string {
 	h.Helper()
-	return get(h, func(r store.Reader) (string, error) { return Facts(r, sc) })
+	return h.get(func(r store.Reader) (string, error) { return Facts(r, sc) })
 }
 
 // FirstDifference describes the first line at which a and b differ, or returns "" if they

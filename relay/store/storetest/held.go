@@ -160,7 +160,7 @@ var heldTests = []subtest{
 		h.ackThrough(a, 2)
 		before := epoch0.Add(1000 * day)
 		rows := func() []store.DedupKey {
-			return get(h, func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(before, 10) })
+			return h.get(func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(before, 10) })
 		}
 		forget := func() (n int64) {
 			h.Write(func(tx store.Tx) (err error) {
@@ -217,7 +217,7 @@ var heldTests = []subtest{
 			}
 			h.wantUsage(label, []usageCase{{"queue old", 0, 0}, {"share old s", 0, 0}, {"queue " + label, 4, 400}, {"share " + label + " s", 4, 400},
 				{"account acme", 4, 400}, {"total", 4, 400}})
-			rows := get(h, func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(epoch0.Add(1000*day), 10) })
+			rows := h.get(func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(epoch0.Add(1000*day), 10) })
 			want(h, label+": prunable", keyNames(rows), []string{"1"})
 		}
 		want(h, "acked", h.ackThrough(Key("newer"), 4), 2)
@@ -278,13 +278,13 @@ var heldTests = []subtest{
 				h.Errorf("%s: dedup: got %+v, %v; want the new key's own row, seq 1", tt.name, d, err)
 			}
 			n := int64(len(tt.queue) + len(tt.held))
-			u := get(h, func(r store.Reader) (store.Usage, error) { return r.ShareUsage(to, s) })
+			u := h.get(func(r store.Reader) (store.Usage, error) { return r.ShareUsage(to, s) })
 			want(h, tt.name+": share", u, store.Usage{Items: n, Bytes: 3 * n})
-			q := get(h, func(r store.Reader) (store.Queue, error) { return r.Queue(to) })
+			q := h.get(func(r store.Reader) (store.Queue, error) { return r.Queue(to) })
 			want(h, tt.name+": charged as held", q.Held, store.Usage{Items: int64(len(tt.held)), Bytes: 3 * int64(len(tt.held))})
 			want(h, tt.name+": oldest queued", q.Oldest.IsZero(), len(tt.queue) == 0)
 			prunable := func() []string {
-				return keyNames(get(h, func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(epoch0.Add(1000*day), 10) }))
+				return keyNames(h.get(func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(epoch0.Add(1000*day), 10) }))
 			}
 			want(h, tt.name+": prunable", prunable(), []string(nil))
 			inheritsHold := tt.oldHeld && tt.oldText == "new"
@@ -339,7 +339,7 @@ var heldTests = []subtest{
 		h.holdItem(a, 2, epoch0, "op", "")
 		h.holdItem(a, 3, epoch0, "op", "")
 		expired := func(now time.Time) []store.Item {
-			list := get(h, func(r store.Reader) ([]store.Item, error) { return r.Expired(epoch0, now, 10) })
+			list := h.get(func(r store.Reader) ([]store.Item, error) { return r.Expired(epoch0, now, 10) })
 			slices.SortFunc(list, func(x, y store.Item) int { return int(x.Seq - y.Seq) })
 			return list
 		}
@@ -431,7 +431,7 @@ func heldIn(r store.Reader) (list []store.HeldItem, err error) {
 
 func (h *Harness) heldItems() []store.HeldItem {
 	h.Helper()
-	return get(h, heldIn)
+	return h.get(heldIn)
 }
 
 // insertHeld inserts an item and moves it into quarantine.

@@ -110,7 +110,7 @@ var hostTests = []subtest{
 		wantErr(h, "move into the account", h.Update(h.Context(), func(tx store.Tx) error {
 			return tx.PutEnrolment(liveEnrolment(Key("3"), "mac", "acme"))
 		}), store.ErrNameTaken)
-		e := get(h, func(r store.Reader) (store.Enrolment, error) { return r.LiveInAccount("acme", "mAc") })
+		e := h.get(func(r store.Reader) (store.Enrolment, error) { return r.LiveInAccount("acme", "mAc") })
 		want(h, "live in account", e.Key, Key("first"))
 		want(h, "live", h.readTotals().Enrolments, 4)
 		// ErrNameTaken does not abort the transaction.
@@ -128,7 +128,7 @@ var hostTests = []subtest{
 			name        string
 			limit, want int
 		}{{"bOx", 10, 3}, {"box", 2, 2}, {"boxer", 10, 1}, {"b%", 10, 0}, {"bo_x", 10, 1}} {
-			list := get(h, func(r store.Reader) ([]store.Enrolment, error) { return r.LiveByName(tt.name, tt.limit) })
+			list := h.get(func(r store.Reader) ([]store.Enrolment, error) { return r.LiveByName(tt.name, tt.limit) })
 			want(h, fmt.Sprintf("live by name %s up to %d", tt.name, tt.limit), len(list), tt.want)
 		}
 	}},
@@ -141,20 +141,20 @@ var hostTests = []subtest{
 			k := store.EncKey{EncPub: "pub" + n, Sig: "sig" + n, At: at.Add(time.Duration(i) * time.Hour)}
 			ad := store.EncAd{Record: []byte(`{"n":` + n + `}`), Sig: "ad-sig" + n, At: at.Add(time.Duration(i) * time.Minute)}
 			h.Write(func(tx store.Tx) error { return errors.Join(tx.PutEncKey(a, "alpha", k), tx.PutEncAd(a, ad)) })
-			want(h, "enc key", get(h, func(r store.Reader) (store.EncKey, error) { return r.EncKey(a) }), k)
-			want(h, "enc ad", get(h, func(r store.Reader) (store.EncAd, error) { return r.EncAd(a) }), ad)
+			want(h, "enc key", h.get(func(r store.Reader) (store.EncKey, error) { return r.EncKey(a) }), k)
+			want(h, "enc ad", h.get(func(r store.Reader) (store.EncAd, error) { return r.EncAd(a) }), ad)
 		}
 	}},
 }
 
 func (h *Harness) readEnrolment(k wire.PublicKey) store.Enrolment {
 	h.Helper()
-	return get(h, func(r store.Reader) (store.Enrolment, error) { return r.Enrolment(k) })
+	return h.get(func(r store.Reader) (store.Enrolment, error) { return r.Enrolment(k) })
 }
 
 func (h *Harness) readTotals() store.Totals {
 	h.Helper()
-	return get(h, store.Reader.Totals)
+	return h.get(store.Reader.Totals)
 }
 
 func testDenials(h *Harness) {
@@ -221,7 +221,7 @@ func testSenderLists(h *Harness) {
 	type result = struct{ listed, named bool }
 	compare := func(l store.SenderList) {
 		h.Helper()
-		got := get(h, func(r store.Reader) (store.SenderList, error) { return r.SenderList(target) })
+		got := h.get(func(r store.Reader) (store.SenderList, error) { return r.SenderList(target) })
 		order := func(a, b wire.PublicKey) int { return slices.Compare(a[:], b[:]) }
 		slices.SortFunc(got.Senders, order)
 		slices.SortFunc(l.Senders, order)

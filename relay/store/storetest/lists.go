@@ -189,13 +189,13 @@ var listTests = []subtest{
 		}
 		h.rotateKeys(keys[0], Key("6"), "beta")
 		for what, k := range map[string]wire.PublicKey{"live": keys[1], "revoked": keys[2], "rotated away": keys[0], "rotated to": Key("6")} {
-			list := get(h, func(r store.Reader) ([]store.Enrolment, error) { return r.ByFingerprint(k.Fingerprint(), 5) })
+			list := h.get(func(r store.Reader) ([]store.Enrolment, error) { return r.ByFingerprint(k.Fingerprint(), 5) })
 			if len(list) != 1 || list[0].Key != k {
 				h.Errorf("%s: got %+v; want the one", what, list)
 			}
 		}
 		for what, fp := range map[string]string{"a stranger's": Key("x").Fingerprint(), "none": "", "another case": strings.ToUpper(keys[1].Fingerprint()) + "x"} {
-			if list := get(h, func(r store.Reader) ([]store.Enrolment, error) { return r.ByFingerprint(fp, 5) }); len(list) != 0 {
+			if list := h.get(func(r store.Reader) ([]store.Enrolment, error) { return r.ByFingerprint(fp, 5) }); len(list) != 0 {
 				h.Errorf("%s: got %+v; want none", what, list)
 			}
 		}
@@ -207,7 +207,7 @@ var listTests = []subtest{
 			})
 		}
 		list := func(fp string) []store.Denial {
-			return collect(h, func(r store.Reader, each func(store.Denial) bool) error { return r.Denials(fp, 0, each) })
+			return h.collect(func(r store.Reader, each func(store.Denial) bool) error { return r.Denials(fp, 0, each) })
 		}
 		remove := func(id int64) error {
 			return h.Update(h.Context(), func(tx store.Tx) error { return tx.RemoveDenial(id) })
@@ -224,7 +224,7 @@ var listTests = []subtest{
 		want(h, "the last first", got, []string{"fp-1/", "/client", "fp-2/client", "fp-1/"})
 		want(h, "of a host", len(list("fp-1")), 2)
 		want(h, "of nobody", len(list("fp-9")), 0)
-		d := get(h, func(r store.Reader) (store.Denial, error) { return r.Denied("fp-2", "client", epoch0) })
+		d := h.get(func(r store.Reader) (store.Denial, error) { return r.Denied("fp-2", "client", epoch0) })
 		if !slices.Contains(all, d) {
 			h.Errorf("in force: got %+v; want one of the list, with its id", d)
 		}
@@ -242,7 +242,7 @@ var listTests = []subtest{
 	{"when a host was seen never goes back", func(h *Harness) {
 		a := Key("a")
 		seen := func() time.Time {
-			return get(h, func(r store.Reader) (time.Time, error) { return r.Seen(a) })
+			return h.get(func(r store.Reader) (time.Time, error) { return r.Seen(a) })
 		}
 		want(h, "never", seen().IsZero(), true)
 		for _, tt := range []struct{ at, want int }{{5, 5}, {9, 9}, {7, 9}, {9, 9}, {10, 10}} {

@@ -18,7 +18,7 @@ var queueTests = []subtest{
 			}
 			it.Hash = sha256.Sum256(it.Wire)
 			h.Write(func(tx store.Tx) (err error) { it.Seq, err = tx.Insert(it); return err })
-			got := collect(h, func(r store.Reader, each func(store.Item) bool) error { return r.Page(Key("a"), it.Seq-1, 10, each) })
+			got := h.collect(func(r store.Reader, each func(store.Item) bool) error { return r.Page(Key("a"), it.Seq-1, 10, each) })
 			want(h, "item", got, []store.Item{it})
 			d, _ := h.readDedup(Key("b"), it.ID, Key("a"))
 			want(h, "dedup", d, store.Dedup{Hash: it.Hash, Seq: it.Seq, AcceptedAt: it.AcceptedAt})
@@ -123,7 +123,7 @@ var queueTests = []subtest{
 			{"none again", 0, 0, 4, 0, 1},
 		} {
 			want(h, tt.name+": deleted", h.ackThrough(a, tt.through), tt.gone)
-			want(h, tt.name+": acked", get(h, func(r store.Reader) (int64, error) { return r.Acked(a) }), tt.acked)
+			want(h, tt.name+": acked", h.get(func(r store.Reader) (int64, error) { return r.Acked(a) }), tt.acked)
 			want(h, tt.name+": left", len(h.queuedIDs(a)), tt.left)
 			want(h, tt.name+": left in another queue", len(h.queuedIDs(Key("c"))), tt.leftOther)
 		}
@@ -160,5 +160,5 @@ var queueTests = []subtest{
 
 func (h *Harness) readHead(label string) int64 {
 	h.Helper()
-	return get(h, func(r store.Reader) (int64, error) { return r.Head(Key(label)) })
+	return h.get(func(r store.Reader) (int64, error) { return r.Head(Key(label)) })
 }

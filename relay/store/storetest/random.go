@@ -128,7 +128,7 @@ func (w *generator) compareWithModel(h *Harness, m *model, i int) {
 		h.Fatalf("after write %d, pages of %d: %s\n%s", i, paged.Page, d, w.recentSteps())
 	}
 	expected, _ = w.unorderedLists(m)
-	if d := FirstDifference(get(h, w.unorderedLists), expected); d != "" {
+	if d := FirstDifference(h.get(w.unorderedLists), expected); d != "" {
 		h.Fatalf("after write %d: %s\n%s", i, d, w.recentSteps())
 	}
 }
@@ -161,13 +161,13 @@ type step struct {
 	do   func(tx store.Tx) (result string, err error)
 }
 
-func pick[T any](w *generator, list []T) T { return list[w.rnd.IntN(len(list))] }
+func (w *generator) pick[T any](list []T) T { return list[w.rnd.IntN(len(list))] }
 
 // nextStep returns a random operation. m has the store's state before the current transaction.
 func (w *generator) nextStep(m *model) step {
-	a, b := pick(w, w.keys), pick(w, w.keys)
-	id, name := pick(w, w.scope.Items), pick(w, w.scope.Names)
-	account := pick(w, []string{"", "acme", "zeta"})
+	a, b := w.pick(w.keys), w.pick(w.keys)
+	id, name := w.pick(w.scope.Items), w.pick(w.scope.Names)
+	account := w.pick([]string{"", "acme", "zeta"})
 	w.clock = w.clock.Add(time.Millisecond) // avoids equal times, whose order is undefined
 	now := w.clock
 	// The sequence floor jumps at random, far enough that no two queues share a seq.
@@ -220,7 +220,7 @@ func (w *generator) nextStep(m *model) step {
 		if len(q) == 0 {
 			return w.nextStep(m)
 		}
-		it := pick(w, q).Item
+		it := w.pick(q).Item
 		it.Wire = nil
 		return step{say("drop %d of %v", it.Seq, a), func(tx store.Tx) (string, error) {
 			err := tx.Drop(it)
@@ -233,7 +233,7 @@ func (w *generator) nextStep(m *model) step {
 		e := liveEnrolment(a, name, account)
 		e.EnrolledAt = now
 		if w.rnd.IntN(2) == 0 {
-			e.ClientID, e.SessionEnds = pick(w, w.scope.Clients), now.Add(time.Minute)
+			e.ClientID, e.SessionEnds = w.pick(w.scope.Clients), now.Add(time.Minute)
 		}
 		return step{say("enrol %v as %s in %q", a, name, account), func(tx store.Tx) (string, error) {
 			err := tx.PutEnrolment(e)
@@ -295,7 +295,7 @@ func (w *generator) nextStep(m *model) step {
 	case n >= 146:
 		return w.alertStep(now)
 	case n < 95, n >= 140:
-		d := store.Denial{HostFP: pick(w, w.scope.Denied), ClientID: pick(w, w.scope.Clients), AddedAt: now}
+		d := store.Denial{HostFP: w.pick(w.scope.Denied), ClientID: w.pick(w.scope.Clients), AddedAt: now}
 		switch w.rnd.IntN(3) {
 		case 0:
 			d.HostFP = ""
@@ -311,7 +311,7 @@ func (w *generator) nextStep(m *model) step {
 		if len(q) == 0 {
 			return w.nextStep(m)
 		}
-		seq := pick(w, q).Seq // it may be held already
+		seq := w.pick(q).Seq // it may be held already
 		return step{say("hold %d of %v", seq, a), func(tx store.Tx) (string, error) {
 			err := tx.Hold(a, seq, now, "actor "+name, "reason "+id)
 			if errors.Is(err, store.ErrNotFound) {
@@ -320,7 +320,7 @@ func (w *generator) nextStep(m *model) step {
 			return ok(err)
 		}}
 	case n < 105:
-		r := store.Run{Job: pick(w, []string{"sweep", "backup"}), AskedBy: name, Holder: pick(w, []string{"p1", "p2"}), StartedAt: now, Detail: id}
+		r := store.Run{Job: w.pick([]string{"sweep", "backup"}), AskedBy: name, Holder: w.pick([]string{"p1", "p2"}), StartedAt: now, Detail: id}
 		return step{say("start %s by %s", r.Job, r.Holder), func(tx store.Tx) (string, error) {
 			_, err := tx.StartRun(r)
 			if errors.Is(err, store.ErrRunning) {
@@ -329,7 +329,7 @@ func (w *generator) nextStep(m *model) step {
 			return ok(err)
 		}}
 	case n < 108:
-		job, outcome := pick(w, []string{"sweep", "backup"}), pick(w, []string{store.OutcomeOK, store.OutcomeFailed})
+		job, outcome := w.pick([]string{"sweep", "backup"}), w.pick([]string{store.OutcomeOK, store.OutcomeFailed})
 		keep := w.rnd.IntN(4)
 		return step{say("finish %s, keep %d", job, keep), func(tx store.Tx) (string, error) {
 			r, err := tx.LastRun(job, "")
@@ -347,14 +347,14 @@ func (w *generator) nextStep(m *model) step {
 		if w.rnd.IntN(3) > 0 {
 			value = fmt.Appendf(nil, `{"at": %d}`, now.UnixMilli())
 		}
-		which := pick(w, w.scope.States)
+		which := w.pick(w.scope.States)
 		return step{say("state %s %s", which, value), func(tx store.Tx) (string, error) { return ok(tx.SetState(which, value)) }}
 	case n < 118:
 		q := slices.DeleteFunc(m.queueOf(a), func(it *modelItem) bool { return !it.Held })
 		if len(q) == 0 {
 			return w.nextStep(m)
 		}
-		seq := pick(w, q).Seq
+		seq := w.pick(q).Seq
 		return step{say("release %d of %v", seq, a), func(tx store.Tx) (string, error) {
 			w.floor.Store(floor)
 			n, err := tx.Release(a, seq)
@@ -379,7 +379,7 @@ func (w *generator) nextStep(m *model) step {
 		at := epoch0.Add(time.Duration(w.rnd.IntN(1000)) * time.Second) // may go backwards
 		return step{say("see %v", a), func(tx store.Tx) (string, error) { return ok(tx.SetSeen(a, at)) }}
 	case n < 127: // listings in the middle of a transaction
-		by, size := pick(w, []store.QueueOrder{store.ByDepth, store.ByBytes, store.ByOldest}), w.rnd.IntN(3)
+		by, size := w.pick([]store.QueueOrder{store.ByDepth, store.ByBytes, store.ByOldest}), w.rnd.IntN(3)
 		return step{say("queues by %s", by), func(tx store.Tx) (result string, err error) {
 			list := func(after *store.Queue, each func(store.Queue) bool) error { return tx.Queues(by, after, each) }
 			err = readAllPages(size, store.Queue{}, withPointerCursor(list, func(q store.Queue) bool { return q.Items == 0 }), func(q store.Queue) {
@@ -397,7 +397,7 @@ func (w *generator) nextStep(m *model) step {
 			return fmt.Sprint(n), err
 		}}
 	case n < 135:
-		l := store.DenyList{ID: pick(w, w.scope.DenyLists), Source: pick(w, w.scope.Sources), IAT: now, Expires: now.Add(time.Duration(w.rnd.IntN(60)) * time.Second)}
+		l := store.DenyList{ID: w.pick(w.scope.DenyLists), Source: w.pick(w.scope.Sources), IAT: now, Expires: now.Add(time.Duration(w.rnd.IntN(60)) * time.Second)}
 		if w.rnd.IntN(2) == 0 {
 			l.IAT = now.Add(-time.Hour) // older, but still unique
 		}

@@ -23,7 +23,7 @@ var releaseTests = []subtest{
 		want(h, "new seq", h.releaseItem(a, 1), 50)
 		it.Seq = 50
 		for _, when := range []string{"released", "reopened"} {
-			page := collect(h, func(r store.Reader, each func(store.Item) bool) error { return r.Page(a, 3, 10, each) })
+			page := h.collect(func(r store.Reader, each func(store.Item) bool) error { return r.Page(a, 3, 10, each) })
 			want(h, when+": queue", page, []store.Item{it})
 			want(h, when+": held", len(h.heldItems()), 0)
 			want(h, when+": head", h.readHead("a"), 50)
@@ -108,7 +108,7 @@ var releaseTests = []subtest{
 		h.releaseItem(a, 1)
 		before := epoch0.Add(1000 * day)
 		prunable := func() []string {
-			return keyNames(get(h, func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(before, 10) }))
+			return keyNames(h.get(func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(before, 10) }))
 		}
 		forget := func() (n int64) {
 			h.Write(func(tx store.Tx) (err error) {
@@ -137,7 +137,7 @@ var releaseTests = []subtest{
 		h.holdItem(a, 1, epoch0, "op", "")
 		h.releaseItem(a, 1)
 		it.Seq, it.Wire = 2, nil
-		list := get(h, func(r store.Reader) ([]store.Item, error) { return r.Expired(epoch0, epoch0.Add(day), 10) })
+		list := h.get(func(r store.Reader) ([]store.Item, error) { return r.Expired(epoch0, epoch0.Add(day), 10) })
 		want(h, "expired", list, []store.Item{it})
 		h.Write(func(tx store.Tx) error { return tx.Drop(list[0]) })
 		h.wantQueue("dropped", store.Queue{Target: a, Head: 2})
@@ -248,7 +248,7 @@ func (h *Harness) enrolAndRotate(from, to wire.PublicKey) {
 
 func (h *Harness) queueOf(target wire.PublicKey) store.Queue {
 	h.Helper()
-	q := get(h, func(r store.Reader) (store.Queue, error) { return r.Queue(target) })
+	q := h.get(func(r store.Reader) (store.Queue, error) { return r.Queue(target) })
 	h.Write(func(tx store.Tx) error { // a Tx must return the same result
 		in, err := tx.Queue(target)
 		want(h, "seen by a transaction", in, q)

@@ -28,7 +28,7 @@ var rotationTests = []subtest{
 		if !e.Live() || e.Name != "Alpha" || e.Account != "acme" || e.Org != "org-acme" || e.AuthorizedBy != "jwks" || e.OwnerFP != old.OwnerFP {
 			h.Errorf("new key: got %+v; want what %+v was", e, old)
 		}
-		in := get(h, func(r store.Reader) (store.Enrolment, error) { return r.LiveInAccount("acme", "alpha") })
+		in := h.get(func(r store.Reader) (store.Enrolment, error) { return r.LiveInAccount("acme", "alpha") })
 		want(h, "live in account", in.Key, Key("new"))
 		for _, label := range []string{"old", "new"} {
 			_, err := readEncKey(h, Key(label))
@@ -90,7 +90,7 @@ var rotationTests = []subtest{
 		want(h, "moved", h.rotateLabels("old", "new", "alpha"), 2)
 		want(h, "queue", h.queuedIDs(Key("new")), []string{"own-2", "1", "2"})
 		want(h, "head", h.readHead("new"), 5003)
-		want(h, "acked", get(h, func(r store.Reader) (int64, error) { return r.Acked(Key("new")) }), own[0])
+		want(h, "acked", h.get(func(r store.Reader) (int64, error) { return r.Acked(Key("new")) }), own[0])
 		h.floor.Store(9000)
 		want(h, "next", h.queueItems(Key("new"), Key("s"), "3"), []int64{9000})
 	}},
@@ -179,7 +179,7 @@ var rotationTests = []subtest{
 		if err != nil || d.Seq != 501 {
 			h.Errorf("dedup: got %+v, %v; want the new seq 501", d, err)
 		}
-		rows := get(h, func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(epoch0.Add(100*day), 10) })
+		rows := h.get(func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(epoch0.Add(100*day), 10) })
 		want(h, "prunable", keyNames(rows), []string{"acked"})
 	}},
 	{"mail of a host to itself follows both ways", func(h *Harness) {
@@ -274,7 +274,7 @@ var rotationTests = []subtest{
 			h.rotateLabels(fmt.Sprint("k", i), fmt.Sprint("k", i+1), "alpha")
 		}
 		from := func(label string, limit int) (got []string) {
-			for _, k := range get(h, func(r store.Reader) ([]wire.PublicKey, error) { return r.RotatedFrom(Key(label), limit) }) {
+			for _, k := range h.get(func(r store.Reader) ([]wire.PublicKey, error) { return r.RotatedFrom(Key(label), limit) }) {
 				for i := range 6 {
 					if l := fmt.Sprint("k", i); k == Key(l) {
 						got = append(got, l)

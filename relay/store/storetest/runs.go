@@ -335,12 +335,12 @@ func (h *Harness) finishRunWith(r store.Run, outcome string, keep int) {
 
 func (h *Harness) readRun(id int64) store.Run {
 	h.Helper()
-	return get(h, func(r store.Reader) (store.Run, error) { return r.Run(id) })
+	return h.get(func(r store.Reader) (store.Run, error) { return r.Run(id) })
 }
 
 func (h *Harness) listRuns(job string, limit int) []store.Run {
 	h.Helper()
-	return get(h, func(r store.Reader) ([]store.Run, error) { return r.Runs(job, 0, limit) })
+	return h.get(func(r store.Reader) ([]store.Run, error) { return r.Runs(job, 0, limit) })
 }
 
 func (h *Harness) tryLastRun(job, outcome string) (last store.Run, miss error) {
@@ -351,7 +351,7 @@ func (h *Harness) tryLastRun(job, outcome string) (last store.Run, miss error) {
 
 func (h *Harness) lastRun(job, outcome string) store.Run {
 	h.Helper()
-	return get(h, func(r store.Reader) (store.Run, error) { return r.LastRun(job, outcome) })
+	return h.get(func(r store.Reader) (store.Run, error) { return r.LastRun(job, outcome) })
 }
 
 func (h *Harness) readState(name string) (value []byte, miss error) {

@@ -153,7 +153,7 @@ func (h *Harness) Read(fn func(r store.Reader) error) {
 }
 
 // get runs read in a View that must succeed, and returns its result.
-func get[T any](h *Harness, read func(r store.Reader) (T, error)) T {
+func (h *Harness) get[T any](read func(r store.Reader) (T, error)) T {
 	h.Helper()
 	var v T
 	h.Read(func(r store.Reader) (err error) {
@@ -164,7 +164,7 @@ func get[T any](h *Harness, read func(r store.Reader) (T, error)) T {
 }
 
 // collect returns all the rows of a listing.
-func collect[T any](h *Harness, list func(r store.Reader, each func(T) bool) error) (rows []T) {
+func (h *Harness) collect[T any](list func(r store.Reader, each func(T) bool) error) (rows []T) {
 	h.Helper()
 	h.Read(func(r store.Reader) error {
 		rows = nil
@@ -260,7 +260,7 @@ func queuedIDs(r store.Reader, target wire.PublicKey) (list []string, err error)
 
 func (h *Harness) queuedIDs(target wire.PublicKey) []string {
 	h.Helper()
-	return get(h, func(r store.Reader) ([]string, error) { return queuedIDs(r, target) })
+	return h.get(func(r store.Reader) ([]string, error) { return queuedIDs(r, target) })
 }
 
 func (h *Harness) readDedup(sender wire.PublicKey, id string, target wire.PublicKey) (store.Dedup, error) {

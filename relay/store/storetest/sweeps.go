@@ -37,7 +37,7 @@ var sweepTests = []subtest{
 			{"some", epoch0.Add(day), 10, []string{"accepted as it began", "old", "older"}},
 			{"all", epoch0.Add(1000 * day), 10, []string{"accepted as it began", "old", "older", "young"}},
 		} {
-			list := get(h, func(r store.Reader) ([]store.Item, error) { return r.Expired(from, tt.now, tt.limit) })
+			list := h.get(func(r store.Reader) ([]store.Item, error) { return r.Expired(from, tt.now, tt.limit) })
 			var got []string
 			for _, it := range list {
 				got = append(got, it.ID)
@@ -48,9 +48,9 @@ var sweepTests = []subtest{
 			slices.Sort(got)
 			want(h, tt.name, got, tt.want)
 		}
-		want(h, "limit", len(get(h, func(r store.Reader) ([]store.Item, error) { return r.Expired(from, epoch0.Add(100*day), 2) })), 2)
+		want(h, "limit", len(h.get(func(r store.Reader) ([]store.Item, error) { return r.Expired(from, epoch0.Add(100*day), 2) })), 2)
 		// Drop accepts the items that Expired returned.
-		for _, it := range get(h, func(r store.Reader) ([]store.Item, error) { return r.Expired(from, epoch0.Add(100*day), 10) }) {
+		for _, it := range h.get(func(r store.Reader) ([]store.Item, error) { return r.Expired(from, epoch0.Add(100*day), 10) }) {
 			h.Write(func(tx store.Tx) error { return tx.Drop(it) })
 		}
 		want(h, "left", h.queuedIDs(Key("a")), []string{"never", "from an older store"})
@@ -125,7 +125,7 @@ var sweepTests = []subtest{
 		})
 		before := epoch0.Add(21 * day)
 		prunable := func(before time.Time, limit int) []string {
-			list := get(h, func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(before, limit) })
+			list := h.get(func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(before, limit) })
 			return keyNames(list)
 		}
 		want(h, "nothing is old enough", prunable(epoch0, 10), []string(nil))
@@ -158,7 +158,7 @@ var sweepTests = []subtest{
 		h.queueItems(a, s, "1")
 		h.ackThrough(a, 1)
 		before := epoch0.Add(21 * day)
-		rows := get(h, func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(before, 10) })
+		rows := h.get(func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(before, 10) })
 		want(h, "prunable", keyNames(rows), []string{"1"})
 		h.Write(func(tx store.Tx) error { _, err := tx.Forget(rows, before); return err })
 		h.queueItems(a, s, "1")
@@ -175,7 +175,7 @@ var sweepTests = []subtest{
 		h.ackThrough(old, 1)
 		h.queueItems(a, s, "other")
 		h.rotateLabels("old", "a", "alpha")
-		rows := get(h, func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(epoch0.Add(21*day), 10) })
+		rows := h.get(func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(epoch0.Add(21*day), 10) })
 		want(h, "prunable", keyNames(rows), []string{"gone"})
 	}},
 	{"a sweep of many rows goes on in batches", func(h *Harness) {
@@ -190,7 +190,7 @@ var sweepTests = []subtest{
 		before := epoch0.Add(21 * day)
 		var rounds, pruned int64
 		for ; rounds < 100; rounds++ {
-			rows := get(h, func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(before, 20) })
+			rows := h.get(func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(before, 20) })
 			if len(rows) == 0 {
 				break
 			}

@@ -232,7 +232,7 @@ func testConcurrentFailures(h *Harness) {
 	if err := h.Check(h.Context()); err != nil {
 		h.Errorf("check: %v", err)
 	}
-	want(h, "account", get(h, func(r store.Reader) (store.Usage, error) { return r.AccountUsage("acme") }),
+	want(h, "account", h.get(func(r store.Reader) (store.Usage, error) { return r.AccountUsage("acme") }),
 		store.Usage{Items: callers / 3, Bytes: 100 * callers / 3})
 }
 

@@ -123,7 +123,7 @@ func (b *bucket) publishListing(ctx context.Context, list []offsite.Backup, bega
 }
 
 // loadEntry reads one of the bucket's entries in its own snapshot.
-func loadEntry[T any](ctx context.Context, b *bucket, kind string) (T, error) {
+func (b *bucket) loadEntry[T any](ctx context.Context, kind string) (T, error) {
 	return store.View(ctx, b.Store, func(r store.Reader) (T, error) { return store.EntryJSON[T](r, kind, b.Bucket.URL()) })
 }
 
@@ -155,7 +155,7 @@ func (b *bucket) publishSync(ctx context.Context) error {
 	}
 	url, sync := b.Bucket.URL(), b.lastSync()
 	if sync.RecordAt.IsZero() { // no sync has succeeded in this term
-		old, err := loadEntry[bucketSync](ctx, b, entrySync)
+		old, err := b.loadEntry[bucketSync](ctx, entrySync)
 		if err != nil {
 			return err
 		}

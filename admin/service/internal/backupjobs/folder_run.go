@@ -16,7 +16,7 @@ func (f *folder) runExclusive(ctx context.Context, job func(context.Context) (Ou
 	if err := f.checkReady(ctx); errors.Is(err, safefile.ErrNotResponding) {
 		return Outcome{}, err
 	}
-	o, err := runInFolder(ctx, f, func(ctx context.Context) (Outcome, error) {
+	o, err := f.runInFolder(ctx, func(ctx context.Context) (Outcome, error) {
 		if err := f.acquire(ctx); err != nil {
 			return Outcome{}, err
 		}
@@ -46,7 +46,7 @@ func (e *env) asCheck(job func(context.Context) (Outcome, error)) func(context.C
 }
 
 // runInFolder is like runOnFile, but also cancels fn when the backup folder stops responding.
-func runInFolder[T any](ctx context.Context, f *folder, fn func(context.Context) (T, error)) (T, error) {
+func (f *folder) runInFolder[T any](ctx context.Context, fn func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watcher sync.WaitGroup
 	defer watcher.Wait()

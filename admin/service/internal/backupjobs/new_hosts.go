@@ -216,7 +216,7 @@ func (w *hostWatcher) delay(ctx context.Context, v bucketView, now time.Time) (t
 }
 
 func (w *hostWatcher) checkSpace(ctx context.Context) error {
-	_, err := runInFolder(ctx, w.backupFolder, func(ctx context.Context) (struct{}, error) {
+	_, err := w.backupFolder.runInFolder(ctx, func(ctx context.Context) (struct{}, error) {
 		return struct{}{}, w.Folder.CheckSpace(ctx, w.Source)
 	})
 	return err

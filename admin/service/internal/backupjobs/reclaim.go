@@ -77,7 +77,7 @@ func (m *Manager) RemoveNamed(ctx context.Context, names []string, dryRun bool, 
 	if err := f.checkReady(ctx); err != nil {
 		return nil, err
 	}
-	done, err := runInFolder(ctx, f, func(ctx context.Context) ([]backup.Decision, error) {
+	done, err := f.runInFolder(ctx, func(ctx context.Context) ([]backup.Decision, error) {
 		if err := f.acquire(ctx); err != nil {
 			return nil, err
 		}

@@ -114,7 +114,7 @@ func (f *folder) pruneBackups(ctx context.Context, dryRun bool, actor, reason st
 	if err := f.checkReady(ctx); err != nil {
 		return nil, err
 	}
-	return runInFolder(ctx, f, func(ctx context.Context) ([]backup.Decision, error) {
+	return f.runInFolder(ctx, func(ctx context.Context) ([]backup.Decision, error) {
 		if dryRun {
 			return f.currentFolder().Plan(ctx)
 		}

@@ -95,7 +95,7 @@ func (g *spaceGuard) freeForMail(ctx context.Context, reusable int64) bool {
 	if v := g.scanNow(ctx, g.FolderTimeout); v.err != nil || len(v.list) == 0 {
 		return false
 	}
-	removed, _ := runInFolder(ctx, g.folder, func(ctx context.Context) (bool, error) {
+	removed, _ := g.folder.runInFolder(ctx, func(ctx context.Context) (bool, error) {
 		if g.awaitsCheck() || !g.tryAcquire() {
 			return false, nil
 		}

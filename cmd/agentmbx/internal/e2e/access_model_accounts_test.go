@@ -52,7 +52,7 @@ func (s *scenario) floodBystanders() bool {
 	if s.model.authority() != accountAuthority {
 		return false
 	}
-	k := pick(s, s.hosts[1:]).current()
+	k := s.pick(s.hosts[1:]).current()
 	if !s.isServed(k) {
 		return false
 	}
@@ -68,7 +68,7 @@ func (s *scenario) floodBystanders() bool {
 		s.wantAccepted(b.sender, lost, accountQuota)
 		s.denyAtIssuer(lost)
 	}
-	target := pick(s, []*hostKey{b.offline, b.sender})
+	target := s.pick([]*hostKey{b.offline, b.sender})
 	accepted, refusal := s.pushUntilRefused(k, target, accountQuota+1)
 	s.logf("%s floods %s with %d messages: %s", k, target, accepted, refusal)
 	if refusal == "" {

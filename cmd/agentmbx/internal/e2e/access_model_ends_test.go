@@ -66,7 +66,7 @@ func (s *scenario) collect(k *hostKey) []client.PulledItem {
 
 // leave has a host leave. It may return, be revoked afterwards, or give its name to a new host.
 func (s *scenario) leave() bool {
-	k := pick(s, s.hosts[1:]).current()
+	k := s.pick(s.hosts[1:]).current()
 	if !s.model.mustAdmit(k) || !s.isServed(k) {
 		return false
 	}
@@ -173,7 +173,7 @@ func (s *scenario) denyAtIssuer(k *hostKey) {
 
 // replaceLostHost has the issuer deny a host that has mail waiting, and a new host take its name.
 func (s *scenario) replaceLostHost() bool {
-	h := pick(s, s.hosts[1:])
+	h := s.pick(s.hosts[1:])
 	if !s.holdsItsName(h) {
 		return false
 	}

@@ -42,7 +42,7 @@ func (s *scenario) copyHome() bool {
 	if s.private == accountAuthority || len(s.homes) > 0 { // a home has no account token
 		return false
 	}
-	h := pick(s, matching(s.hosts[1:], s.worksUnderOneName))
+	h := s.pick(matching(s.hosts[1:], s.worksUnderOneName))
 	if h == nil {
 		return false
 	}
@@ -83,7 +83,7 @@ func (s *scenario) useHome() bool {
 	} else if len(homes) < 2 && s.chance(70) { // the other steps cover a host that has one copy
 		return false
 	}
-	home := pick(s, homes)
+	home := s.pick(homes)
 	if home == nil {
 		return false
 	}

@@ -117,7 +117,7 @@ func (v *filledVolume) pickBackup() string {
 	if v.chance(60) {
 		return list[len(list)-1].Path
 	}
-	return pick(v.scenario, list).Path
+	return v.scenario.pick(list).Path
 }
 
 // step runs do, and checks the relay once it is idle.

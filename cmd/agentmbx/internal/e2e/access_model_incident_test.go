@@ -78,7 +78,7 @@ func runIncident(s *scenario) {
 	s.relay = newModelRelay(s.t, false, false)
 	s.relay.dir, s.relay.keep = filepath.Join(testkit.SmallVolume(s.t, incidentVolumeMiB), "store"), incidentKeep
 	s.prepare(approvalAuthority)
-	s.authority = pick(s, []string{openAuthority, approvalAuthority})
+	s.authority = s.pick([]string{openAuthority, approvalAuthority})
 	s.launchAndSettle()
 	for range incidentKeep { // the first one knows no host
 		in.addBackup()
@@ -88,7 +88,7 @@ func runIncident(s *scenario) {
 	for i := range 14 {
 		s.events = append(s.events, fmt.Sprint("step ", i+1))
 		in.tight = in.tight || in.spareBytes() < tightSpace // replaced stores can fill the volume too
-		for !pick(s, incidentSteps)(in) {
+		for !s.pick(incidentSteps)(in) {
 		}
 		s.relay.awaitIdle()
 		in.checkFiles()
@@ -198,7 +198,7 @@ func (in *incident) sendAndVanish() bool {
 	h := in.hosts[len(in.hosts)-1]
 	h.gone = true
 	testkit.Succeeds(in.t, "enrol", in.enrolKey(h.current(), ""))
-	body := strings.Repeat("x", pick(in.scenario, []int{10, 200_000, 200_000}))
+	body := strings.Repeat("x", in.scenario.pick([]int{10, 200_000, 200_000}))
 	for range 1 + in.rand.IntN(4) {
 		id, sealed := h.current().Envelope(in.recipient.current().Host, "subject", body)
 		m := &modelMail{id, sealed, h.current()}
@@ -231,7 +231,7 @@ func (in *incident) receive() bool {
 
 // revokeSender revokes a sender as stolen. A restore may have kept nothing of it but its mail.
 func (in *incident) revokeSender() bool {
-	sent := pick(in.scenario, in.pending)
+	sent := in.scenario.pick(in.pending)
 	if sent == nil {
 		return false
 	}
@@ -266,7 +266,7 @@ func (in *incident) damageBackup() bool {
 	if len(good) < 2 {
 		return false
 	}
-	file := pick(in.scenario, good)
+	file := in.scenario.pick(good)
 	in.logf("damage %s", filepath.Base(file))
 	f := testkit.Must(os.OpenFile(file, os.O_WRONLY, 0))
 	_, err := f.WriteAt(make([]byte, 4096), 8192)
@@ -292,8 +292,8 @@ func (in *incident) succeeded(file string, got commandResult) bool {
 }
 
 func (in *incident) checkBackup() bool {
-	file := pick(in.scenario, in.files)
-	args := pick(in.scenario, [][]string{{"verify"}, {"drill"}, {"restore", "--dry-run"}})
+	file := in.scenario.pick(in.files)
+	args := in.scenario.pick([][]string{{"verify"}, {"drill"}, {"restore", "--dry-run"}})
 	in.logf("%s %s", args, filepath.Base(file))
 	got := runProgram(in.t, in.relay.env(), slices.Concat([]string{"relay"}, args, []string{file})...)
 	if in.succeeded(file, got) && in.tight {
@@ -303,7 +303,7 @@ func (in *incident) checkBackup() bool {
 }
 
 func (in *incident) restoreBackup() bool {
-	in.restoreFile(pick(in.scenario, in.files))
+	in.restoreFile(in.scenario.pick(in.files))
 	return true
 }
 
@@ -311,7 +311,7 @@ func (in *incident) undoRestore() bool {
 	if in.replaced == "" {
 		return false
 	}
-	if in.restoreFile(pick(in.scenario, []string{in.replaced, in.first})) {
+	if in.restoreFile(in.scenario.pick([]string{in.replaced, in.first})) {
 		in.reach(restoreUndone)
 	}
 	return true
@@ -339,7 +339,7 @@ func (in *incident) restoreFile(file string) bool {
 
 // restoreOverDamage erases a page that holds no mail, and forces a restore.
 func (in *incident) restoreOverDamage() bool {
-	file, table := pick(in.scenario, in.goodBackups()), pick(in.scenario, []string{"dedup", "seqs", "shares", "items_expiry"})
+	file, table := in.scenario.pick(in.goodBackups()), in.scenario.pick([]string{"dedup", "seqs", "shares", "items_expiry"})
 	if file == "" || in.spareBytes() < 0 { // a refusal would leave no store to go on with
 		return false
 	}

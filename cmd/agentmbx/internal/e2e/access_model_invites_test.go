@@ -23,7 +23,7 @@ func (s *scenario) inviteHost() bool {
 	if s.model.authority() != approvalAuthority {
 		return false
 	}
-	invite := pick(s, s.invites)
+	invite := s.pick(s.invites)
 	isNew := invite == nil || s.chance(60)
 	if isNew {
 		invite = s.createInvite(1 + s.rand.IntN(3))
@@ -65,7 +65,7 @@ func (s *scenario) createInvite(maxUses int) *modelInvite {
 
 // revokeInvited revokes as stolen any key of a host that was invited.
 func (s *scenario) revokeInvited() bool {
-	k := pick(s, matching(s.unrevokedKeys(), func(k *hostKey) bool { return len(s.invitesThatAdmitted(k)) > 0 }))
+	k := s.pick(matching(s.unrevokedKeys(), func(k *hostKey) bool { return len(s.invitesThatAdmitted(k)) > 0 }))
 	if k != nil {
 		s.revokeKey(k, true)
 	}

@@ -89,7 +89,7 @@ func (l *lossScenario) noteFault() {
 
 func (l *lossScenario) changeFault() bool {
 	if l.fault == noFault {
-		l.setFault(pick(l.scenario, bucketFaults))
+		l.setFault(l.pick(bucketFaults))
 	} else {
 		l.setFault(noFault)
 	}

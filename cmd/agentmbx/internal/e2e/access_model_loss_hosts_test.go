@@ -32,7 +32,7 @@ func (l *lossScenario) addHost(account string) *hostKey {
 	return k
 }
 
-func (l *lossScenario) addVanishingHost() *hostKey { return l.addHost(pick(l.scenario, l.accounts)) }
+func (l *lossScenario) addVanishingHost() *hostKey { return l.addHost(l.pick(l.accounts)) }
 
 // addSleeper has the recipient write to a new host of its account.
 func (l *lossScenario) addSleeper() bool {

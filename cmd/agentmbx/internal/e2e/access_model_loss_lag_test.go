@@ -51,7 +51,7 @@ func (l *lossScenario) loseWithFullBucket() bool {
 	if g == nil {
 		return false
 	}
-	quota := l.relay.bucket.Size() + pick(l.scenario, []int64{0, 600, 5000})
+	quota := l.relay.bucket.Size() + l.pick([]int64{0, 600, 5000})
 	hopeless := l.chance(30)
 	if hopeless {
 		quota = 0

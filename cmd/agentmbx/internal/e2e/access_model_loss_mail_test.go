@@ -259,7 +259,7 @@ func (l *lossScenario) rotateRecipient() bool {
 
 // pickMail returns a message that is certainly in one of the places, or nil.
 func (l *lossScenario) pickMail(places ...mailPlace) *trackedMail {
-	return pick(l.scenario, matching(l.tracked, func(m *trackedMail) bool {
+	return l.pick(matching(l.tracked, func(m *trackedMail) bool {
 		return slices.Contains(places, m.place) && !m.unsure && !m.received && !m.discarded && !m.sender.host.mayBePurged
 	}))
 }

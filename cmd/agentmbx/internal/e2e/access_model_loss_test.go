@@ -113,13 +113,13 @@ func runLosses(s *scenario, env ...string) error {
 	l := &lossScenario{scenario: s, env: append(env, "MBX_RELAY_LIMIT_MAX_OWNER_ITEMS=10000"), accounts: []string{"acme", "zeta"},
 		newFolders: s.seed%10 == 0, fault: noFault}
 	s.relay = newModelRelay(s.t, false, true)
-	s.prepare(pick(s, []string{openAuthority, approvalAuthority, accountAuthority, accountAuthority}))
+	s.prepare(s.pick([]string{openAuthority, approvalAuthority, accountAuthority, accountAuthority}))
 	s.authority = s.private
 	l.startRelay()
 	s.check()
 	steps := []func() bool{l.addBackup, l.sendAndVanish, l.copyVolume, l.sendAndVanish}
 	for range 14 {
-		steps = append(steps, func() bool { return pick(s, lossSteps)(l) })
+		steps = append(steps, func() bool { return s.pick(lossSteps)(l) })
 	}
 	for i, step := range append(steps, l.endFaults, l.wakeSleepers, l.awaitSmallBucket) {
 		s.events = append(s.events, fmt.Sprint("step ", i+1))

@@ -38,7 +38,7 @@ func (s *scenario) moveMachine() bool {
 
 // bootRetired runs a retired machine beside the relay until it has written to the bucket.
 func (s *scenario) bootRetired() bool {
-	d, retired := s.relay, pick(s, s.retired)
+	d, retired := s.relay, s.pick(s.retired)
 	if retired == nil || d.bucketDown {
 		return false
 	}

@@ -229,7 +229,7 @@ func (s *scenario) restorableBackups(settings startSettings) []storeCopy {
 // restore restores a backup over the store, which loses no fact.
 func (s *scenario) restore() bool {
 	settings := s.someSettings()
-	b := pick(s, s.restorableBackups(settings))
+	b := s.pick(s.restorableBackups(settings))
 	if b.source == "" {
 		return false
 	}
@@ -251,7 +251,7 @@ func (s *scenario) restoreOver(b storeCopy, settings startSettings) {
 
 // rollBack replaces the store with a snapshot, with or without the documented rotate-epoch.
 func (s *scenario) rollBack() bool {
-	d, snapshot := s.relay, pick(s, s.snapshots)
+	d, snapshot := s.relay, s.pick(s.snapshots)
 	if snapshot.source == "" {
 		return false
 	}
@@ -290,7 +290,7 @@ func (s *scenario) recoverStore() {
 	if d.settings.bucket && s.chance(15) {
 		s.loseRecords()
 	}
-	b := pick(s, s.reachableBackups(d.settings))
+	b := s.pick(s.reachableBackups(d.settings))
 	if b.source == "" || s.chance(25) || d.settings.bucket && s.chance(60) {
 		s.restoreTokens(nil) // the start may restore from the bucket
 		s.startedEmpty = true

@@ -24,7 +24,7 @@ func (s *scenario) restoreRunning() bool {
 	if d.bucketDown {
 		return false
 	}
-	b := pick(s, s.restorableBackups(d.settings))
+	b := s.pick(s.restorableBackups(d.settings))
 	if b.source == "" {
 		return false
 	}
@@ -38,7 +38,7 @@ func (s *scenario) restoreRunning() bool {
 	}
 	s.restartInto(b, func() {
 		s.changeTokens()
-		if pick(s, []func() bool{s.revoke, s.revoke, s.block, s.rotate, s.hold})() {
+		if s.pick([]func() bool{s.revoke, s.revoke, s.block, s.rotate, s.hold})() {
 			s.reach(changedDuringPlan)
 		}
 	})

@@ -67,7 +67,7 @@ func (s *scenario) randomStep() func(*scenario) bool {
 			steps = append(steps, step.run)
 		}
 	}
-	return pick(s, steps)
+	return s.pick(steps)
 }
 
 // act runs an admin action and reports whether it succeeded. Unless it is required, the relay
@@ -94,7 +94,7 @@ func (s *scenario) accountOr(account string) string {
 }
 
 func (s *scenario) newHost() *hostKey {
-	account := pick(s, []string{"acme", "acme", "zeta", "zeta", ""})
+	account := s.pick([]string{"acme", "acme", "zeta", "zeta", ""})
 	h := newModelHost(fmt.Sprint("host", len(s.hosts)), s.accountOr(account))
 	s.hosts = append(s.hosts, h)
 	s.logf("%s is new, with account %q", h.current(), h.account)
@@ -115,7 +115,7 @@ func (s *scenario) unrevokedKeys() []*hostKey {
 }
 
 // pickKey returns one of unrevokedKeys, or nil.
-func (s *scenario) pickKey() *hostKey { return pick(s, s.unrevokedKeys()) }
+func (s *scenario) pickKey() *hostKey { return s.pick(s.unrevokedKeys()) }
 
 // addHost adds a host, which enrols in the next check.
 func (s *scenario) addHost() bool {
@@ -124,7 +124,7 @@ func (s *scenario) addHost() bool {
 		return true
 	}
 	s.checkRefused(k, isNotLetIn) // makes it pending
-	s.approve(k, pick(s, []string{k.Name, k.Pub().Fingerprint(), k.Pub().String()}))
+	s.approve(k, s.pick([]string{k.Name, k.Pub().Fingerprint(), k.Pub().String()}))
 	if s.enrolAs(k, "unseen", "") == nil {
 		s.t.Fatalf("%s can enrol under a name that the operator did not approve", k)
 	}
@@ -144,7 +144,7 @@ func (s *scenario) approveAgain() bool {
 	if s.private != approvalAuthority {
 		return false
 	}
-	k := pick(s, pick(s, s.hosts[1:]).keys)
+	k := s.pick(s.pick(s.hosts[1:]).keys)
 	s.approve(k, k.Pub().String())
 	return true
 }
@@ -157,7 +157,7 @@ func outcome(err error) string {
 }
 
 func (s *scenario) rotate() bool {
-	k := pick(s, s.hosts).current()
+	k := s.pick(s.hosts).current()
 	if k.host.gone || s.model.refusal(k) != "" || !s.isServed(k) {
 		return false
 	}
@@ -183,7 +183,7 @@ func (s *scenario) rotateFrom(k *hostKey) error {
 // again, or enrols the new key without repeating the rotation.
 func (s *scenario) useForgottenRotation() bool {
 	keys := matching(s.senderKeys(), func(k *hostKey) bool { return k.parent != nil && !s.model.knowsRotationTo(k) })
-	switch k := pick(s, keys); {
+	switch k := s.pick(keys); {
 	case k == nil || k.host.gone:
 		return false
 	case s.chance(50) && s.model.refusal(k.parent) == "":
@@ -228,7 +228,7 @@ func (s *scenario) impersonate() bool {
 }
 
 func (s *scenario) returnHost() bool {
-	h := pick(s, matching(s.hosts, func(h *modelHost) bool { return h.away }))
+	h := s.pick(matching(s.hosts, func(h *modelHost) bool { return h.away }))
 	if h != nil {
 		s.logf("%s is back", h.current())
 		h.away = false
@@ -258,11 +258,11 @@ func (s *scenario) revoke() bool {
 // revokeKey revokes a host by a current or former key, fingerprint or name.
 func (s *scenario) revokeKey(k *hostKey, stolen bool) {
 	h, target := k.host, s.model.newest(k)
-	text, how := pick(s, []string{k.Pub().String(), k.Pub().Fingerprint()}), k.label
+	text, how := s.pick([]string{k.Pub().String(), k.Pub().Fingerprint()}), k.label
 	required := s.isServed(target) && !h.forked
 	byName := !h.nameShared && s.chance(30)
 	if byName {
-		text = pick(s, h.names)
+		text = s.pick(h.names)
 		how = "the name " + text
 		required = required && text == s.servedName(target) && s.model.oldest(target) == h.keys[0] && target == h.current()
 	}
@@ -355,7 +355,7 @@ func (s *scenario) blockAccount() bool {
 }
 
 func (s *scenario) unblock() bool {
-	b := pick(s, s.model.activeBlocks())
+	b := s.pick(s.model.activeBlocks())
 	if b == nil {
 		return false
 	}
@@ -411,7 +411,7 @@ func (s *scenario) mailNumber(id string) int {
 }
 
 func (s *scenario) hold() bool {
-	item, target := pick(s, s.deliverable()), s.recipient.current()
+	item, target := s.pick(s.deliverable()), s.recipient.current()
 	if item.ID == "" {
 		return false
 	}
@@ -437,7 +437,7 @@ func (s *scenario) discard() bool {
 		return false
 	}
 	slices.SortFunc(held, func(a, b admin.Item) int { return cmp.Compare(s.mailNumber(a.ID), s.mailNumber(b.ID)) })
-	item := pick(s, held)
+	item := s.pick(held)
 	s.logf("discard message %d", s.mailNumber(item.ID))
 	s.act(true, "quarantine", "discard", target.Pub().String(), strconv.FormatInt(item.Seq, 10))
 	s.model.add(fact{kind: factWithheld, key: target, text: item.ID})

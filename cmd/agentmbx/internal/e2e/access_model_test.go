@@ -205,7 +205,7 @@ func (s *scenario) run() {
 func (s *scenario) setUp() {
 	s.relay = newModelRelay(s.t, s.seed%4 == 0, s.chance(70))
 	s.relay.onPostgres = s.relay.database != nil && s.chance(75)
-	s.prepare(pick(s, []string{approvalAuthority, approvalAuthority, accountAuthority}))
+	s.prepare(s.pick([]string{approvalAuthority, approvalAuthority, accountAuthority}))
 	if s.chance(70) {
 		s.authority = s.private
 	}
@@ -216,7 +216,7 @@ func (s *scenario) setUp() {
 		s.changeTokens()
 	}
 	s.check()
-	pick(s, []func() bool{s.backUp, s.restart, s.restart})()
+	s.pick([]func() bool{s.backUp, s.restart, s.restart})()
 	s.check()
 	if s.relay.bucket != nil && s.chance(30) && s.moveMachine() {
 		s.check()
@@ -256,7 +256,7 @@ func (s *scenario) printSteps() {
 func (s *scenario) chance(percent int) bool { return s.rand.IntN(100) < percent }
 
 // pick returns a random element of list, or the zero value if it is empty.
-func pick[T any](s *scenario, list []T) (element T) {
+func (s *scenario) pick[T any](list []T) (element T) {
 	if len(list) > 0 {
 		element = list[s.rand.IntN(len(list))]
 	}

@@ -158,7 +158,7 @@ func TestBetterAuthLoginToFirstMessage(t *testing.T) {
 					t.Fatal(err)
 				}
 				testkit.WaitUntil(t, subject+" has arrived", func() bool {
-					return slices.Contains(column[string](to, "SELECT subject FROM messages"), subject)
+					return slices.Contains(to.column[string]("SELECT subject FROM messages"), subject)
 				})
 			}
 			deliver(home, work, "the first message")

@@ -36,9 +36,9 @@ func TestCancelledAndKilledCIJobs(t *testing.T) {
 
 	const tasks = "SELECT m.origin FROM messages m JOIN deliveries d ON d.msg = m.id WHERE m.subject = 'Please review'"
 	const replies = "(SELECT count(*) FROM messages r WHERE r.origin = '' AND CAST(r.envelope AS TEXT) ->> 'reply_to' = m.id)"
-	testkit.EqualSlices(t, "tasks without exactly one outcome", column[string](p.studio, tasks+" AND NOT (d.state = 'acked' AND "+replies+" = 1)"), nil)
-	stopped := column[string](p.studio, tasks+" AND d.did = 'stopped by its sender'")
-	testkit.Equal(t, "answered tasks", len(column[string](p.studio, tasks))-len(stopped), jobs-p.cancelled)
+	testkit.EqualSlices(t, "tasks without exactly one outcome", p.studio.column[string](tasks+" AND NOT (d.state = 'acked' AND "+replies+" = 1)"), nil)
+	stopped := p.studio.column[string](tasks + " AND d.did = 'stopped by its sender'")
+	testkit.Equal(t, "answered tasks", len(p.studio.column[string](tasks))-len(stopped), jobs-p.cancelled)
 	t.Logf("of %d jobs, %d were cancelled, %d of them after their task had left; the slowest ended %s after its signal", jobs, p.cancelled, len(stopped), p.slowest)
 }
 
@@ -122,11 +122,11 @@ func (p *pipeline) isWaiting(job *testkit.Process, _ string) bool {
 }
 
 func (p *pipeline) isAdmitted(_ *testkit.Process, name string) bool {
-	return len(column[string](p.studio, "SELECT name FROM peers WHERE name = ?", name)) > 0
+	return len(p.studio.column[string]("SELECT name FROM peers WHERE name = ?", name)) > 0
 }
 
 func (p *pipeline) hasTaskArrived(_ *testkit.Process, name string) bool {
-	return len(column[string](p.studio, "SELECT id FROM messages WHERE subject = 'Please review' AND origin = ?", name)) > 0
+	return len(p.studio.column[string]("SELECT id FROM messages WHERE subject = 'Please review' AND origin = ?", name)) > 0
 }
 
 // await waits until a job has reached a stage, or has ended.
@@ -175,10 +175,10 @@ func (p *pipeline) kill(job *testkit.Process, id int) error {
 func (p *pipeline) removeKilled() {
 	slices.Sort(p.killed)
 	testkit.WaitUntil(p.t, fmt.Sprint("the members are ", p.killed), func() bool {
-		return slices.Equal(column[string](p.studio, "SELECT name FROM peers ORDER BY name"), p.killed)
+		return slices.Equal(p.studio.column[string]("SELECT name FROM peers ORDER BY name"), p.killed)
 	})
 	testkit.WaitUntil(p.t, "the worker's mailbox is empty", func() bool {
-		return column[int](p.studio, "SELECT count(*) FROM deliveries WHERE mailbox = 'reviewer' AND state <> 'acked'")[0] == 0
+		return p.studio.column[int]("SELECT count(*) FROM deliveries WHERE mailbox = 'reviewer' AND state <> 'acked'")[0] == 0
 	})
 	for _, name := range p.killed {
 		p.studio.run("peers", "remove", name, "--keep-links")

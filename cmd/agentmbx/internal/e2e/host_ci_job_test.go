@@ -34,7 +34,7 @@ func TestCIRecipe(t *testing.T) {
 				g.runJobs(first, min(jobs-first, wire.MaxLinkUses))
 			}
 			t.Logf("lists that the offline member has not answered: %v",
-				column[int](g.introducer, "SELECT max(coalesce(e.value ->> 'unanswered', 0)) FROM facts f, json_each(f.value, '$.members') e WHERE f.name = 'groups'"))
+				g.introducer.column[int]("SELECT max(coalesce(e.value ->> 'unanswered', 0)) FROM facts f, json_each(f.value, '$.members') e WHERE f.name = 'groups'"))
 			g.members["sleeper"].start("--no-lan")
 			g.wantClean(jobs)
 		})
@@ -53,14 +53,14 @@ func TestSendBeforeTheMemberListArrives(t *testing.T) {
 	send().want(t, cmdutil.CodeRefused, "no member list has arrived from home yet; add --wait-sent")
 	send("--wait-reply").want(t, cmdutil.CodeRefused, "nothing was sent")
 	send("owner@studio").want(t, cmdutil.CodeNotFound, "no member list has arrived from home")
-	testkit.Equal(t, "stored messages", column[int](job, "SELECT count(*) FROM messages")[0], 0)
+	testkit.Equal(t, "stored messages", job.column[int]("SELECT count(*) FROM messages")[0], 0)
 
 	leave := launch(t, job.command("leave", "--yes"))
 	leave.WaitForText("waiting for the reply to a pairing request", 1)
 	home.start("--no-lan")
 	leave.WaitForText("has ended, and the name is free", 1)
 	testkit.WaitUntil(t, "the introducer has removed the job", func() bool {
-		return column[int](home, "SELECT count(*) FROM audit WHERE event = 'peer.left'")[0] == 1
+		return home.column[int]("SELECT count(*) FROM audit WHERE event = 'peer.left'")[0] == 1
 	})
 }
 
@@ -71,9 +71,9 @@ func TestWaitReplyWithoutADaemonSendsItsReceipt(t *testing.T) {
 	home.daemon.Stop()
 	startEchoWorker(work)
 	testkit.Equal(t, "the answer", home.run("send", "reviewer@work", "--subject", "s", "--body", "text", "--wait-sent", "--wait-reply", "--raw"), "text")
-	testkit.Equal(t, "queued receipts", column[int](home, "SELECT count(*) FROM receipts_out")[0], 0)
+	testkit.Equal(t, "queued receipts", home.column[int]("SELECT count(*) FROM receipts_out")[0], 0)
 	testkit.WaitUntil(t, "the worker's host has the ack", func() bool {
-		return column[int](work, "SELECT count(*) FROM confirmations WHERE state = 'acked'")[0] == 1
+		return work.column[int]("SELECT count(*) FROM confirmations WHERE state = 'acked'")[0] == 1
 	})
 }
 
@@ -116,7 +116,7 @@ func (g *ciGroup) newAgedLink(uses int, flags ...string) string {
 	defer db.Close()
 	const fact, saved = " WHERE name = 'pairings with terms'", "(value ->> '$.offers[#-1].saved')"
 	testkit.Must(db.Exec(`UPDATE facts SET value = replace(value, '"saved":' || `+saved+`, '"saved":' || (`+saved+` - ?))`+fact, time.Hour.Milliseconds()))
-	age := time.Since(time.UnixMilli(column[int64](g.introducer, "SELECT "+saved+" FROM facts"+fact)[0]))
+	age := time.Since(time.UnixMilli(g.introducer.column[int64]("SELECT " + saved + " FROM facts" + fact)[0]))
 	testkit.Equal(g.t, "the link is aged", age >= time.Hour, true)
 	return strings.TrimSpace(link)
 }
@@ -179,7 +179,7 @@ func (g *ciGroup) runJobs(first, n int) {
 func (g *ciGroup) awaitAgreement() {
 	for name, h := range g.members {
 		testkit.WaitUntil(g.t, name+" has only the members as peers", func() bool {
-			return column[bool](h, "SELECT count(*) = ? AND NOT max(name GLOB 'job-*') FROM peers HAVING count(*) > 0 UNION ALL SELECT false", len(g.members)-1)[0]
+			return h.column[bool]("SELECT count(*) = ? AND NOT max(name GLOB 'job-*') FROM peers HAVING count(*) > 0 UNION ALL SELECT false", len(g.members)-1)[0]
 		})
 	}
 	testkit.WaitUntil(g.t, "the members have confirmed the list", func() bool {
@@ -192,13 +192,13 @@ func (g *ciGroup) wantClean(jobs int) {
 	g.awaitAgreement()
 	const open = "SELECT m.subject FROM deliveries d JOIN messages m ON m.id = d.msg WHERE d.state <> 'acked'"
 	joined := fmt.Sprintf("Pairing link: %d joined, 0 refused", len(g.members)-1+jobs)
-	testkit.WaitUntil(t, "the alert about the last job", func() bool { return len(column[string](g.introducer, open+" AND m.subject = ?", joined)) > 0 })
+	testkit.WaitUntil(t, "the alert about the last job", func() bool { return len(g.introducer.column[string](open+" AND m.subject = ?", joined)) > 0 })
 	for name, h := range g.members {
 		var want []string
 		if h == g.introducer {
 			want = []string{joined}
 		}
-		testkit.EqualSlices(t, "open mail at "+name, column[string](h, open), want)
+		testkit.EqualSlices(t, "open mail at "+name, h.column[string](open), want)
 		for _, c := range decode[host.Diagnosis](t, runToEnd(t, h.command("doctor", "--json"))).Checks {
 			if c.Level == host.LevelWarn || c.Level == host.LevelFail {
 				t.Errorf("doctor at %s: %+v", name, c)
@@ -206,6 +206,6 @@ func (g *ciGroup) wantClean(jobs int) {
 		}
 	}
 	studio := g.members["studio"]
-	testkit.Equal(t, "answers", column[int](studio, "SELECT count(*) FROM messages WHERE origin = '' AND kind = 'reply'")[0], jobs)
-	testkit.Equal(t, "acked answers", column[int](studio, "SELECT count(*) FROM confirmations WHERE state = 'acked'")[0], jobs)
+	testkit.Equal(t, "answers", studio.column[int]("SELECT count(*) FROM messages WHERE origin = '' AND kind = 'reply'")[0], jobs)
+	testkit.Equal(t, "acked answers", studio.column[int]("SELECT count(*) FROM confirmations WHERE state = 'acked'")[0], jobs)
 }

@@ -23,7 +23,7 @@ func (h *homeDir) sendAndWait(subject string, args ...string) commandResult {
 }
 
 func (h *homeDir) copiesOf(subject string) int {
-	return column[int](h, "SELECT count(*) FROM messages WHERE subject = ?", subject)[0]
+	return h.column[int]("SELECT count(*) FROM messages WHERE subject = ?", subject)[0]
 }
 
 func (h *homeDir) awaitMail(subject string) {
@@ -60,7 +60,7 @@ func TestWaitSentReachesEarlierPeersWithoutTheMemberList(t *testing.T) {
 	got.want(t, cmdutil.CodeTimeout, "no member list")
 	testkit.Equal(t, "output that could pass for a reply", got.out, "")
 	desk.awaitMail("question")
-	id := column[string](desk, "SELECT id FROM messages WHERE subject = 'question'")[0]
+	id := desk.column[string]("SELECT id FROM messages WHERE subject = 'question'")[0]
 	testkit.Equal(t, "it asks for a reply", decode[host.Message](t, runToEnd(t, desk.command("read", id, "--json"))).NeedsReply, true)
 	desk.run("reply", id, "--body", "late", "--wait-sent")
 	laptop.run("daemon", "--once", "--no-lan")

@@ -28,5 +28,5 @@ func TestCommandSaysThatItWaitsForTheLock(t *testing.T) {
 	lock := testkit.Must(db.Begin())
 	spawn(t, h.command("send", "owner", "--subject", "s", "--body", "b"), regexp.MustCompile(`waiting for another process`))
 	testkit.NoError(t, lock.Rollback())
-	testkit.WaitUntil(t, "the message is stored", func() bool { return len(column[string](h, "SELECT id FROM messages")) == 1 })
+	testkit.WaitUntil(t, "the message is stored", func() bool { return len(h.column[string]("SELECT id FROM messages")) == 1 })
 }

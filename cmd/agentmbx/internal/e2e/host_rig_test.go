@@ -114,7 +114,7 @@ func (h *homeDir) exchange(other *homeDir, r *rand.Rand, sent *atomic.Int64, sto
 			return
 		}
 		sent.Add(1)
-		open := column[string](h, "SELECT msg FROM deliveries WHERE mailbox = 'owner' AND state <> 'acked' ORDER BY msg LIMIT 5")
+		open := h.column[string]("SELECT msg FROM deliveries WHERE mailbox = 'owner' AND state <> 'acked' ORDER BY msg LIMIT 5")
 		if len(open) == 0 || r.IntN(2) == 0 {
 			continue
 		}
@@ -128,7 +128,7 @@ func (h *homeDir) exchange(other *homeDir, r *rand.Rand, sent *atomic.Int64, sto
 }
 
 // column runs a single-column query on h's database and returns the values.
-func column[T any](h *homeDir, query string, args ...any) (all []T) {
+func (h *homeDir) column[T any](query string, args ...any) (all []T) {
 	h.t.Helper()
 	rows, err := h.db.Query(query, args...)
 	if err != nil {
@@ -160,7 +160,7 @@ func (h *homeDir) pendingWork() string {
 		{"wire bytes kept", "SELECT count(*) FROM wires"},
 		{"relays with an ack to send", "SELECT count(*) FROM relays WHERE acked < position"},
 	} {
-		if n := column[int64](h, q.query)[0]; n > 0 {
+		if n := h.column[int64](q.query)[0]; n > 0 {
 			return fmt.Sprintf("%s has %d %s", h.name, n, q.what)
 		}
 	}
@@ -177,7 +177,7 @@ func converge(t *testing.T, limit time.Duration, a, b *homeDir) {
 				return what
 			}
 			for id := range side[1].acked {
-				if states := column[string](side[0], "SELECT state FROM confirmations WHERE msg = ?", id); len(states) != 1 || states[0] != "acked" {
+				if states := side[0].column[string]("SELECT state FROM confirmations WHERE msg = ?", id); len(states) != 1 || states[0] != "acked" {
 					return fmt.Sprintf("%s has states %q of %s; want acked", side[0].name, states, id)
 				}
 			}
@@ -197,7 +197,7 @@ func converge(t *testing.T, limit time.Duration, a, b *homeDir) {
 	for _, side := range [][2]*homeDir{{a, b}, {b, a}} {
 		from, to := side[0], side[1]
 		there := map[string]int{}
-		for _, id := range column[string](to, "SELECT d.msg FROM deliveries d JOIN messages m ON m.id = d.msg WHERE d.mailbox = 'owner' AND m.origin = ?", from.name) {
+		for _, id := range to.column[string]("SELECT d.msg FROM deliveries d JOIN messages m ON m.id = d.msg WHERE d.mailbox = 'owner' AND m.origin = ?", from.name) {
 			there[id]++
 		}
 		for _, id := range from.sent {
@@ -209,7 +209,7 @@ func converge(t *testing.T, limit time.Duration, a, b *homeDir) {
 		if len(there) > 0 {
 			t.Errorf("%s has %d messages that nobody sent at %s", to.name, len(there), from.name)
 		}
-		if twice := column[string](to, "SELECT subject FROM messages WHERE origin <> '' GROUP BY subject HAVING count(*) > 1"); len(twice) > 0 {
+		if twice := to.column[string]("SELECT subject FROM messages WHERE origin <> '' GROUP BY subject HAVING count(*) > 1"); len(twice) > 0 {
 			t.Errorf("%s has messages twice under different ids: %q", to.name, twice)
 		}
 		for _, q := range []struct{ what, query string }{
@@ -217,7 +217,7 @@ func converge(t *testing.T, limit time.Duration, a, b *homeDir) {
 			{"alerts", "SELECT count(*) FROM messages WHERE kind = 'alert'"},
 			{"unconfirmed messages", "SELECT count(*) FROM relay_sent WHERE state = 'unconfirmed'"},
 		} {
-			if n := column[int64](to, q.query)[0]; n > 0 {
+			if n := to.column[int64](q.query)[0]; n > 0 {
 				t.Errorf("%s has %d %s; want none", to.name, n, q.what)
 			}
 		}

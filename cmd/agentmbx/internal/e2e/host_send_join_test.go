@@ -46,14 +46,14 @@ func (r *jobRig) job(body string, flags ...string) *exec.Cmd {
 // wantNoTrace checks that the jobs have left, and have deleted their homes.
 func (r *jobRig) wantNoTrace() {
 	r.t.Helper()
-	testkit.WaitUntil(r.t, "the jobs have left", func() bool { return column[int](r.studio, "SELECT count(*) FROM peers")[0] == 0 })
+	testkit.WaitUntil(r.t, "the jobs have left", func() bool { return r.studio.column[int]("SELECT count(*) FROM peers")[0] == 0 })
 	testkit.EqualSlices(r.t, "temporary files", testkit.Must(filepath.Glob(filepath.Join(r.tmp, "*"))), nil)
 }
 
 func (r *jobRig) wantStoppedTasks(n int) {
 	r.t.Helper()
 	testkit.WaitUntil(r.t, "the tasks are stopped", func() bool {
-		return column[int](r.studio, "SELECT count(*) FROM deliveries WHERE did = 'stopped by its sender'")[0] == n
+		return r.studio.column[int]("SELECT count(*) FROM deliveries WHERE did = 'stopped by its sender'")[0] == n
 	})
 }
 
@@ -173,6 +173,6 @@ func TestJobChecksItsInputBeforeJoining(t *testing.T) {
 		got.want(t, cmdutil.CodeUsage, want)
 		testkit.Equal(t, "the error quotes the link", strings.Contains(got.errw, link[10:40]), false)
 	}
-	testkit.Equal(t, "attempts to join", column[int](r.studio, "SELECT count(*) FROM audit WHERE event GLOB 'peer.*'")[0], 0)
+	testkit.Equal(t, "attempts to join", r.studio.column[int]("SELECT count(*) FROM audit WHERE event GLOB 'peer.*'")[0], 0)
 	r.wantNoTrace()
 }

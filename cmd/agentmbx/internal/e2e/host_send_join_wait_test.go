@@ -61,7 +61,7 @@ func TestJobJoinsOnlyAfterMaintenance(t *testing.T) {
 
 	job := launch(t, r.job("text", "--name", "job-1", "--wait-reply"))
 	job.WaitForText("will retry", 1)
-	testkit.Equal(t, "attempts to join", column[int](r.studio, "SELECT count(*) FROM audit WHERE event GLOB 'peer.*'")[0], 0)
+	testkit.Equal(t, "attempts to join", r.studio.column[int]("SELECT count(*) FROM audit WHERE event GLOB 'peer.*'")[0], 0)
 	r.admin("maintenance off --reason test --yes")
 	testkit.Equal(t, "exit code", job.Wait(), 0)
 	r.wantNoTrace()

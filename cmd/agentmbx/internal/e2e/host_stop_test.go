@@ -60,7 +60,7 @@ func TestHundredStopsAtOnceHaveHundredOutcomes(t *testing.T) {
 		ids = append(ids, strings.Fields(home.run("send", "worker@work", "--subject", "s", "--body", "b"))[0])
 	}
 	testkit.WaitUntil(t, "the delivery", func() bool {
-		return len(column[int](work, "SELECT 1 FROM deliveries WHERE mailbox = 'worker'")) == tasks
+		return len(work.column[int]("SELECT 1 FROM deliveries WHERE mailbox = 'worker'")) == tasks
 	})
 	work.daemon.Stop()
 	var askers sync.WaitGroup
@@ -74,7 +74,7 @@ func TestHundredStopsAtOnceHaveHundredOutcomes(t *testing.T) {
 		})
 	}
 	testkit.WaitUntil(t, "the requests", func() bool {
-		return len(column[int](home, "SELECT 1 FROM facts WHERE name GLOB 'query *' AND value ->> 'sent'")) == tasks
+		return len(home.column[int]("SELECT 1 FROM facts WHERE name GLOB 'query *' AND value ->> 'sent'")) == tasks
 	})
 	work.start("--no-lan")
 }

@@ -164,7 +164,7 @@ func TestWaitSentFailsWhileTheMailIsStillHere(t *testing.T) {
 	got := runToEnd(t, home.command("send", "owner@work", "--subject", "s", "--body", "b", "--wait-sent", "--timeout", "1s"))
 	got.want(t, cmdutil.CodeTimeout, "did not leave this host within 1s")
 	testkit.Equal(t, "output", got.out, "")
-	testkit.Equal(t, "queued", column[int](home, "SELECT count(*) FROM outbox")[0], 1)
+	testkit.Equal(t, "queued", home.column[int]("SELECT count(*) FROM outbox")[0], 1)
 }
 
 func TestInboxFollowPrintsALineForEachMessage(t *testing.T) {
@@ -185,7 +185,7 @@ func TestInboxFollowPrintsALineForEachMessage(t *testing.T) {
 		got = append(got, m.ID+m.Body)
 	}
 	testkit.EqualSlices(t, "messages", got, want)
-	testkit.EqualSlices(t, "states", column[string](h, "SELECT DISTINCT state FROM deliveries"), []string{"delivered"})
+	testkit.EqualSlices(t, "states", h.column[string]("SELECT DISTINCT state FROM deliveries"), []string{"delivered"})
 }
 
 func TestErrorsNameTheSandbox(t *testing.T) {

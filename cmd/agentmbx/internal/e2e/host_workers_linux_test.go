@@ -101,7 +101,7 @@ func (r *workerRig) cancelTask(id string, number int) (allowed []string) {
 	if number%12 != 3 { // the others are stopped wherever they are
 		testkit.WaitUntil(t, "the start of "+id, func() bool {
 			_, err := os.Stat(filepath.Join(r.work.dir, "started-"+id))
-			return err == nil || t.Failed() || len(column[int](r.work, "SELECT 1 FROM deliveries WHERE msg = ? AND state = 'acked'", id)) > 0
+			return err == nil || t.Failed() || len(r.work.column[int]("SELECT 1 FROM deliveries WHERE msg = ? AND state = 'acked'", id)) > 0
 		})
 	}
 	if number%12 == 11 {

@@ -122,13 +122,13 @@ func (r *workerRig) checkReplies(stopWorkers func()) {
 		delivered += min(len(bodies), 1)
 	}
 	testkit.WaitUntil(t, "every task is acked", func() bool {
-		return t.Failed() || column[int](r.work, "SELECT count(*) FROM deliveries WHERE state = 'acked'")[0] == delivered
+		return t.Failed() || r.work.column[int]("SELECT count(*) FROM deliveries WHERE state = 'acked'")[0] == delivered
 	})
 	stopWorkers()
 	testkit.WaitUntil(t, "every reply has arrived", func() bool { return r.work.pendingWork() == "" })
 	givenUp := 0
 	for id, allowed := range r.allowed {
-		got := column[string](r.home, `SELECT e ->> 'body' FROM (SELECT CAST(envelope AS TEXT) AS e FROM messages WHERE origin <> '') WHERE e ->> 'reply_to' = ?`, id)
+		got := r.home.column[string](`SELECT e ->> 'body' FROM (SELECT CAST(envelope AS TEXT) AS e FROM messages WHERE origin <> '') WHERE e ->> 'reply_to' = ?`, id)
 		isAllowed := len(got) == 1 && slices.Contains(allowed, got[0])
 		if !isAllowed && len(got)+len(allowed) > 0 {
 			t.Errorf("%s: got the replies %q; want one of %q", id, got, allowed)

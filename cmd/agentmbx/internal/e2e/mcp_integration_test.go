@@ -20,6 +20,6 @@ func TestMCPWithTypeScriptClient(t *testing.T) {
 	}
 	for _, h := range []*homeDir{home, work} {
 		testkit.WaitUntil(t, "all mail is confirmed", func() bool { return h.pendingWork() == "" })
-		testkit.Equal(t, h.name+"'s messages through the relay", column[int](h, "SELECT count(*) FROM relay_sent")[0], 20)
+		testkit.Equal(t, h.name+"'s messages through the relay", h.column[int]("SELECT count(*) FROM relay_sent")[0], 20)
 	}
 }

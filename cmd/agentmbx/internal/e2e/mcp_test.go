@@ -115,7 +115,7 @@ func TestMCPActsOnlyAsItsMailbox(t *testing.T) {
 			testkit.Equal(t, tool, len(c.call(tool, "%s", args).Messages), 0)
 		}
 	}
-	testkit.EqualSlices(t, "deliveries", column[string](h, "SELECT state FROM deliveries"), []string{"delivered"})
+	testkit.EqualSlices(t, "deliveries", h.column[string]("SELECT state FROM deliveries"), []string{"delivered"})
 
 	h.run("mailbox", "remove", "worker")
 	for _, tool := range []string{"mbx_whoami", "mbx_inbox", "mbx_wait"} {
@@ -162,7 +162,7 @@ func TestMCPWaitEndsWhenThePeerIsRemoved(t *testing.T) {
 	c := connectMCP(work, "worker")
 	id := c.call("mbx_send", `{"to":["owner@home"],"subject":"s","body":"b","needs_reply":true}`).ID
 	testkit.WaitUntil(t, "the question is confirmed", func() bool {
-		return column[string](work, "SELECT state FROM routes")[0] == "confirmed"
+		return work.column[string]("SELECT state FROM routes")[0] == "confirmed"
 	})
 	testkit.Equal(t, "timed out while paired", c.call("mbx_wait", `{"thread":%q,"timeout_seconds":0}`, id).TimedOut, true)
 	work.run("peers", "remove", "home")

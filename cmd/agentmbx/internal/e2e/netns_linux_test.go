@@ -101,7 +101,7 @@ func TestTwoNetworks(t *testing.T) {
 			id := send(side[0], side[1], fmt.Sprintf("%s timed %d", side[0].name, i))
 			awaitDelivery(t, side[0], side[1], id)
 			whole = append(whole, time.Since(began))
-			at := func(h *homeDir) int64 { return column[int64](h, "SELECT at FROM messages WHERE id = ?", id)[0] }
+			at := func(h *homeDir) int64 { return h.column[int64]("SELECT at FROM messages WHERE id = ?", id)[0] }
 			stored = append(stored, time.Duration(at(side[1])-at(side[0]))*time.Millisecond)
 		}
 		t.Logf("from %s to %s over the relay: %s from the start of `agentmbx send`, %s from stored to stored (medians of %d, slowest %s)",
@@ -125,7 +125,7 @@ func TestTwoNetworks(t *testing.T) {
 		})
 	}
 	wg.Wait() // the rest is sent while the relay is down
-	waiting := column[int64](home, "SELECT count(*) FROM outbox")[0] + column[int64](work, "SELECT count(*) FROM outbox")[0]
+	waiting := home.column[int64]("SELECT count(*) FROM outbox")[0] + work.column[int64]("SELECT count(*) FROM outbox")[0]
 	if waiting == 0 {
 		t.Error("got nothing on its way when the relay was killed; want mail in the outboxes")
 	}
@@ -149,14 +149,14 @@ func TestTwoNetworks(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer db.Close()
-	carried := column[string](&homeDir{t: t, name: "relay", db: db}, "SELECT item_id FROM dedup")
+	carried := (&homeDir{t: t, name: "relay", db: db}).column[string]("SELECT item_id FROM dedup")
 	for _, h := range []*homeDir{home, work} {
-		for _, id := range column[string](h, "SELECT msg FROM routes") {
+		for _, id := range h.column[string]("SELECT msg FROM routes") {
 			if !slices.Contains(carried, id) {
 				t.Errorf("the message %s of %s did not go over the relay", id, h.name)
 			}
 		}
-		if n := column[int64](h, "SELECT lan_failures FROM peers")[0]; n < 2 {
+		if n := h.column[int64]("SELECT lan_failures FROM peers")[0]; n < 2 {
 			t.Errorf("%s: got %d attempts over the LAN that reached nobody; want 2 or more", h.name, n)
 		}
 		h.daemon.Stop()
@@ -173,7 +173,7 @@ func awaitDelivery(t *testing.T, from, to *homeDir, id string) {
 		}
 	}()
 	testkit.WaitUntil(t, id+" arrives at "+to.name, func() bool {
-		arrived = len(column[string](to, "SELECT msg FROM deliveries WHERE msg = ?", id)) > 0
+		arrived = len(to.column[string]("SELECT msg FROM deliveries WHERE msg = ?", id)) > 0
 		return arrived
 	})
 }

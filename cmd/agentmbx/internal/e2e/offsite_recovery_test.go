@@ -46,7 +46,7 @@ func TestLostVolumeEndToEnd(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		testkit.WaitUntil(t, "the relay has accepted the mail", func() bool { return column[int](from, "SELECT count(*) FROM outbox")[0] == 0 })
+		testkit.WaitUntil(t, "the relay has accepted the mail", func() bool { return from.column[int]("SELECT count(*) FROM outbox")[0] == 0 })
 	}
 	work.start("--no-lan")
 	send(home, work, 2) // delivered before the backup

@@ -167,7 +167,7 @@ func TestClusterFailoverToALaggingStandby(t *testing.T) {
 	}
 	awaitAccepted := func() {
 		t.Helper()
-		testkit.WaitUntil(c.t, "the relay has accepted the mail", func() bool { return column[int](home, "SELECT count(*) FROM outbox")[0] == 0 })
+		testkit.WaitUntil(c.t, "the relay has accepted the mail", func() bool { return home.column[int]("SELECT count(*) FROM outbox")[0] == 0 })
 	}
 	send(home, work, "replicated")
 	send(work, home, "replicated")

@@ -26,7 +26,7 @@ func (x *torture) rotate() {
 		x.t.Fatal(err)
 	}
 	x.counts["rotated"]++
-	record := column[[]byte](h.homeDir, "SELECT record FROM rotations ORDER BY at DESC LIMIT 1")
+	record := h.homeDir.column[[]byte]("SELECT record FROM rotations ORDER BY at DESC LIMIT 1")
 	x.pendingAnnouncement = func() {
 		for _, other := range x.hosts {
 			if other == h {
@@ -125,11 +125,11 @@ func (x *torture) pendingWork(h *tortureHost) string {
 		{"wire bytes kept of what is confirmed", "SELECT count(*) FROM wires WHERE (msg, fold) NOT IN (SELECT msg, fold FROM relay_sent WHERE state = 'relay-accepted')"},
 		{"relays with an ack to send", "SELECT count(*) FROM relays WHERE acked < position"},
 	} {
-		if n := column[int64](h.homeDir, q.query)[0]; n > 0 {
+		if n := h.homeDir.column[int64](q.query)[0]; n > 0 {
 			return fmt.Sprintf("%s has %d %s", h.name, n, q.what)
 		}
 	}
-	for _, id := range column[string](h.homeDir, "SELECT msg FROM routes WHERE state <> 'confirmed'") {
+	for _, id := range h.homeDir.column[string]("SELECT msg FROM routes WHERE state <> 'confirmed'") {
 		if l := h.sent[id]; l.at.After(x.since) {
 			return fmt.Sprintf("%s of %s, sent after the last restore, is not confirmed", id, h.name)
 		}
@@ -148,7 +148,7 @@ func (x *torture) describePendingWork(h *tortureHost) string {
 		"SELECT 'quarantine ' || item_id || ' ' || reason FROM quarantine LIMIT 5",
 		"SELECT 'alert ' || subject FROM messages WHERE kind = 'alert' LIMIT 5",
 	} {
-		all = append(all, column[string](h.homeDir, q)...)
+		all = append(all, h.homeDir.column[string](q)...)
 	}
 	return strings.Join(all, "\n")
 }
@@ -158,7 +158,7 @@ func (x *torture) wantEachMessageOnce() {
 	total, waits := 0, 0
 	for _, to := range x.hosts {
 		there := map[string]int{}
-		for _, id := range column[string](to.homeDir, "SELECT msg FROM deliveries d JOIN messages m ON m.id = d.msg WHERE d.mailbox = 'owner' AND m.origin <> ''") {
+		for _, id := range to.homeDir.column[string]("SELECT msg FROM deliveries d JOIN messages m ON m.id = d.msg WHERE d.mailbox = 'owner' AND m.origin <> ''") {
 			there[id]++
 		}
 		for _, from := range x.hosts {
@@ -171,7 +171,7 @@ func (x *torture) wantEachMessageOnce() {
 					x.t.Errorf("%s from %s is %d times in the mailbox at %s; want once", id, from.name, there[id], to.name)
 				}
 				delete(there, id)
-				switch states := column[string](from.homeDir, "SELECT state FROM confirmations WHERE msg = ?", id); {
+				switch states := from.homeDir.column[string]("SELECT state FROM confirmations WHERE msg = ?", id); {
 				case len(states) == 0 && l.at.Before(x.since):
 					waits++
 				case len(states) != 1 || states[0] != host.StateDelivered:
@@ -182,14 +182,14 @@ func (x *torture) wantEachMessageOnce() {
 		if len(there) > 0 {
 			x.t.Errorf("%s has messages that nobody sent: %v", to.name, slices.Collect(maps.Keys(there)))
 		}
-		if twice := column[string](to.homeDir, "SELECT subject FROM messages WHERE origin <> '' GROUP BY subject HAVING count(*) > 1"); len(twice) > 0 {
+		if twice := to.homeDir.column[string]("SELECT subject FROM messages WHERE origin <> '' GROUP BY subject HAVING count(*) > 1"); len(twice) > 0 {
 			x.t.Errorf("%s has messages twice under different ids: %q", to.name, twice)
 		}
 		for _, q := range []struct{ what, query string }{
 			{"items in quarantine", "SELECT item_id || ': ' || reason FROM quarantine"},
 			{"alerts", "SELECT subject FROM messages WHERE kind = 'alert'"},
 		} {
-			if list := column[string](to.homeDir, q.query); len(list) > 0 {
+			if list := to.homeDir.column[string](q.query); len(list) > 0 {
 				x.t.Errorf("%s has %d %s: %q; want none", to.name, len(list), q.what, list[:min(3, len(list))])
 			}
 		}

@@ -53,7 +53,7 @@ func (c *checker) checkLock() {
 // checkDaemon reports whether the daemon is running. A host without peers or pairing tokens
 // does not need one yet.
 func (c *checker) checkDaemon(t *hostdb.Tx) error {
-	needed, err := hostdb.Value[bool](t, "SELECT EXISTS (SELECT 1 FROM peers) OR EXISTS (SELECT 1 FROM pair_tokens WHERE expires_at > ?)", t.Now)
+	needed, err := t.Value[bool]("SELECT EXISTS (SELECT 1 FROM peers) OR EXISTS (SELECT 1 FROM pair_tokens WHERE expires_at > ?)", t.Now)
 	if err != nil || c.lockUnknown {
 		return err
 	}

@@ -18,7 +18,7 @@ import (
 // checkClock warns about stored times that are in the future, which mean that the clock was
 // ahead then or is behind now.
 func (c *checker) checkClock(t *hostdb.Tx) error {
-	latest, err := hostdb.Value[int64](t, `SELECT max((SELECT coalesce(max(at), 0) FROM messages), (SELECT coalesce(max(at), 0) FROM audit),
+	latest, err := t.Value[int64](`SELECT max((SELECT coalesce(max(at), 0) FROM messages), (SELECT coalesce(max(at), 0) FROM audit),
 		(SELECT coalesce(max(queued_at), 0) FROM outbox), (SELECT coalesce(max(max(seen_at, paired_at)), 0) FROM peers),
 		(SELECT coalesce(max(max(state_at, ok_at)), 0) FROM relays), (SELECT coalesce(max(state_at), 0) FROM relay_sent))`)
 	if ahead := time.UnixMilli(latest).Sub(c.now); err == nil && ahead > wire.MaxAhead {
@@ -69,7 +69,7 @@ func (c *checker) checkPeers(t *hostdb.Tx) error {
 		if !p.EncKey.IsZero() || !p.AdKey.IsZero() {
 			continue
 		}
-		n, err := hostdb.Value[int64](t, "SELECT count(*) FROM outbox WHERE fold = ? AND error <> ''", p.HostID)
+		n, err := t.Value[int64]("SELECT count(*) FROM outbox WHERE fold = ? AND error <> ''", p.HostID)
 		if err != nil {
 			return err
 		}
@@ -198,7 +198,7 @@ func (c *checker) checkRotations(t *hostdb.Tx) error {
 			c.warn("rotation", "the relay has not accepted this host's new key yet", c.nextSyncFix())
 		}
 	}
-	refusing, err := hostdb.Column[string](t, `SELECT coalesce(p.name, q.fold) || ' (' || q.refused || ')' FROM rotation_peers q LEFT JOIN peers p ON p.fold = q.fold
+	refusing, err := t.Column[string](`SELECT coalesce(p.name, q.fold) || ' (' || q.refused || ')' FROM rotation_peers q LEFT JOIN peers p ON p.fold = q.fold
 		WHERE q.refused <> '' GROUP BY q.fold ORDER BY q.fold`)
 	if err != nil {
 		return err
@@ -207,7 +207,7 @@ func (c *checker) checkRotations(t *hostdb.Tx) error {
 		c.warn("rotation", "this host's new key was rejected by "+JoinNames(refusing), "pair again: run agentmbx peers remove NAME, have the peer remove this host too, then run agentmbx pair and join")
 	}
 	var oldest int64 // the same in every row
-	names, err := hostdb.Collect(t, func(name *string) []any { return []any{name, &oldest} },
+	names, err := t.Collect(func(name *string) []any { return []any{name, &oldest} },
 		`SELECT coalesce(p.name, q.fold), min(min(r.at)) OVER () FROM rotation_peers q JOIN rotations r ON r.new_key = q.new_key
 		LEFT JOIN peers p ON p.fold = q.fold WHERE q.refused = '' GROUP BY q.fold ORDER BY q.fold`)
 	if err != nil || len(names) == 0 {

@@ -76,7 +76,7 @@ func (c *checker) checkRelay(ctx context.Context, t *hostdb.Tx) error {
 		if err != nil {
 			return err
 		}
-		unconfirmed, err := hostdb.Value[int64](t, "SELECT count(*) FROM relay_sent WHERE state = 'relay-accepted'")
+		unconfirmed, err := t.Value[int64]("SELECT count(*) FROM relay_sent WHERE state = 'relay-accepted'")
 		if err != nil {
 			return err
 		}
@@ -230,7 +230,7 @@ func (c *checker) reportOutage(ctx context.Context, r *hostdb.Relay) {
 // countWaitingForRelay counts the queued messages that need the relay, because LAN delivery
 // has failed or is impossible.
 func countWaitingForRelay(t *hostdb.Tx) (int64, error) {
-	return hostdb.Value[int64](t, `SELECT count(*) FROM outbox o JOIN peers p ON p.fold = o.fold
+	return t.Value[int64](`SELECT count(*) FROM outbox o JOIN peers p ON p.fold = o.fold
 		WHERE o.attempts >= ? OR o.state = 'repush' OR p.addr = '' OR p.lan_failures > 0`, hostdb.RelayAfterAttempts)
 }
 
@@ -286,7 +286,7 @@ const failureReportWindow = 30 * 24 * time.Hour
 
 func (c *checker) checkQuarantine(t *hostdb.Tx) error {
 	var total int64
-	reasons, err := hostdb.Collect(t, func(reason *string) []any { return []any{reason, &total} },
+	reasons, err := t.Collect(func(reason *string) []any { return []any{reason, &total} },
 		"SELECT count(*) || ' ' || reason, sum(count(*)) OVER () FROM quarantine GROUP BY reason ORDER BY count(*) DESC, reason")
 	if err == nil && total > 0 {
 		c.warn("quarantine", fmt.Sprintf("%s from the relay could not be accepted: %s", display.Plural(total, "item"), JoinNames(reasons)),

@@ -87,7 +87,7 @@ func (c *checker) checkReceiving(t *hostdb.Tx) error {
 // checkFetched reports mail that a peer keeps fetching without confirming it,
 // although it has sent receipts before.
 func (c *checker) checkFetched(t *hostdb.Tx) error {
-	hosts, err := hostdb.Column[string](t, `SELECT p.name FROM relay_sent s JOIN peers p USING (fold) JOIN routes r USING (msg, fold)
+	hosts, err := t.Column[string](`SELECT p.name FROM relay_sent s JOIN peers p USING (fold) JOIN routes r USING (msg, fold)
 		WHERE s.state IN ('relay-accepted', 'repush') AND s.fetched >= ? AND p.confirms AND instr(r.recipients, '@') ORDER BY p.name`, hostdb.RepeatedFailures)
 	if n := int64(len(hosts)); n > 0 {
 		c.fail("sending", fmt.Sprintf("%s for %s left the relay repeatedly without being confirmed", display.Plural(n, "message"), JoinNames(slices.Compact(hosts))),
@@ -112,7 +112,7 @@ func (c *checker) checkUnknownKeys(t *hostdb.Tx) error {
 	if err != nil || !l.IsOlderRelay() {
 		return err
 	}
-	to, err := hostdb.Column[string](t, `SELECT DISTINCT s.fold FROM relay_sent s JOIN wires w USING (msg, fold) JOIN rotation_peers USING (fold) JOIN rotations r USING (new_key)
+	to, err := t.Column[string](`SELECT DISTINCT s.fold FROM relay_sent s JOIN wires w USING (msg, fold) JOIN rotation_peers USING (fold) JOIN rotations r USING (new_key)
 		WHERE s.state IN ('relay-accepted', 'repush') AND w.sealed_at >= r.at ORDER BY 1`)
 	if len(to) > 0 {
 		c.fail("sending", JoinNames(to)+" cannot verify this host's mail: the relay is too old to pass on the new key", fix)
@@ -129,7 +129,7 @@ func peersWithUnknownKeys(t *hostdb.Tx) (names []string, err error) {
 		return nil, err
 	}
 	for _, p := range peers {
-		senders, err := hostdb.Column[string](t, "SELECT DISTINCT sender FROM quarantine WHERE claims = ? AND kind = 'envelope' AND reason = ? AND at <= ?",
+		senders, err := t.Column[string]("SELECT DISTINCT sender FROM quarantine WHERE claims = ? AND kind = 'envelope' AND reason = ? AND at <= ?",
 			p.HostID, hostdb.BadSignature, t.Now-hostdb.SessionCheckInterval.Milliseconds())
 		if err != nil {
 			return nil, err
@@ -150,7 +150,7 @@ func peersWithUnknownKeys(t *hostdb.Tx) (names []string, err error) {
 
 // checkUndelivered reports the failed mail that checkRelayedMail does not cover.
 func (c *checker) checkUndelivered(t *hostdb.Tx) error {
-	n, err := hostdb.Value[int64](t, `SELECT count(DISTINCT msg) FROM routes r LEFT JOIN relay_sent s USING (msg, fold)
+	n, err := t.Value[int64](`SELECT count(DISTINCT msg) FROM routes r LEFT JOIN relay_sent s USING (msg, fold)
 		WHERE r.state IN ('undelivered', 'unconfirmed') AND r.at > ? AND coalesce(s.state, 'settled') = 'settled'
 		AND `+hostdb.Stopped+` <> 'cancelled'`, c.now.Add(-failureReportWindow).UnixMilli())
 	if n > 0 {

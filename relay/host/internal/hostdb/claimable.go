@@ -56,7 +56,7 @@ func Claimable(t *Tx, f ClaimFilter, limit int) ([]string, error) {
 	if f.Thread != "" {
 		query = "SELECT m.id FROM messages m CROSS JOIN deliveries d" + free + " AND " + threadID + " = ?5 ORDER BY m.n LIMIT ?4"
 	}
-	return Column[string](t, query, f.args(t, limit)...)
+	return t.Column[string](query, f.args(t, limit)...)
 }
 
 // Delayed describes a mailbox's open messages that wait for a retry.
@@ -107,7 +107,7 @@ func (c *ClaimCursor) First(t *Tx, f ClaimFilter) (string, error) {
 	if last < max(c.closed, c.examined) { // after a restore or a prune
 		*c = ClaimCursor{}
 	}
-	c.closed, err = Value[int64](t, "SELECT coalesce((SELECT n - 1 FROM deliveries d WHERE mailbox = ?1 AND n > ?2 AND "+openForWorkers+" ORDER BY n LIMIT 1), ?3)",
+	c.closed, err = t.Value[int64]("SELECT coalesce((SELECT n - 1 FROM deliveries d WHERE mailbox = ?1 AND n > ?2 AND "+openForWorkers+" ORDER BY n LIMIT 1), ?3)",
 		f.Mailbox, c.closed, last)
 	if err != nil {
 		return "", err
@@ -133,7 +133,7 @@ func (c *ClaimCursor) firstKnownTask(t *Tx, f ClaimFilter) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	open, err := Collect(t, (*candidate).columns, selectCandidates+" AND d.n IN (SELECT value FROM json_each(?8)) ORDER BY d.n", append(f.args(t, 0), string(positions))...)
+	open, err := t.Collect((*candidate).columns, selectCandidates+" AND d.n IN (SELECT value FROM json_each(?8)) ORDER BY d.n", append(f.args(t, 0), string(positions))...)
 	if err != nil {
 		return "", err
 	}

@@ -19,7 +19,7 @@ type Fetched struct {
 }
 
 // LoadFetched returns the stored Fetched, or the zero value if there is none.
-func LoadFetched(t *Tx) (Fetched, error) { return loadJSON[Fetched](t, fetchedFact, nil) }
+func LoadFetched(t *Tx) (Fetched, error) { return t.loadJSON[Fetched](fetchedFact, nil) }
 
 // UpdateFetched applies change to the stored Fetched.
 func UpdateFetched(t *Tx, change func(f *Fetched) error) error {
@@ -30,7 +30,7 @@ func UpdateFetched(t *Tx, change func(f *Fetched) error) error {
 	if err != nil {
 		return err
 	}
-	return saveJSON(t, fetchedFact, f)
+	return t.saveJSON(fetchedFact, f)
 }
 
 // HasRecentGap reports whether a gap was found within CloneMemory before now.

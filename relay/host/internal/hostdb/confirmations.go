@@ -13,7 +13,7 @@ func AnyConfirmation(t *Tx, msg string) (bool, error) {
 
 // CountConfirmations returns how many recipients have confirmed a message.
 func CountConfirmations(t *Tx, msg string) (int, error) {
-	return Value[int](t, "SELECT count(*) FROM confirmations WHERE msg = ?", msg)
+	return t.Value[int]("SELECT count(*) FROM confirmations WHERE msg = ?", msg)
 }
 
 // SaveConfirmation stores a peer's receipt in place of the recipient's earlier one.
@@ -49,11 +49,11 @@ func ConfirmedState(t *Tx, msg, recipient string) (state string, seq int64, foun
 
 // Confirmations returns the stored receipts for a message, ordered by recipient.
 func Confirmations(t *Tx, msg string) ([]wire.Receipt, error) {
-	return Collect(t, func(r *wire.Receipt) []any { return []any{&r.Recipient, &r.State, ScanMillis(&r.At), &r.Note, &r.Did} },
+	return t.Collect(func(r *wire.Receipt) []any { return []any{&r.Recipient, &r.State, ScanMillis(&r.At), &r.Note, &r.Did} },
 		"SELECT recipient, state, at, note, did FROM confirmations WHERE msg = ? ORDER BY recipient", msg)
 }
 
 // StoredReceipt returns one of a host's signed receipts for a message, or nil.
 func StoredReceipt(t *Tx, msg, hostID string) ([]byte, error) {
-	return Value[[]byte](t, "SELECT receipt FROM confirmations WHERE msg = ? AND fold = ? ORDER BY seq DESC LIMIT 1", msg, hostID)
+	return t.Value[[]byte]("SELECT receipt FROM confirmations WHERE msg = ? AND fold = ? ORDER BY seq DESC LIMIT 1", msg, hostID)
 }

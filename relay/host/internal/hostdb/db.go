@@ -268,7 +268,7 @@ func (d *DB) DataVersion() (n int64, err error) {
 // WriteIf runs fn as Write does, but only if needed returns true in a read transaction
 // first. An idle host therefore takes no write lock.
 func (d *DB) WriteIf(ctx context.Context, needed func(t *Tx) (bool, error), fn func(t *Tx) error) error {
-	work, err := ReadValue(ctx, d, needed)
+	work, err := d.ReadValue(ctx, needed)
 	if err != nil || !work {
 		return err
 	}
@@ -279,7 +279,7 @@ func (d *DB) WriteIf(ctx context.Context, needed func(t *Tx) (bool, error), fn f
 func (d *DB) Check(ctx context.Context) error {
 	return d.Read(ctx, func(t *Tx) error {
 		failedReads := sqliteos.FailedReads()
-		word, err := Value[string](t, "PRAGMA quick_check(1)")
+		word, err := t.Value[string]("PRAGMA quick_check(1)")
 		if err != nil || word == "ok" {
 			return err
 		}

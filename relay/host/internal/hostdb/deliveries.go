@@ -35,7 +35,7 @@ func PositionOf(t *Tx, mailbox, msg string) (n int64, found bool, err error) {
 
 // LastPosition returns the position of a mailbox's newest message, or 0.
 func LastPosition(t *Tx, mailbox string) (int64, error) {
-	return Value[int64](t, "SELECT coalesce(max(n), 0) FROM deliveries WHERE mailbox = ?", mailbox)
+	return t.Value[int64]("SELECT coalesce(max(n), 0) FROM deliveries WHERE mailbox = ?", mailbox)
 }
 
 // MailFilter selects some of a mailbox's messages.
@@ -80,7 +80,7 @@ func Deliver(t *Tx, msg, mailbox string) error {
 
 // MailboxesWith returns the mailboxes that have a message.
 func MailboxesWith(t *Tx, msg string) ([]string, error) {
-	return Column[string](t, "SELECT mailbox FROM deliveries WHERE msg = ? ORDER BY mailbox", msg)
+	return t.Column[string]("SELECT mailbox FROM deliveries WHERE msg = ? ORDER BY mailbox", msg)
 }
 
 // MoveDeliveries moves a mailbox's count messages to the end of another, so that a reader with
@@ -124,5 +124,5 @@ func DeliveryStates(t *Tx, id string) (boxes []string, receipts []wire.Receipt, 
 
 // CountUnacked counts the messages from other hosts that a mailbox has not acked.
 func CountUnacked(t *Tx) (int64, error) {
-	return Value[int64](t, "SELECT count(DISTINCT d.msg) FROM deliveries d JOIN messages m ON m.id = d.msg WHERE d.state <> 'acked' AND m.origin <> ''")
+	return t.Value[int64]("SELECT count(DISTINCT d.msg) FROM deliveries d JOIN messages m ON m.id = d.msg WHERE d.state <> 'acked' AND m.origin <> ''")
 }

@@ -70,7 +70,7 @@ func DepartedHosts(t *Tx) (hosts []KnownHost, err error) {
 		return nil, err
 	}
 	for _, id := range pairingIDs {
-		k, err := loadJSON(t, departedFact+id, func(k KnownHost) bool { return k.pairingID() == id && len(k.Keys) > 0 && !k.IsPeer() })
+		k, err := t.loadJSON(departedFact+id, func(k KnownHost) bool { return k.pairingID() == id && len(k.Keys) > 0 && !k.IsPeer() })
 		if errors.Is(err, errMalformedFact) {
 			continue
 		}
@@ -88,7 +88,7 @@ func DepartedHosts(t *Tx) (hosts []KnownHost, err error) {
 // also deletes the records and pauses of the former peers that no longer have any.
 func RecordDeparture(t *Tx, p *Peer) error {
 	keys, errKeys := KeysOf(t, p)
-	newest, errMail := Value[int64](t, "SELECT coalesce(max(m.at), 0)"+fromUnsettledMail+" AND m.origin = ?", p.HostID)
+	newest, errMail := t.Value[int64]("SELECT coalesce(max(m.at), 0)"+fromUnsettledMail+" AND m.origin = ?", p.HostID)
 	if err := errors.Join(errKeys, errMail); err != nil {
 		return err
 	}
@@ -98,7 +98,7 @@ func RecordDeparture(t *Tx, p *Peer) error {
 	}
 	oldest := keys[max(1, len(keys)-maxFormerKeys):] // as in LookupKeys
 	k.Keys, k.Until = append([]wire.PublicKey{p.Key}, oldest...), newest
-	if err := saveJSON(t, departedFact+k.pairingID(), k); err != nil {
+	if err := t.saveJSON(departedFact+k.pairingID(), k); err != nil {
 		return err
 	}
 	current, errCurrent := DepartedHosts(t)

@@ -36,7 +36,7 @@ func AnyDiscards(t *Tx) (bool, error) { return t.Exists("SELECT 1" + fromDiscard
 
 // TakeDiscards deletes the lines of AddDiscard, and returns them by mailbox.
 func TakeDiscards(t *Tx) (map[string][]string, error) {
-	facts, err := Collect(t, func(f *[2]string) []any { return []any{&f[0], &f[1]} }, "SELECT name, value"+fromDiscards+" ORDER BY name")
+	facts, err := t.Collect(func(f *[2]string) []any { return []any{&f[0], &f[1]} }, "SELECT name, value"+fromDiscards+" ORDER BY name")
 	if err != nil {
 		return nil, err
 	}

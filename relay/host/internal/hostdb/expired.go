@@ -64,6 +64,6 @@ func Replace(t *Tx, msg, hostID, replacement string, earlier []string) error {
 
 // WithReplacements returns msg, followed by the newest replacement of each of its routes, without duplicates.
 func WithReplacements(t *Tx, msg string) ([]string, error) {
-	ids, err := Column[string](t, "SELECT DISTINCT value FROM facts WHERE name > ?1 AND name < ?1 || '~' ORDER BY value", mailPrefix+msg+replacedFact)
+	ids, err := t.Column[string]("SELECT DISTINCT value FROM facts WHERE name > ?1 AND name < ?1 || '~' ORDER BY value", mailPrefix+msg+replacedFact)
 	return append([]string{msg}, ids...), err
 }

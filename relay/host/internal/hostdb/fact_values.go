@@ -30,7 +30,7 @@ func hasFact(t *Tx, name string) (bool, error) {
 
 // factSuffixes returns the rest of each name that starts with prefix, in order.
 func factSuffixes(t *Tx, prefix string) ([]string, error) {
-	return Column[string](t, "SELECT substr(name, ?) FROM facts WHERE name GLOB '"+prefix+"*' ORDER BY name", len(prefix)+1)
+	return t.Column[string]("SELECT substr(name, ?) FROM facts WHERE name GLOB '"+prefix+"*' ORDER BY name", len(prefix)+1)
 }
 
 // SetFact stores a value in the table facts. Its kind must be in factKinds.
@@ -45,7 +45,7 @@ func deleteFact(t *Tx, name string) error { return t.Exec("DELETE FROM facts WHE
 
 // loadJSON decodes a fact, or returns the zero value if it is not set. isComplete, unless it is
 // nil, rejects the objects of another shape, which decode without an error.
-func loadJSON[T any](t *Tx, name string, isComplete func(T) bool) (T, error) {
+func (t *Tx) loadJSON[T any](name string, isComplete func(T) bool) (T, error) {
 	var zero T
 	text, found, err := findFact(t, name)
 	if err != nil || !found {
@@ -62,7 +62,7 @@ func loadJSON[T any](t *Tx, name string, isComplete func(T) bool) (T, error) {
 	return *v, nil
 }
 
-func saveJSON[T any](t *Tx, name string, v T) error {
+func (t *Tx) saveJSON[T any](name string, v T) error {
 	text, err := json.Marshal(v)
 	if err != nil {
 		return err

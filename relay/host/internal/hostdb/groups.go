@@ -10,7 +10,7 @@ import (
 
 // LoadGroups returns what this host stores about groups.
 func LoadGroups(t *Tx) (*group.State, error) {
-	g, err := loadJSON(t, groupsFact, func(g group.State) bool {
+	g, err := t.loadJSON(groupsFact, func(g group.State) bool {
 		lacksKey := func(m *group.Membership) bool { return m == nil || m.Key.IsZero() }
 		return !isUnused(&g) && !slices.ContainsFunc(g.Joined, lacksKey)
 	})
@@ -24,7 +24,7 @@ func SaveGroups(t *Tx, g *group.State) error {
 	if isUnused(g) {
 		return deleteFact(t, groupsFact)
 	}
-	if err := saveJSON(t, groupsFact, g); err != nil {
+	if err := t.saveJSON(groupsFact, g); err != nil {
 		return err
 	}
 	return t.Exec("INSERT INTO facts (name, value) VALUES (?, 1) ON CONFLICT (name) DO UPDATE SET value = value + 1", groupChangesFact)
@@ -43,7 +43,7 @@ func RecheckGroups(t *Tx) error {
 
 // PeersDigest returns a string that changes when a peer is added or removed, or rotates its key.
 func PeersDigest(t *Tx) (string, error) {
-	keys, err := Value[[]byte](t, "SELECT coalesce(group_concat(hex(key) ORDER BY fold), '') FROM peers")
+	keys, err := t.Value[[]byte]("SELECT coalesce(group_concat(hex(key) ORDER BY fold), '') FROM peers")
 	return wire.HashHex(keys), err
 }
 
@@ -89,7 +89,7 @@ type Origin struct {
 
 // OriginOf returns a peer's origin.
 func OriginOf(t *Tx, p *Peer) (Origin, error) {
-	o, err := loadJSON(t, originFact+p.HostID, func(o Origin) bool { return o.PairedAt != 0 })
+	o, err := t.loadJSON(originFact+p.HostID, func(o Origin) bool { return o.PairedAt != 0 })
 	if errors.Is(err, errMalformedFact) {
 		return Origin{Malformed: true}, nil
 	}
@@ -102,7 +102,7 @@ func OriginOf(t *Tx, p *Peer) (Origin, error) {
 // Save stores o as the origin of p.
 func (o Origin) Save(t *Tx, p *Peer) error {
 	o.PairedAt = p.PairedAt
-	return saveJSON(t, originFact+p.HostID, o)
+	return t.saveJSON(originFact+p.HostID, o)
 }
 
 // MarkDirect records that the owner paired with a peer at the given time, so that no list removes it.
@@ -132,7 +132,7 @@ func Exclude(t *Tx, keys []wire.PublicKey, at int64) error {
 // ExcludedAt returns when the owner last removed a member, or 0. A malformed time counts as the latest.
 func ExcludedAt(t *Tx, m group.Member) (last int64, err error) {
 	for _, key := range m.Keys() {
-		at, err := Value[int64](t, "SELECT iif("+holdsInteger+" AND CAST(value AS INTEGER) > 0, CAST(value AS INTEGER), ?) FROM facts WHERE name = ?",
+		at, err := t.Value[int64]("SELECT iif("+holdsInteger+" AND CAST(value AS INTEGER) > 0, CAST(value AS INTEGER), ?) FROM facts WHERE name = ?",
 			AnyTime, excludedFact+key.String())
 		if err != nil {
 			return 0, err
@@ -157,7 +157,7 @@ type FormerPeer struct {
 
 // LoadFormerPeer returns the last removed peer with an ID, or the zero value.
 func LoadFormerPeer(t *Tx, hostID string) (FormerPeer, error) {
-	f, err := loadJSON(t, formerPeerFact+hostID, func(f FormerPeer) bool { return wire.FoldName(f.Name) == hostID })
+	f, err := t.loadJSON(formerPeerFact+hostID, func(f FormerPeer) bool { return wire.FoldName(f.Name) == hostID })
 	if errors.Is(err, errMalformedFact) {
 		return FormerPeer{Name: hostID, Malformed: true}, nil
 	}
@@ -180,7 +180,7 @@ func FormerPeers(t *Tx) ([]FormerPeer, error) {
 }
 
 // Save stores f.
-func (f FormerPeer) Save(t *Tx) error { return saveJSON(t, formerPeerFact+wire.FoldName(f.Name), f) }
+func (f FormerPeer) Save(t *Tx) error { return t.saveJSON(formerPeerFact+wire.FoldName(f.Name), f) }
 
 // MaxDeparted is how many members that left by themselves a host remembers. Each CI job is one.
 const MaxDeparted = 1000

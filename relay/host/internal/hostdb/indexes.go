@@ -21,8 +21,8 @@ var extraIndexes = map[string]string{
 
 // AddIndexes creates those of extraIndexes that are missing. Other processes can write between two of them.
 func (d *DB) AddIndexes(ctx context.Context) error {
-	existing, err := ReadValue(ctx, d, func(t *Tx) ([]string, error) {
-		return Column[string](t, "SELECT name FROM sqlite_schema WHERE type = 'index'")
+	existing, err := d.ReadValue(ctx, func(t *Tx) ([]string, error) {
+		return t.Column[string]("SELECT name FROM sqlite_schema WHERE type = 'index'")
 	})
 	if err != nil {
 		return err

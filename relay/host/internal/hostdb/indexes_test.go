@@ -31,7 +31,7 @@ func checkPlans(t *testing.T, pattern string, run func(*Tx)) {
 			if before[query] != nil {
 				continue
 			}
-			steps := testkit.Must(Collect(tx, func(step *string) []any { return []any{new(int), new(int), new(int), step} }, "EXPLAIN QUERY PLAN "+query, 1, 2, 3, 4, 5, 6, 7))
+			steps := testkit.Must(tx.Collect(func(step *string) []any { return []any{new(int), new(int), new(int), step} }, "EXPLAIN QUERY PLAN "+query, 1, 2, 3, 4, 5, 6, 7))
 			plan := strings.Join(steps, "; ")
 			if !regexp.MustCompile(pattern).MatchString(plan) || regexp.MustCompile("SCAN|TEMP|outbox_due").MatchString(plan) {
 				t.Errorf("%s: got the plan %s; want a search of %s", query, plan, pattern)
@@ -77,6 +77,6 @@ func TestIndexesAcceptAnyEnvelope(t *testing.T) {
 	} {
 		id := wire.NewID(time.UnixMilli(int64(i)))
 		testkit.NoError(t, d.Write(t.Context(), func(tx *Tx) error { return InsertMessage(tx, id, "beta", wire.Envelope{}, []byte(c.envelope)) }))
-		testkit.Equal(t, fmt.Sprint("thread ", i), testkit.Must(Load(t.Context(), d, ThreadOf, id)), cmp.Or(c.thread, id))
+		testkit.Equal(t, fmt.Sprint("thread ", i), testkit.Must(d.Load(t.Context(), ThreadOf, id)), cmp.Or(c.thread, id))
 	}
 }

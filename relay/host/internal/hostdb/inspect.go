@@ -57,7 +57,7 @@ func openReading(ctx context.Context, path string, immutable bool, now time.Time
 	d := &DB{File: pool, home: filepath.Dir(path), readers: sqlitefile.NewPool[*conn](1), now: func() time.Time { return now }}
 	defer func() { err = errors.Join(err, d.Close()) }()
 	d.readers.Put(d.newConn())
-	version, err := ReadValue(ctx, d, func(t *Tx) (int, error) { return hostSchema.Version(ctx, t.conn.raw.QueryRowContext) })
+	version, err := d.ReadValue(ctx, func(t *Tx) (int, error) { return hostSchema.Version(ctx, t.conn.raw.QueryRowContext) })
 	switch {
 	case err != nil:
 		return err

@@ -24,10 +24,10 @@ func AnswerTo(msg, mailbox string) MailFact[Answer] {
 func StopsOf(msg, mailbox string) MailFact[int] { return mailFact[int](msg, stopsFact, mailbox) }
 
 // Load returns the value, which is zero if the row does not exist.
-func (f MailFact[T]) Load(t *Tx) (T, error) { return loadJSON[T](t, string(f), nil) }
+func (f MailFact[T]) Load(t *Tx) (T, error) { return t.loadJSON[T](string(f), nil) }
 
 // Save stores the value.
-func (f MailFact[T]) Save(t *Tx, v T) error { return saveJSON(t, string(f), v) }
+func (f MailFact[T]) Save(t *Tx, v T) error { return t.saveJSON(string(f), v) }
 
 // Delete deletes the row.
 func (f MailFact[T]) Delete(t *Tx) error { return deleteFact(t, string(f)) }

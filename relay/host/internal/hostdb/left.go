@@ -8,7 +8,7 @@ type Left struct {
 
 // LoadLeft returns the zero value if this host has not left, or has paired again since.
 func LoadLeft(t *Tx) (Left, error) {
-	l, err := loadJSON(t, leftFact, func(l Left) bool { return l.Relay != "" })
+	l, err := t.loadJSON(leftFact, func(l Left) bool { return l.Relay != "" })
 	if err != nil || !l.Unpaired {
 		return l, err
 	}
@@ -29,7 +29,7 @@ func (l Left) Save(t *Tx) error {
 	if l.Relay == "" {
 		return nil
 	}
-	return saveJSON(t, leftFact, l)
+	return t.saveJSON(leftFact, l)
 }
 
 // ClearLeft lets this host enrol again.

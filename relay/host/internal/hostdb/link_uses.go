@@ -43,7 +43,7 @@ type LinkEvents struct {
 }
 
 // LoadLinkEvents returns the stored events.
-func LoadLinkEvents(t *Tx) (LinkEvents, error) { return loadJSON[LinkEvents](t, linkEventsFact, nil) }
+func LoadLinkEvents(t *Tx) (LinkEvents, error) { return t.loadJSON[LinkEvents](linkEventsFact, nil) }
 
 // AddLinkEvent stores an event for the next alert.
 func AddLinkEvent(t *Tx, e LinkEvent) error {
@@ -52,10 +52,10 @@ func AddLinkEvent(t *Tx, e LinkEvent) error {
 		return err
 	}
 	l.Events = append(l.Events, e)
-	return saveJSON(t, linkEventsFact, l)
+	return t.saveJSON(linkEventsFact, l)
 }
 
 // RecordLinkAlert records an alert that has all the stored events, and deletes them.
 func RecordLinkAlert(t *Tx, alert LinkAlert) error {
-	return saveJSON(t, linkEventsFact, LinkEvents{AlertedAt: t.Now, Last: alert})
+	return t.saveJSON(linkEventsFact, LinkEvents{AlertedAt: t.Now, Last: alert})
 }

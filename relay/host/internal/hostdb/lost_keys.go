@@ -30,7 +30,7 @@ type LostKey struct {
 }
 
 // Save stores l, replacing any earlier record of its key.
-func (l LostKey) Save(t *Tx) error { return saveJSON(t, lostKeyFact+l.Key.String(), l) }
+func (l LostKey) Save(t *Tx) error { return t.saveJSON(lostKeyFact+l.Key.String(), l) }
 
 // Delete removes the record of l's key.
 func (l LostKey) Delete(t *Tx) error { return deleteFact(t, lostKeyFact+l.Key.String()) }
@@ -56,7 +56,7 @@ func LostKeys(t *Tx, keys []wire.PublicKey, url string) (list []LostKey, err err
 		return nil, err
 	}
 	for _, key := range lost {
-		l, err := loadJSON(t, lostKeyFact+key, func(l LostKey) bool { return l.Key.String() == key })
+		l, err := t.loadJSON(lostKeyFact+key, func(l LostKey) bool { return l.Key.String() == key })
 		if err != nil {
 			return nil, err
 		}

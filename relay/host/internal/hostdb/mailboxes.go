@@ -30,7 +30,9 @@ func IsNewMailbox(t *Tx, name string) (bool, error) {
 }
 
 // NewMailboxes returns the names of the new mailboxes, in order.
-func NewMailboxes(t *Tx) ([]string, error) { return Column[string](t, newMailboxes+" ORDER BY m.name") }
+func NewMailboxes(t *Tx) ([]string, error) {
+	return t.Column[string](newMailboxes + " ORDER BY m.name")
+}
 
 // EnsureMailbox creates a mailbox for a local user, or marks an existing one as theirs.
 func EnsureMailbox(t *Tx, name string) error {
@@ -74,23 +76,23 @@ type Mailbox struct {
 // AllMailboxes returns the mailboxes, ordered by name.
 func AllMailboxes(t *Tx) ([]Mailbox, error) {
 	const count = "SELECT count(*) FROM deliveries d WHERE d.mailbox = m.name AND "
-	return Collect(t, func(m *Mailbox) []any { return []any{&m.Name, &m.Roles, &m.Open, &m.Withheld} },
+	return t.Collect(func(m *Mailbox) []any { return []any{&m.Name, &m.Roles, &m.Open, &m.Withheld} },
 		"SELECT name, roles, ("+count+openForWorkers+"), ("+count+openButWithheld+") FROM mailboxes m ORDER BY name")
 }
 
 // MailboxesExcept returns the mailboxes of local users, apart from name.
 func MailboxesExcept(t *Tx, name string) ([]string, error) {
-	return Column[string](t, "SELECT name FROM mailboxes WHERE made AND name <> ? ORDER BY name", name)
+	return t.Column[string]("SELECT name FROM mailboxes WHERE made AND name <> ? ORDER BY name", name)
 }
 
 // MailboxesNamed returns name if it is a local user's mailbox.
 func MailboxesNamed(t *Tx, name string) ([]string, error) {
-	return Column[string](t, "SELECT name FROM mailboxes WHERE made AND name = ?", name)
+	return t.Column[string]("SELECT name FROM mailboxes WHERE made AND name = ?", name)
 }
 
 // MailboxesWithRole returns the mailboxes that have a role.
 func MailboxesWithRole(t *Tx, role string) ([]string, error) {
-	return Column[string](t, "SELECT name FROM mailboxes WHERE made AND instr(roles, ?) ORDER BY name", " "+role+" ")
+	return t.Column[string]("SELECT name FROM mailboxes WHERE made AND instr(roles, ?) ORDER BY name", " "+role+" ")
 }
 
 // MailboxExists reports whether there is a mailbox with this name.
@@ -121,5 +123,5 @@ func WasMailboxRemoved(t *Tx, name string) (bool, error) {
 
 // MailboxesWithOpenMail returns the mailboxes that have a message that is neither acked nor withheld.
 func MailboxesWithOpenMail(t *Tx) ([]string, error) {
-	return Column[string](t, "SELECT name FROM mailboxes WHERE EXISTS (SELECT 1 FROM deliveries d WHERE mailbox = name AND "+openForWorkers+") ORDER BY name")
+	return t.Column[string]("SELECT name FROM mailboxes WHERE EXISTS (SELECT 1 FROM deliveries d WHERE mailbox = name AND " + openForWorkers + ") ORDER BY name")
 }

@@ -12,10 +12,10 @@ type Move struct {
 }
 
 // LoadMove returns the stored Move, or the zero value if there is none.
-func LoadMove(t *Tx) (Move, error) { return loadJSON[Move](t, moveFact, nil) }
+func LoadMove(t *Tx) (Move, error) { return t.loadJSON[Move](moveFact, nil) }
 
 // Save stores m.
-func (m Move) Save(t *Tx) error { return saveJSON(t, moveFact, m) }
+func (m Move) Save(t *Tx) error { return t.saveJSON(moveFact, m) }
 
 // Pin copies the old URL's pin to the new one, so that no other key is ever accepted there.
 func (m Move) Pin(t *Tx) error {

@@ -30,12 +30,12 @@ func ReachedNoMailbox(t *Tx, msg, hostID string) (bool, error) {
 
 // NameChecksDue returns the message IDs of up to MaxDue checks that are due.
 func NameChecksDue(t *Tx, fetchedUntil int64) ([]string, error) {
-	return Column[string](t, "SELECT msg FROM name_checks WHERE next_at <= ? LIMIT ?", fetchedUntil, MaxDue)
+	return t.Column[string]("SELECT msg FROM name_checks WHERE next_at <= ? LIMIT ?", fetchedUntil, MaxDue)
 }
 
 // UncheckedNames returns a message's names that are undecided.
 func UncheckedNames(t *Tx, msg string) ([]string, error) {
-	return Column[string](t, "SELECT name FROM name_checks WHERE msg = ?", msg)
+	return t.Column[string]("SELECT name FROM name_checks WHERE msg = ?", msg)
 }
 
 // EndNameCheck deletes the check of a name that is decided.
@@ -51,7 +51,7 @@ func PostponeNameChecks(t *Tx, msg string) error {
 // NameOutcomes returns what each of a message's routes shows about a name: found, unknown, failed,
 // pending or silent.
 func NameOutcomes(t *Tx, msg, name string, fetchedUntil int64) ([]string, error) {
-	return Column[string](t, `SELECT CASE
+	return t.Column[string](`SELECT CASE
 			WHEN instr(' ' || r.unknown || ' ', ' ' || ?2 || ' ') THEN 'unknown'
 			WHEN r.unknown <> '' THEN 'found'
 			WHEN r.state IN ('undelivered', 'unconfirmed') THEN 'failed'

@@ -19,13 +19,13 @@ const (
 
 // LastOnItsWay returns the highest ID of the mail that is on its way to a host, or "".
 func LastOnItsWay(t *Tx, hostID string) (string, error) {
-	return Value[string](t, "SELECT msg FROM routes WHERE fold = ? AND "+onItsWay+" ORDER BY msg DESC LIMIT 1", hostID)
+	return t.Value[string]("SELECT msg FROM routes WHERE fold = ? AND "+onItsWay+" ORDER BY msg DESC LIMIT 1", hostID)
 }
 
 // RelayHasAtLeast reports whether a relay has accepted n of the messages that are on their way
 // to a host. It checks only the oldest n+MaxDue.
 func RelayHasAtLeast(t *Tx, hostID string, n int64) (bool, error) {
-	relayed, err := Column[bool](t, `SELECT EXISTS (SELECT 1 FROM relay_sent s WHERE s.msg = routes.msg AND s.fold = routes.fold)
+	relayed, err := t.Column[bool](`SELECT EXISTS (SELECT 1 FROM relay_sent s WHERE s.msg = routes.msg AND s.fold = routes.fold)
 		FROM routes WHERE fold = ? AND `+onItsWay+" ORDER BY msg LIMIT ?", hostID, n+MaxDue)
 	for _, isRelayed := range relayed {
 		if isRelayed {
@@ -39,7 +39,7 @@ func RelayHasAtLeast(t *Tx, hostID string, n int64) (bool, error) {
 // outbox. It includes mail that a relay has accepted only if withRelayed is set.
 func QueuedBetween(t *Tx, hostID, after, before string, withRelayed bool) ([]string, error) {
 	const between = "SELECT msg FROM outbox WHERE fold = ?1 AND msg > ?2 AND msg < ?3 AND "
-	return Column[string](t, between+"state = 'queued' UNION ALL "+between+"state = 'repush' AND ?4 ORDER BY msg LIMIT ?5",
+	return t.Column[string](between+"state = 'queued' UNION ALL "+between+"state = 'repush' AND ?4 ORDER BY msg LIMIT ?5",
 		hostID, after, before, withRelayed, MaxDue)
 }
 

@@ -23,8 +23,8 @@ func TestInLineAgreesWithDelaysLaterMail(t *testing.T) {
 		NoFault, FaultSession, FaultPush, FaultItem, FaultProxySize, FaultItemSize, FaultQuota, FaultQuotaSize,
 		FaultRate, FaultTarget, FaultSender, FaultMessage, FaultNoRoute,
 	} {
-		got := testkit.Must(ReadValue(t.Context(), d, func(tx *Tx) (bool, error) {
-			return Value[bool](tx, "SELECT "+inLine+" FROM (SELECT ? AS fault, 'repush' AS state, 1 AS attempts)", string(f))
+		got := testkit.Must(d.ReadValue(t.Context(), func(tx *Tx) (bool, error) {
+			return tx.Value[bool]("SELECT "+inLine+" FROM (SELECT ? AS fault, 'repush' AS state, 1 AS attempts)", string(f))
 		}))
 		testkit.Equal(t, "in line with the fault "+string(f), got, f.DelaysLaterMail())
 	}

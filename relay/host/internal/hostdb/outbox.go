@@ -101,13 +101,13 @@ type FailedMail struct{ Msg, HostID, Reason string }
 
 // ExhaustedMail returns up to MaxDue rows that had run out of attempts at the time started.
 func ExhaustedMail(t *Tx, started int64) ([]FailedMail, error) {
-	return Collect(t, func(r *FailedMail) []any { return []any{&r.Msg, &r.HostID, &r.Reason} },
+	return t.Collect(func(r *FailedMail) []any { return []any{&r.Msg, &r.HostID, &r.Reason} },
 		"SELECT msg, fold, error FROM outbox WHERE state = 'queued' AND "+exhausted+" ORDER BY queued_at LIMIT ?2", started, MaxDue)
 }
 
 // OldestQueued returns up to limit of a peer's queued messages.
 func OldestQueued(t *Tx, hostID string, limit int) ([]string, error) {
-	return Column[string](t, "SELECT msg FROM outbox WHERE fold = ? ORDER BY queued_at, msg LIMIT ?", hostID, limit)
+	return t.Column[string]("SELECT msg FROM outbox WHERE fold = ? ORDER BY queued_at, msg LIMIT ?", hostID, limit)
 }
 
 // QueueMail adds a stored message's route to a host, and its outbox row.

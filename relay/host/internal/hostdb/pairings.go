@@ -142,8 +142,8 @@ func (p *Pairings) KeepPairing(host string) {
 
 // LoadPairings returns the stored pairings, without the offers that have ended.
 func LoadPairings(t *Tx) (*Pairings, error) {
-	plain, errPlain := loadJSON[Pairings](t, pairingsFact, nil)
-	withTerms, errTerms := loadJSON[Pairings](t, pairingsWithTermsFact, nil)
+	plain, errPlain := t.loadJSON[Pairings](pairingsFact, nil)
+	withTerms, errTerms := t.loadJSON[Pairings](pairingsWithTermsFact, nil)
 	if err := errors.Join(errPlain, errTerms); err != nil {
 		return nil, err
 	}
@@ -172,5 +172,5 @@ func (p Pairings) savePart(t *Tx, fact string, plain bool) error {
 	if len(p.Offers)+len(p.Joins) == 0 {
 		return deleteFact(t, fact)
 	}
-	return saveJSON(t, fact, p)
+	return t.saveJSON(fact, p)
 }

@@ -42,7 +42,7 @@ func IsPaused(t *Tx, hostID string) (bool, error) {
 
 // LoadPause returns a host's pause, if it has one.
 func LoadPause(t *Tx, k KnownHost) (p Pause, paused bool, err error) {
-	p, err = loadJSON(t, pausedFact+k.pairingID(), func(p Pause) bool { return len(p.Reports) > 0 })
+	p, err = t.loadJSON(pausedFact+k.pairingID(), func(p Pause) bool { return len(p.Reports) > 0 })
 	if errors.Is(err, errMalformedFact) {
 		return Pause{}, true, nil
 	}
@@ -50,7 +50,7 @@ func LoadPause(t *Tx, k KnownHost) (p Pause, paused bool, err error) {
 }
 
 // Save stores p as a host's pause.
-func (p Pause) Save(t *Tx, k KnownHost) error { return saveJSON(t, pausedFact+k.pairingID(), p) }
+func (p Pause) Save(t *Tx, k KnownHost) error { return t.saveJSON(pausedFact+k.pairingID(), p) }
 
 // PausedHosts returns those of KnownHosts that are paused.
 func PausedHosts(t *Tx) ([]KnownHost, error) {

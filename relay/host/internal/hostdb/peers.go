@@ -89,7 +89,7 @@ func KeysOf(t *Tx, p *Peer) ([]wire.PublicKey, error) {
 
 // keyList returns the results of a query for host keys.
 func keyList(t *Tx, query string, args ...any) ([]wire.PublicKey, error) {
-	return Collect(t, func(k *wire.PublicKey) []any { return []any{KeyColumn(k[:])} }, query, args...)
+	return t.Collect(func(k *wire.PublicKey) []any { return []any{KeyColumn(k[:])} }, query, args...)
 }
 
 // TryOtherAddr switches a peer to the address that it was last seen at, if its current

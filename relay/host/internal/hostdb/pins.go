@@ -13,7 +13,7 @@ import (
 // otherSpellings returns the stored URLs that are other spellings of url. Those whose key the
 // owner chose come first, and then those that worked last.
 func otherSpellings(t *Tx, url string) ([]string, error) {
-	urls, err := Column[string](t, "SELECT url FROM relays WHERE url <> ? ORDER BY pin_source = 'owner' OR expected <> '' DESC, ok_at DESC, url", url)
+	urls, err := t.Column[string]("SELECT url FROM relays WHERE url <> ? ORDER BY pin_source = 'owner' OR expected <> '' DESC, ok_at DESC, url", url)
 	return slices.DeleteFunc(urls, func(other string) bool { return !client.SameURL(url, other) }), err
 }
 

@@ -199,7 +199,7 @@ func (d *DB) Shrink(ctx context.Context) (shrunk bool, err error) {
 // PrunedMailboxes returns the mailboxes that had a pruned message. They are not known if it was
 // pruned under schema 2.
 func PrunedMailboxes(t *Tx, id, origin string) (mailboxes []string, known bool, err error) {
-	names, err := Value[*string](t, "SELECT mailboxes FROM pruned_ids WHERE id = ? AND origin = ?", id, origin)
+	names, err := t.Value[*string]("SELECT mailboxes FROM pruned_ids WHERE id = ? AND origin = ?", id, origin)
 	if err != nil || names == nil {
 		return nil, false, err
 	}

@@ -38,7 +38,7 @@ func QuarantineSize(t *Tx) (items, bytes int64, err error) {
 
 // ListQuarantined returns up to limit items with IDs greater than after, without their bytes.
 func ListQuarantined(t *Tx, after int64, limit int) ([]Quarantined, error) {
-	return Collect(t, (*Quarantined).columns, "SELECT "+quarantineColumns+" FROM quarantine WHERE id > ? ORDER BY id LIMIT ?", after, limit)
+	return t.Collect((*Quarantined).columns, "SELECT "+quarantineColumns+" FROM quarantine WHERE id > ? ORDER BY id LIMIT ?", after, limit)
 }
 
 // FindQuarantined returns one item with its bytes.
@@ -80,7 +80,7 @@ func Releasable(t *Tx, limit int) (ids []int64, err error) {
 			return nil, err
 		}
 		for _, key := range keys {
-			found, err := Column[int64](t, `SELECT id FROM quarantine WHERE sender = ? AND claims = ?
+			found, err := t.Column[int64](`SELECT id FROM quarantine WHERE sender = ? AND claims = ?
 				AND (reason = ? OR reason = ? AND retried_at = 0) ORDER BY id LIMIT ?`, key.String(), p.HostID, NotPaired, BadSignature, limit)
 			if err != nil {
 				return nil, err

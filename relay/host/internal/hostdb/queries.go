@@ -45,7 +45,7 @@ func (q Query) name() string {
 }
 
 // Save stores q.
-func (q Query) Save(t *Tx) error { return saveJSON(t, q.name(), q) }
+func (q Query) Save(t *Tx) error { return t.saveJSON(q.name(), q) }
 
 // Delete deletes q.
 func (q Query) Delete(t *Tx) error { return deleteFact(t, q.name()) }
@@ -54,7 +54,7 @@ func (q Query) Delete(t *Tx) error { return deleteFact(t, q.name()) }
 func (q Query) Reload(t *Tx) (*Query, error) { return loadQuery(t, q.name()) }
 
 func loadQuery(t *Tx, name string) (*Query, error) {
-	q, err := loadJSON(t, name, func(q Query) bool { return q.name() == name })
+	q, err := t.loadJSON(name, func(q Query) bool { return q.name() == name })
 	if errors.Is(err, errMalformedFact) {
 		return nil, nil
 	}
@@ -156,9 +156,9 @@ func SetListingOff(t *Tx, off bool) error {
 
 // ListedMailboxes returns the first limit mailboxes of local users, without their counts, and the number of all.
 func ListedMailboxes(t *Tx, limit int) (first []Mailbox, all int, err error) {
-	if all, err = Value[int](t, "SELECT count(*) FROM mailboxes WHERE made"); err != nil {
+	if all, err = t.Value[int]("SELECT count(*) FROM mailboxes WHERE made"); err != nil {
 		return nil, 0, err
 	}
-	first, err = Collect(t, func(m *Mailbox) []any { return []any{&m.Name, &m.Roles} }, "SELECT name, roles FROM mailboxes WHERE made ORDER BY name LIMIT ?", limit)
+	first, err = t.Collect(func(m *Mailbox) []any { return []any{&m.Name, &m.Roles} }, "SELECT name, roles FROM mailboxes WHERE made ORDER BY name LIMIT ?", limit)
 	return first, all, err
 }

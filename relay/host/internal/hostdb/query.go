@@ -8,14 +8,14 @@ import (
 )
 
 // Value returns the only column of a query's first row, or the zero value if there is no row.
-func Value[T any](t *Tx, query string, args ...any) (v T, err error) {
+func (t *Tx) Value[T any](query string, args ...any) (v T, err error) {
 	_, err = t.Get(query, args, &v)
 	return v, err
 }
 
 // Collect returns a query's rows. columns lists where in a T each column is stored.
 // Without rows, the result is empty but not nil.
-func Collect[T any](t *Tx, columns func(*T) []any, query string, args ...any) ([]T, error) {
+func (t *Tx) Collect[T any](columns func(*T) []any, query string, args ...any) ([]T, error) {
 	rows := []T{}
 	err := t.Each(query, args, func(scan func(...any) error) error {
 		rows = append(rows, *new(T))
@@ -25,8 +25,8 @@ func Collect[T any](t *Tx, columns func(*T) []any, query string, args ...any) ([
 }
 
 // Column returns the values of a query with one column.
-func Column[T any](t *Tx, query string, args ...any) ([]T, error) {
-	values, err := Collect(t, func(v *T) []any { return []any{v} }, query, args...)
+func (t *Tx) Column[T any](query string, args ...any) ([]T, error) {
+	values, err := t.Collect(func(v *T) []any { return []any{v} }, query, args...)
 	if len(values) == 0 {
 		values = nil
 	}
@@ -62,7 +62,7 @@ func (k KeyColumn) Scan(src any) error {
 }
 
 // ReadValue is like DB.Read for a function that returns a value.
-func ReadValue[T any](ctx context.Context, d *DB, fn func(t *Tx) (T, error)) (v T, err error) {
+func (d *DB) ReadValue[T any](ctx context.Context, fn func(t *Tx) (T, error)) (v T, err error) {
 	err = d.Read(ctx, func(t *Tx) (err error) {
 		v, err = fn(t)
 		return err
@@ -71,7 +71,7 @@ func ReadValue[T any](ctx context.Context, d *DB, fn func(t *Tx) (T, error)) (v 
 }
 
 // WriteValue is like DB.Write for a function that returns a value.
-func WriteValue[T any](ctx context.Context, d *DB, fn func(t *Tx) (T, error)) (v T, err error) {
+func (d *DB) WriteValue[T any](ctx context.Context, fn func(t *Tx) (T, error)) (v T, err error) {
 	err = d.Write(ctx, func(t *Tx) (err error) {
 		v, err = fn(t)
 		return err
@@ -80,6 +80,6 @@ func WriteValue[T any](ctx context.Context, d *DB, fn func(t *Tx) (T, error)) (v
 }
 
 // Load calls a function that loads a row by its key, in a read transaction of its own.
-func Load[T any](ctx context.Context, d *DB, load func(t *Tx, key string) (T, error), key string) (T, error) {
-	return ReadValue(ctx, d, func(t *Tx) (T, error) { return load(t, key) })
+func (d *DB) Load[T any](ctx context.Context, load func(t *Tx, key string) (T, error), key string) (T, error) {
+	return d.ReadValue(ctx, func(t *Tx) (T, error) { return load(t, key) })
 }

@@ -89,7 +89,7 @@ func (q Queue) DueHosts(t *Tx) (hostIDs []string, err error) {
 			return hostIDs, err
 		}
 		last = *next
-		found, err := Value[bool](t, q.hasDue, last, t.Now)
+		found, err := t.Value[bool](q.hasDue, last, t.Now)
 		if err != nil {
 			return nil, err
 		}

@@ -19,7 +19,7 @@ type ReceiptID struct {
 // if the clock goes back. They are at least the current time, so they also stay ahead of
 // numbers that were lost when host.db was restored from a backup.
 func NextReceiptSeq(t *Tx) (int64, error) {
-	last, err := Value[int64](t, "SELECT CAST(value AS INTEGER) FROM facts WHERE name = ?", receiptSeqFact)
+	last, err := t.Value[int64]("SELECT CAST(value AS INTEGER) FROM facts WHERE name = ?", receiptSeqFact)
 	if err != nil {
 		return 0, err
 	}

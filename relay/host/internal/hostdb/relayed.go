@@ -16,7 +16,7 @@ type LateMail struct {
 // PastDeadline returns up to MaxDue messages whose deadline is before fetchedUntil. It leaves out
 // those that were just requeued, unless they were sealed more than maxWireLife ago, and those for paused hosts.
 func PastDeadline(t *Tx, fetchedUntil int64, maxWireLife time.Duration) ([]LateMail, error) {
-	return Collect(t, func(l *LateMail) []any { return []any{&l.Msg, &l.HostID, &l.Recipients} },
+	return t.Collect(func(l *LateMail) []any { return []any{&l.Msg, &l.HostID, &l.Recipients} },
 		`SELECT s.msg, s.fold, r.recipients FROM relay_sent s JOIN routes r ON r.msg = s.msg AND r.fold = s.fold
 		WHERE s.state IN ('relay-accepted', 'repush') AND s.deadline < ? AND s.`+notPaused+` AND NOT EXISTS (
 			SELECT 1 FROM outbox o JOIN wires w USING (msg, fold) WHERE o.msg = s.msg AND o.fold = s.fold AND o.attempts = 0 AND w.sealed_at > ?)
@@ -26,9 +26,9 @@ func PastDeadline(t *Tx, fetchedUntil int64, maxWireLife time.Duration) ([]LateM
 // NoticeTargets returns the IDs of the hosts whose unconfirmed copy a notice is about.
 func NoticeTargets(t *Tx, n wire.ExpiryNotice) ([]string, error) {
 	const open = "SELECT fold FROM relay_sent s WHERE msg = ? AND state IN ('relay-accepted', 'repush') AND "
-	hostIDs, err := Column[string](t, open+"target = ?", n.ItemID, n.Target[:])
+	hostIDs, err := t.Column[string](open+"target = ?", n.ItemID, n.Target[:])
 	if err == nil && len(hostIDs) == 0 { // the relay may have moved the item to the peer's new key
-		hostIDs, err = Column[string](t, open+"fold IN (SELECT fold FROM peers WHERE key = ?)", n.ItemID, n.Target[:])
+		hostIDs, err = t.Column[string](open+"fold IN (SELECT fold FROM peers WHERE key = ?)", n.ItemID, n.Target[:])
 	}
 	return hostIDs, err
 }

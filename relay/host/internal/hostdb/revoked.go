@@ -23,7 +23,7 @@ func AnyNewlyRevoked(t *Tx) (bool, error) { return t.Exists("SELECT 1" + fromNew
 
 // TakeNewlyRevoked returns the peers that were marked since its last call, are still paired, and are not paused.
 func TakeNewlyRevoked(t *Tx) ([]Peer, error) {
-	peers, err := Collect(t, (*Peer).columns, "SELECT "+peerColumns+" FROM peers WHERE "+isRevoked+" AND NOT "+isPaused+" AND fold IN (SELECT value"+fromNewlyRevoked+")")
+	peers, err := t.Collect((*Peer).columns, "SELECT "+peerColumns+" FROM peers WHERE "+isRevoked+" AND NOT "+isPaused+" AND fold IN (SELECT value"+fromNewlyRevoked+")")
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +54,7 @@ func PageOf(keys []wire.PublicKey, page, size int) []wire.PublicKey {
 
 // PeerWithKey returns the peer that has or had key, or nil. See also AddFormerKeys.
 func PeerWithKey(t *Tx, key wire.PublicKey) (*Peer, error) {
-	hostID, err := Value[string](t, "SELECT fold FROM peers WHERE key = ?1 UNION ALL SELECT fold FROM retired_keys WHERE key = ?1 AND retired_at >= 0", key[:])
+	hostID, err := t.Value[string]("SELECT fold FROM peers WHERE key = ?1 UNION ALL SELECT fold FROM retired_keys WHERE key = ?1 AND retired_at >= 0", key[:])
 	if err != nil {
 		return nil, err
 	}

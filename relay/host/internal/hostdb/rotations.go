@@ -37,22 +37,22 @@ func AnnounceToRecentPeers(t *Tx) error {
 
 // CountUnawarePeers returns how many peers have yet to learn of the rotation to key.
 func CountUnawarePeers(t *Tx, key wire.PublicKey) (int, error) {
-	return Value[int](t, "SELECT count(*) FROM rotation_peers WHERE new_key = ?", key[:])
+	return t.Value[int]("SELECT count(*) FROM rotation_peers WHERE new_key = ?", key[:])
 }
 
 // RotationRefusals returns, for each rotation that a relay has not accepted, its reason or "".
 func RotationRefusals(t *Tx, url string) ([]string, error) {
-	return Column[string](t, "SELECT refused FROM rotations WHERE relay NOT IN (?, 'assumed') ORDER BY at", url)
+	return t.Column[string]("SELECT refused FROM rotations WHERE relay NOT IN (?, 'assumed') ORDER BY at", url)
 }
 
 // CountRecentRotations returns the number of this host's rotations in the last 24 hours.
 func CountRecentRotations(t *Tx) (int64, error) {
-	return Value[int64](t, "SELECT count(*) FROM rotations WHERE at > ?", t.Now-(24*time.Hour).Milliseconds())
+	return t.Value[int64]("SELECT count(*) FROM rotations WHERE at > ?", t.Now-(24*time.Hour).Milliseconds())
 }
 
 // QueuedRotations returns the set of this host's rotation records.
 func QueuedRotations(t *Tx) (map[string]bool, error) {
-	records, err := Column[[]byte](t, "SELECT record FROM rotations")
+	records, err := t.Column[[]byte]("SELECT record FROM rotations")
 	set := make(map[string]bool, len(records))
 	for _, record := range records {
 		set[string(record)] = true
@@ -63,7 +63,7 @@ func QueuedRotations(t *Tx) (map[string]bool, error) {
 // QueueRotations stores rotations of this host, and queues them for every peer. chain holds all
 // records in keys.json.
 func QueueRotations(t *Tx, rotations []wire.Rotation, chain [][]byte) error {
-	last, err := Value[int64](t, "SELECT coalesce(max(at), 0) FROM rotations")
+	last, err := t.Value[int64]("SELECT coalesce(max(at), 0) FROM rotations")
 	if err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func dropAbandonedRotations(t *Tx, chain [][]byte) error {
 const rotationUnchecked = "relay NOT IN ('', 'assumed', ?1)"
 
 func rotationsWhere(t *Tx, where string, args ...any) ([][]byte, error) {
-	return Column[[]byte](t, "SELECT record FROM rotations WHERE "+where+" ORDER BY at, new_key", args...)
+	return t.Column[[]byte]("SELECT record FROM rotations WHERE "+where+" ORDER BY at, new_key", args...)
 }
 
 // UnsentRotations returns the records that the relay lacks, oldest first.
@@ -182,7 +182,7 @@ var rotationDue = fmt.Sprintf("(next_at <= ?1 OR next_at > ?1 + %d)", MaxBackoff
 
 // PeersWithRotationsDue returns the IDs of the peers for which IsRotationDue is true.
 func PeersWithRotationsDue(t *Tx) ([]string, error) {
-	return Column[string](t, "SELECT DISTINCT fold FROM rotation_peers WHERE "+rotationDue, t.Now)
+	return t.Column[string]("SELECT DISTINCT fold FROM rotation_peers WHERE "+rotationDue, t.Now)
 }
 
 // RotationsFor returns the new keys and the records that a peer lacks, oldest first, and the

@@ -110,7 +110,7 @@ func queryRoutes(t *Tx, query string, args ...any) (list []WaitingRoute, err err
 
 // HandedOverTo returns the unconfirmed messages that a peer has accepted over the LAN.
 func HandedOverTo(t *Tx, hostID string) ([]string, error) {
-	return Column[string](t, "SELECT msg FROM routes WHERE fold = ? AND resend_at IS NOT NULL AND state IN ('queued', 'relay-accepted', 'handed-over')", hostID)
+	return t.Column[string]("SELECT msg FROM routes WHERE fold = ? AND resend_at IS NOT NULL AND state IN ('queued', 'relay-accepted', 'handed-over')", hostID)
 }
 
 // SenderCount is the number of messages from one address.
@@ -123,12 +123,12 @@ func (s *SenderCount) columns() []any { return []any{&s.Sender, &s.Messages} }
 
 // QueuedBySender counts a peer's mail in the outbox.
 func QueuedBySender(t *Tx, hostID string) ([]SenderCount, error) {
-	return Collect(t, (*SenderCount).columns, "SELECT m.sender, count(*) FROM outbox o JOIN messages m ON m.id = o.msg WHERE o.fold = ? GROUP BY m.sender", hostID)
+	return t.Collect((*SenderCount).columns, "SELECT m.sender, count(*) FROM outbox o JOIN messages m ON m.id = o.msg WHERE o.fold = ? GROUP BY m.sender", hostID)
 }
 
 // RelayedBySender counts a peer's unconfirmed mail at the relay.
 func RelayedBySender(t *Tx, hostID string) ([]SenderCount, error) {
-	return Collect(t, (*SenderCount).columns, `SELECT m.sender, count(*) FROM relay_sent s JOIN messages m ON m.id = s.msg
+	return t.Collect((*SenderCount).columns, `SELECT m.sender, count(*) FROM relay_sent s JOIN messages m ON m.id = s.msg
 		WHERE s.fold = ? AND s.state = 'relay-accepted' GROUP BY m.sender`, hostID)
 }
 
@@ -144,18 +144,18 @@ func NotAckedWorkBySender(t *Tx, hostID string) ([]SenderCount, error) {
 }
 
 func notAckedBySender(t *Tx, hostID, where string) ([]SenderCount, error) {
-	return Collect(t, (*SenderCount).columns,
+	return t.Collect((*SenderCount).columns,
 		"SELECT m.sender, count(*) FROM routes r CROSS JOIN messages m ON m.id = r.msg WHERE r.fold = ? AND "+awaitsAck+" AND "+where+" GROUP BY m.sender", hostID)
 }
 
 // CountNotAcked is the sum of NotAckedBySender for all peers.
 func CountNotAcked(t *Tx) (int, error) {
-	return Value[int](t, "SELECT count(*) FROM routes r JOIN peers USING (fold) WHERE "+awaitsAck)
+	return t.Value[int]("SELECT count(*) FROM routes r JOIN peers USING (fold) WHERE " + awaitsAck)
 }
 
 // Recipients returns the JSON array of the addresses that resolved to a host.
 func Recipients(t *Tx, msg, hostID string) ([]byte, error) {
-	return Value[[]byte](t, "SELECT recipients FROM routes WHERE msg = ? AND fold = ?", msg, hostID)
+	return t.Value[[]byte]("SELECT recipients FROM routes WHERE msg = ? AND fold = ?", msg, hostID)
 }
 
 // HasRoute reports whether a stored message was sent to a host.

@@ -43,7 +43,7 @@ func (s Scope) args(more ...any) []any {
 
 // IDsWithPrefix returns the first limit IDs that start with prefix, in order.
 func (s Scope) IDsWithPrefix(t *Tx, prefix string, limit int) ([]string, error) {
-	return Column[string](t, "SELECT id FROM messages m WHERE id >= ?3 AND id < ?3 || '~' AND "+s.condition()+" ORDER BY id LIMIT ?4", s.args(prefix, limit)...)
+	return t.Column[string]("SELECT id FROM messages m WHERE id >= ?3 AND id < ?3 || '~' AND "+s.condition()+" ORDER BY id LIMIT ?4", s.args(prefix, limit)...)
 }
 
 // NewestSent returns the IDs of up to limit sent messages, newest first. If before is not empty,
@@ -54,6 +54,6 @@ func (s Scope) NewestSent(t *Tx, before string, limit int) ([]string, error) {
 	if s.AnyMailbox {
 		where = "origin = '' AND EXISTS (SELECT 1 FROM routes WHERE msg = m.id)"
 	}
-	return Column[string](t, "SELECT id FROM messages m WHERE "+where+" AND n < coalesce((SELECT n FROM messages WHERE id = ?3), ?4) ORDER BY n DESC LIMIT ?5",
+	return t.Column[string]("SELECT id FROM messages m WHERE "+where+" AND n < coalesce((SELECT n FROM messages WHERE id = ?3), ?4) ORDER BY n DESC LIMIT ?5",
 		s.args(before, int64(math.MaxInt64), limit)...)
 }

@@ -74,7 +74,7 @@ func (d *DB) adaptToSpace() error {
 	if err != nil || have >= maxReserve {
 		return err
 	}
-	size, err := Value[int64](d.writer.newTx(d.now()), "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size")
+	size, err := d.writer.newTx(d.now()).Value[int64]("SELECT page_count * page_size FROM pragma_page_count, pragma_page_size")
 	if err != nil || size < minReservedDB {
 		return err
 	}

@@ -35,7 +35,7 @@ func DeleteToken(t *Tx, key [32]byte) error {
 
 // CountTokens returns the number of pairing tokens.
 func CountTokens(t *Tx) (int, error) {
-	return Value[int](t, "SELECT count(*) FROM pair_tokens")
+	return t.Value[int]("SELECT count(*) FROM pair_tokens")
 }
 
 // AddToken stores the key of a new pairing token.
@@ -50,5 +50,5 @@ func CountTokenFailure(t *Tx) error {
 
 // TokenKeys returns the keys of the pairing tokens.
 func TokenKeys(t *Tx) ([][32]byte, error) {
-	return Collect(t, func(k *[32]byte) []any { return []any{KeyColumn(k[:])} }, "SELECT key FROM pair_tokens ORDER BY id")
+	return t.Collect(func(k *[32]byte) []any { return []any{KeyColumn(k[:])} }, "SELECT key FROM pair_tokens ORDER BY id")
 }

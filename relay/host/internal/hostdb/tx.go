@@ -167,7 +167,7 @@ func (t *Tx) Each(query string, args []any, fn func(scan func(dest ...any) error
 
 // Exists reports whether a query returns a row.
 func (t *Tx) Exists(query string, args ...any) (bool, error) {
-	return Value[bool](t, "SELECT EXISTS ("+query+")", args...)
+	return t.Value[bool]("SELECT EXISTS ("+query+")", args...)
 }
 
 // Savepoint runs fn and, if it fails, rolls back only fn's changes. If SQLite has already

@@ -25,7 +25,7 @@ func RememberKeys(t *Tx, p *Peer) error {
 // UnpairedKeys returns the keys of the former peers with a host ID, newest first. They grant nothing.
 func UnpairedKeys(t *Tx, hostID string) (keys []wire.PublicKey, err error) {
 	// "!" follows the space in ASCII.
-	texts, err := Column[string](t, "SELECT substr(name, length(?1) + 2) FROM facts WHERE name > ?1 || ' ' AND name < ?1 || '!' ORDER BY CAST(value AS INTEGER) DESC",
+	texts, err := t.Column[string]("SELECT substr(name, length(?1) + 2) FROM facts WHERE name > ?1 || ' ' AND name < ?1 || '!' ORDER BY CAST(value AS INTEGER) DESC",
 		unpairedKeyFact+hostID)
 	for _, text := range texts {
 		if key, malformed := wire.ParsePublicKey(text); malformed == nil {

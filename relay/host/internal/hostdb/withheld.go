@@ -53,7 +53,7 @@ func WithholdForPause(t *Tx, k KnownHost) (messages int64, mailboxes []string, e
 
 func markWithheld(t *Tx, from string, r RemovedHost, mark string) (messages int64, mailboxes []string, err error) {
 	from += " AND m.origin = ? AND m.at <= ?"
-	mailboxes, err = Column[string](t, "SELECT DISTINCT d.mailbox"+from+" ORDER BY d.mailbox", r.HostID, r.Until)
+	mailboxes, err = t.Column[string]("SELECT DISTINCT d.mailbox"+from+" ORDER BY d.mailbox", r.HostID, r.Until)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -70,7 +70,7 @@ func WithholdArrival(t *Tx, msg string, from *Peer) error {
 // These move to the ends of their mailboxes, because the readers' cursors have passed over them.
 func releasePaused(t *Tx, k KnownHost) (messages int64, err error) {
 	const marked = fromDeliveries + "d.state <> 'acked' AND (SELECT value FROM facts WHERE name = " + withheldName + ") = ?1"
-	if messages, err = Value[int64](t, "SELECT count(DISTINCT d.msg)"+marked, k.pairingID()); err != nil {
+	if messages, err = t.Value[int64]("SELECT count(DISTINCT d.msg)"+marked, k.pairingID()); err != nil {
 		return 0, err
 	}
 	t.Delivered = true
@@ -112,12 +112,12 @@ func UnappliedRemovals(t *Tx) ([]RemovedHost, error) {
 		AND NOT EXISTS (SELECT 1 FROM peers WHERE fold = m.origin AND paired_at <= m.at)
 		AND m.origin NOT IN (SELECT ` + auditedHost + ` FROM audit WHERE event IN ('peer.left', 'peer.unpaired') OR ` + isRemoval + `)
 		GROUP BY m.origin`
-	return Collect(t, func(r *RemovedHost) []any { return []any{&r.HostID, &r.Until} }, logged+" UNION ALL "+unexplained, AnyTime)
+	return t.Collect(func(r *RemovedHost) []any { return []any{&r.HostID, &r.Until} }, logged+" UNION ALL "+unexplained, AnyTime)
 }
 
 // MarkRemovalsApplied records that no entry in the audit log requires more mail to be withheld.
 func MarkRemovalsApplied(t *Tx) error {
-	last, err := Value[int64](t, "SELECT coalesce(max(id), 0) FROM audit")
+	last, err := t.Value[int64]("SELECT coalesce(max(id), 0) FROM audit")
 	if err != nil {
 		return err
 	}
@@ -139,7 +139,7 @@ func FindDeparture(t *Tx, hostID string) (d Departure, err error) {
 	if err != nil || !found {
 		return Departure{Left: true}, err
 	}
-	d.pairing, err = Value[string](t, "SELECT detail FROM audit WHERE event IN ('peer.paired', 'peer.introduced') AND id < ?2"+aboutHost, hostID, id)
+	d.pairing, err = t.Value[string]("SELECT detail FROM audit WHERE event IN ('peer.paired', 'peer.introduced') AND id < ?2"+aboutHost, hostID, id)
 	return d, err
 }
 

@@ -13,17 +13,17 @@ import (
 )
 
 func (r Reader) NextAccount(after string) (string, error) {
-	return findOne(r.Conn, TextOf, "SELECT account FROM enrolments WHERE account > ? ORDER BY account LIMIT 1", after)
+	return r.Conn.findOne(TextOf, "SELECT account FROM enrolments WHERE account > ? ORDER BY account LIMIT 1", after)
 }
 
 func (r Reader) AccountEnrolments(account string, after wire.PublicKey, limit int) ([]store.Enrolment, error) {
-	return Collect(r.Conn, EnrolmentOf,
+	return r.Conn.Collect(EnrolmentOf,
 		r.Conn.EnrolmentQuery("SELECT "+EnrolmentColumns+" FROM enrolments WHERE account = ? AND host_pubkey > ? ORDER BY host_pubkey LIMIT ?"), account, after, limit)
 }
 
 // AccountHosts lists the live enrolments of an account by name. The partial index skips its revoked keys.
 func (r Reader) AccountHosts(account string) ([]store.Enrolment, error) {
-	return Collect(r.Conn, EnrolmentOf, r.Conn.EnrolmentQuery("SELECT "+EnrolmentColumns+
+	return r.Conn.Collect(EnrolmentOf, r.Conn.EnrolmentQuery("SELECT "+EnrolmentColumns+
 		" FROM enrolments INDEXED BY enrolments_account WHERE account = ? AND revoked_at IS NULL ORDER BY lower(host_name)"), account)
 }
 
@@ -31,12 +31,12 @@ func (r Reader) AccountHosts(account string) ([]store.Enrolment, error) {
 const isPurging = "authorized_by = '" + store.AuthorizedPurging + "' AND revoked_at IS NOT NULL"
 
 func (r Reader) PurgingAccount() (string, error) {
-	return findOne(r.Conn, TextOf, "SELECT account FROM enrolments WHERE "+isPurging+" ORDER BY account"+r.Conn.byDialect("", " NULLS FIRST")+" LIMIT 1")
+	return r.Conn.findOne(TextOf, "SELECT account FROM enrolments WHERE "+isPurging+" ORDER BY account"+r.Conn.byDialect("", " NULLS FIRST")+" LIMIT 1")
 }
 
 func (r Reader) PurgingKeys(account string, after wire.PublicKey, limit int) ([]wire.PublicKey, error) {
 	ofAccount, args := equalsOrNull("account", account)
-	return Collect(r.Conn, KeyOf,
+	return r.Conn.Collect(KeyOf,
 		"SELECT host_pubkey FROM enrolments WHERE "+isPurging+" AND "+ofAccount+" AND host_pubkey > ? ORDER BY host_pubkey LIMIT ?", append(args, after, limit)...)
 }
 
@@ -141,8 +141,8 @@ func (t *Tx) deleteQueue(key wire.PublicKey) error {
 	if err != nil {
 		return err
 	}
-	setCounter(t.counters, q, queueRow{})
-	if err := writeIfChanged(t.counters, q, func(queueRow) error { return t.execAll(key, "DELETE FROM seqs WHERE target_pubkey = ?") }); err != nil {
+	t.counters.setCounter(q, queueRow{})
+	if err := t.counters.writeIfChanged(q, func(queueRow) error { return t.execAll(key, "DELETE FROM seqs WHERE target_pubkey = ?") }); err != nil {
 		return err
 	}
 	return t.execAll(key, "DELETE FROM acked WHERE target_pubkey = ?")

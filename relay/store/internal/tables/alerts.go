@@ -17,7 +17,7 @@ func AlertOf(row Row) store.Alert {
 }
 
 func (r Reader) Alerts(limit int) ([]store.Alert, error) {
-	return Collect(r.Conn, AlertOf,
+	return r.Conn.Collect(AlertOf,
 		"SELECT "+AlertColumns+" FROM alerts ORDER BY id LIMIT ?", limit)
 }
 
@@ -34,16 +34,16 @@ func DeliveryOf(row Row) store.Delivery {
 }
 
 func (r Reader) Delivery(id string) (store.Delivery, error) {
-	return findOne(r.Conn, DeliveryOf, "SELECT "+DeliveryColumns+" FROM deliveries WHERE id = ?", id)
+	return r.Conn.findOne(DeliveryOf, "SELECT "+DeliveryColumns+" FROM deliveries WHERE id = ?", id)
 }
 
 func (r Reader) DueDeliveries(channel string, at time.Time, limit int) ([]store.Delivery, error) {
-	return Collect(r.Conn, DeliveryOf,
+	return r.Conn.Collect(DeliveryOf,
 		"SELECT "+DeliveryColumns+" FROM deliveries WHERE channel = ? AND next_at <= ? ORDER BY next_at, id LIMIT ?", channel, at, limit)
 }
 
 func (r Reader) AskedDeliveries(channel string, after, at time.Time, limit int) ([]store.Delivery, error) {
-	return Collect(r.Conn, DeliveryOf, "SELECT "+DeliveryColumns+
+	return r.Conn.Collect(DeliveryOf, "SELECT "+DeliveryColumns+
 		" FROM deliveries WHERE channel = ? AND next_at > ? AND next_at <= ? AND asked = 1 AND attempts = 0 ORDER BY next_at, id LIMIT ?", channel, after.UnixMilli(), at, limit)
 }
 
@@ -53,7 +53,7 @@ func (r Reader) NextDelivery() (at time.Time, err error) {
 }
 
 func (r Reader) LastDelivery(channel, kind, subject string) (store.Delivery, error) {
-	return findOne(r.Conn, DeliveryOf, "SELECT "+DeliveryColumns+
+	return r.Conn.findOne(DeliveryOf, "SELECT "+DeliveryColumns+
 		" FROM deliveries WHERE channel = ? AND kind = ? AND subject = ? ORDER BY created_at DESC, id DESC LIMIT 1", channel, kind, subject)
 }
 
@@ -74,7 +74,7 @@ func (r Reader) Deliveries(state string, after *store.Delivery, each func(store.
 }
 
 func (r Reader) WaitingDelivery() (store.Delivery, error) {
-	return findOne(r.Conn, DeliveryOf,
+	return r.Conn.findOne(DeliveryOf,
 		"SELECT "+DeliveryColumns+" FROM deliveries INDEXED BY deliveries_waiting WHERE state IN ('failed', 'needs-review') ORDER BY ended_at, id LIMIT 1")
 }
 

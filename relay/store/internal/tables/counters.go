@@ -101,13 +101,13 @@ func loadCounter[K, T comparable](m map[K]*counter[T], k K, read func() (T, erro
 }
 
 // setCounter changes a counter and records how to revert it.
-func setCounter[T comparable](cs *counters, c *counter[T], v T) {
-	if c.savedInCall != cs.call {
-		c.savedInCall = cs.call
-		was := c.value
-		cs.undo = append(cs.undo, func() { c.value, c.savedInCall = was, 0 })
+func (c *counters) setCounter[T comparable](entry *counter[T], v T) {
+	if entry.savedInCall != c.call {
+		entry.savedInCall = c.call
+		was := entry.value
+		c.undo = append(c.undo, func() { entry.value, entry.savedInCall = was, 0 })
 	}
-	c.value = v
+	entry.value = v
 }
 
 func (c *counters) loadQueue(target wire.PublicKey) (*counter[queueRow], error) {
@@ -144,7 +144,7 @@ func (c *counters) refreshOldest(target wire.PublicKey, q *counter[queueRow]) er
 	}
 	now.stale = false
 	if now != q.value {
-		setCounter(c, q, now)
+		c.setCounter(q, now)
 	}
 	return nil
 }
@@ -157,7 +157,7 @@ func (c *counters) setOldest(target wire.PublicKey, accepted time.Time) error {
 	}
 	now := q.value
 	now.oldest, now.stale = accepted.UnixMilli(), false
-	setCounter(c, q, now)
+	c.setCounter(q, now)
 	return nil
 }
 
@@ -186,7 +186,7 @@ func (c *counters) addTotal(name string, n int64) error {
 	if err != nil {
 		return err
 	}
-	setCounter(c, t, t.value+n)
+	c.setCounter(t, t.value+n)
 	return nil
 }
 
@@ -204,7 +204,7 @@ func (c *counters) addItem(it store.Item, account string) error {
 	} else {
 		now = now.afterAppend(it.AcceptedAt)
 	}
-	setCounter(c, q, now)
+	c.setCounter(q, now)
 	return c.addUsage(it.Target, it.Sender, account, one, it.Held)
 }
 
@@ -221,7 +221,7 @@ func (c *counters) subtractItems(target, sender wire.PublicKey, account string, 
 	} else {
 		now.stale = true
 	}
-	setCounter(c, q, now)
+	c.setCounter(q, now)
 	return c.addUsage(target, sender, account, negateUsage(u), held)
 }
 
@@ -233,7 +233,7 @@ func (c *counters) countHeld(target wire.PublicKey, size int64) error {
 	}
 	now := q.value
 	now.held, now.stale = AddUsage(now.held, store.Usage{Items: 1, Bytes: size}), true
-	setCounter(c, q, now)
+	c.setCounter(q, now)
 	return c.addTotal(totalHeld, 1)
 }
 
@@ -244,7 +244,7 @@ func (c *counters) countReleased(target wire.PublicKey, size int64, accepted tim
 	}
 	now := q.value
 	now.held = AddUsage(now.held, store.Usage{Items: -1, Bytes: -size})
-	setCounter(c, q, now.afterAppend(accepted))
+	c.setCounter(q, now.afterAppend(accepted))
 	return c.addTotal(totalHeld, -1)
 }
 
@@ -254,7 +254,7 @@ func (c *counters) addUsage(target, sender wire.PublicKey, account string, u sto
 	if err != nil {
 		return err
 	}
-	setCounter(c, s, AddUsage(s.value, u))
+	c.setCounter(s, AddUsage(s.value, u))
 	if err := c.addAccountUsage(account, u); err != nil {
 		return err
 	}
@@ -277,6 +277,6 @@ func (c *counters) addAccountUsage(account string, u store.Usage) error {
 	if err != nil {
 		return err
 	}
-	setCounter(c, a, AddUsage(a.value, u))
+	c.setCounter(a, AddUsage(a.value, u))
 	return nil
 }

@@ -29,8 +29,8 @@ func (c *counters) flush() error {
 	if err := db.writeScoped(c.flushQueues); err != nil {
 		return err
 	}
-	if err := flushAll(c, c.shares, upsertShares(), func(rows *rowBatch, k shareKey, v *counter[store.Usage]) error {
-		return writeIfChanged(c, v, func(u store.Usage) error {
+	if err := c.flushAll(c.shares, upsertShares(), func(rows *rowBatch, k shareKey, v *counter[store.Usage]) error {
+		return c.writeIfChanged(v, func(u store.Usage) error {
 			if u.Items == 0 {
 				return db.Send("DELETE FROM shares WHERE target_pubkey = ? AND sender_pubkey = ?", k.target, k.sender)
 			}
@@ -39,8 +39,8 @@ func (c *counters) flush() error {
 	}); err != nil {
 		return err
 	}
-	if err := flushAll(c, c.accounts, upsertAccounts(), func(rows *rowBatch, k string, v *counter[store.Usage]) error {
-		return writeIfChanged(c, v, func(u store.Usage) error {
+	if err := c.flushAll(c.accounts, upsertAccounts(), func(rows *rowBatch, k string, v *counter[store.Usage]) error {
+		return c.writeIfChanged(v, func(u store.Usage) error {
 			if u.Items == 0 {
 				return db.Send("DELETE FROM accounts WHERE account = ?", k)
 			}
@@ -56,7 +56,7 @@ func (c *counters) flushTotals() error {
 	db := c.r.Conn
 	update := "UPDATE totals SET value = ?2" + db.whereTotal()
 	for name, total := range c.totals {
-		if err := writeIfChanged(c, total, func(n int64) error { return db.Send(update, name, n) }); err != nil {
+		if err := c.writeIfChanged(total, func(n int64) error { return db.Send(update, name, n) }); err != nil {
 			return err
 		}
 	}
@@ -64,11 +64,11 @@ func (c *counters) flushTotals() error {
 }
 
 func (c *counters) flushQueues() error {
-	return flushAll(c, c.queues, upsertQueues(), func(rows *rowBatch, k wire.PublicKey, v *counter[queueRow]) error {
+	return c.flushAll(c.queues, upsertQueues(), func(rows *rowBatch, k wire.PublicKey, v *counter[queueRow]) error {
 		if err := c.refreshOldest(k, v); err != nil {
 			return err
 		}
-		return writeIfChanged(c, v, func(q queueRow) error {
+		return c.writeIfChanged(v, func(q queueRow) error {
 			if q.nextSeq != v.stored.nextSeq || q.queuedCount() > v.stored.queuedCount() {
 				c.r.Conn.changeQueue(k)
 			}
@@ -78,7 +78,7 @@ func (c *counters) flushQueues() error {
 }
 
 // flushAll calls write for each counter of one table, and sends the rows that it added.
-func flushAll[K, T comparable](c *counters, all map[K]*counter[T], upserts manyRows, write func(*rowBatch, K, *counter[T]) error) error {
+func (c *counters) flushAll[K, T comparable](all map[K]*counter[T], upserts manyRows, write func(*rowBatch, K, *counter[T]) error) error {
 	rows := &rowBatch{conn: c.r.Conn, statements: upserts}
 	for k, v := range all {
 		if err := write(rows, k, v); err != nil {
@@ -108,16 +108,16 @@ func putQueue(rows *rowBatch, target wire.PublicKey, q, was queueRow) (err error
 	return err
 }
 
-func writeIfChanged[T comparable](cs *counters, c *counter[T], write func(T) error) error {
-	if c.value == c.stored {
+func (c *counters) writeIfChanged[T comparable](entry *counter[T], write func(T) error) error {
+	if entry.value == entry.stored {
 		return nil
 	}
-	if err := write(c.value); err != nil {
+	if err := write(entry.value); err != nil {
 		return err
 	}
-	was := c.stored
-	cs.undo = append(cs.undo, func() { c.stored = was })
-	c.stored = c.value
+	was := entry.stored
+	c.undo = append(c.undo, func() { entry.stored = was })
+	entry.stored = entry.value
 	return nil
 }
 

@@ -16,7 +16,7 @@ func (t *Tx) QuarantineDamaged(it store.Item, at time.Time) (damaged bool, err e
 		}
 	}
 	held := it.Held
-	it, err = findOne(t.Conn, ItemWithWireOf, "SELECT "+ItemColumns+", wire FROM "+ItemTable(held)+byItemKey, it.Target, it.Seq)
+	it, err = t.Conn.findOne(ItemWithWireOf, "SELECT "+ItemColumns+", wire FROM "+ItemTable(held)+byItemKey, it.Target, it.Seq)
 	if err != nil || it.Intact() {
 		return false, err
 	}

@@ -65,7 +65,7 @@ func (r Reader) rowsOfID(itemID string) ([]sameIDRow, error) {
 			return rows, nil
 		}
 	}
-	rows, err := Collect(r.Conn, func(row Row) sameIDRow {
+	rows, err := r.Conn.Collect(func(row Row) sameIDRow {
 		d := store.Dedup{Hash: row.Hash(3), Seq: row.Int(4), AcceptedAt: row.Time(5)}
 		return sameIDRow{dedupEntry{DedupKeyOf(row), d}, row.Int(6), row.Int(7)}
 	}, selectSameID, itemID, maxListedCopies)

@@ -21,7 +21,7 @@ const sameItem = " WHERE i.target_pubkey = d.target_pubkey AND i.seq = d.seq AND
 
 func (r Reader) Prunable(before time.Time, limit int) ([]store.DedupKey, error) {
 	query := r.Conn.selectByTime("sender_pubkey, item_id, target_pubkey", ItemGone) + " ORDER BY accepted LIMIT ?3"
-	return Collect(r.Conn, DedupKeyOf, query, int64(math.MinInt64), before.UnixMilli()-1, limit)
+	return r.Conn.Collect(DedupKeyOf, query, int64(math.MinInt64), before.UnixMilli()-1, limit)
 }
 
 func (t *Tx) Forget(rows []store.DedupKey, before time.Time) (pruned int64, err error) {

@@ -37,7 +37,7 @@ func (r Reader) Denied(hostFP, clientID string, at time.Time) (store.Denial, err
 	if clientID != "" {
 		query, args = deniedHost+" UNION ALL "+deniedBoth+" UNION ALL "+deniedClient+" LIMIT 1", append(args, clientID)
 	}
-	return findOne(r.Conn, DenialOf, query, args...)
+	return r.Conn.findOne(DenialOf, query, args...)
 }
 
 func (r Reader) Denials(hostFP string, before int64, each func(store.Denial) bool) error {
@@ -114,11 +114,11 @@ func DenyListOf(row Row) store.DenyList {
 }
 
 func (r Reader) DenyList(id string) (store.DenyList, error) {
-	return findOne(r.Conn, DenyListOf, "SELECT "+DenyListColumns+" FROM deny_lists WHERE jti = ?", id)
+	return r.Conn.findOne(DenyListOf, "SELECT "+DenyListColumns+" FROM deny_lists WHERE jti = ?", id)
 }
 
 func (r Reader) NewestDenyList(source string) (store.DenyList, error) {
-	return findOne(r.Conn, DenyListOf,
+	return r.Conn.findOne(DenyListOf,
 		"SELECT "+DenyListColumns+" FROM deny_lists WHERE source = ? ORDER BY iat DESC, jti DESC LIMIT 1", source)
 }
 
@@ -176,7 +176,7 @@ func (t *Tx) AddLifted(more ...Tombstone) error {
 
 // RemoveDenial deletes a denial and stores its tombstone.
 func (t *Tx) RemoveDenial(id int64) error {
-	d, err := findOne(t.Conn, DenialOf, "SELECT "+DenialColumns+" FROM deny WHERE id = ?", id)
+	d, err := t.Conn.findOne(DenialOf, "SELECT "+DenialColumns+" FROM deny WHERE id = ?", id)
 	if err != nil {
 		return err
 	}

@@ -30,23 +30,23 @@ func EnrolmentOf(row Row) store.Enrolment {
 }
 
 func (r Reader) Enrolment(key wire.PublicKey) (store.Enrolment, error) {
-	return findOne(r.Conn, EnrolmentOf,
+	return r.Conn.findOne(EnrolmentOf,
 		r.Conn.EnrolmentQuery("SELECT "+EnrolmentColumns+" FROM enrolments WHERE host_pubkey = ?"), key)
 }
 
 func (r Reader) LiveByName(name string, limit int) ([]store.Enrolment, error) {
-	return Collect(r.Conn, EnrolmentOf,
+	return r.Conn.Collect(EnrolmentOf,
 		r.Conn.EnrolmentQuery("SELECT "+EnrolmentColumns+" FROM enrolments INDEXED BY enrolments_name WHERE lower(host_name) = lower(?) AND revoked_at IS NULL LIMIT ?"),
 		name, limit) // the partial index skips revoked hosts with that name
 }
 
 func (r Reader) LiveInAccount(account, name string) (store.Enrolment, error) {
-	return findOne(r.Conn, EnrolmentOf, r.Conn.EnrolmentQuery("SELECT "+EnrolmentColumns+` FROM enrolments
+	return r.Conn.findOne(EnrolmentOf, r.Conn.EnrolmentQuery("SELECT "+EnrolmentColumns+` FROM enrolments
 		WHERE account = ? AND lower(host_name) = lower(?) AND revoked_at IS NULL`), account, name)
 }
 
 func (r Reader) ByClientID(clientID string, limit int) ([]store.Enrolment, error) {
-	return Collect(r.Conn, EnrolmentOf,
+	return r.Conn.Collect(EnrolmentOf,
 		"SELECT "+EnrolmentColumns+" FROM enrolments INDEXED BY enrolments_client WHERE client_id = ? ORDER BY host_pubkey LIMIT ?", clientID, limit)
 }
 
@@ -62,7 +62,7 @@ func (r Reader) Enrolments(after *store.Enrolment, each func(store.Enrolment) bo
 }
 
 func (r Reader) ByFingerprint(fp string, limit int) ([]store.Enrolment, error) {
-	return Collect(r.Conn, EnrolmentOf,
+	return r.Conn.Collect(EnrolmentOf,
 		r.Conn.EnrolmentQuery("SELECT "+EnrolmentColumns+" FROM enrolments WHERE host_fp = ? ORDER BY host_pubkey LIMIT ?"), fp, limit)
 }
 

@@ -54,11 +54,11 @@ func (r Reader) cacheEvidence(query string, row Row) store.Evidence {
 }
 
 func (r Reader) findEvidence(query string, args ...any) (store.Evidence, error) {
-	return findOne(r.Conn, func(row Row) store.Evidence { return r.cacheEvidence(query, row) }, query, args...)
+	return r.Conn.findOne(func(row Row) store.Evidence { return r.cacheEvidence(query, row) }, query, args...)
 }
 
 func (r Reader) listEvidence(query string, args ...any) ([]store.Evidence, error) {
-	return Collect(r.Conn, func(row Row) store.Evidence { return r.cacheEvidence(query, row) }, query, args...)
+	return r.Conn.Collect(func(row Row) store.Evidence { return r.cacheEvidence(query, row) }, query, args...)
 }
 
 func (r Reader) Evidence(id int64) (store.Evidence, error) {
@@ -196,7 +196,7 @@ func (t *Tx) TakeEvidenceID(floor int64) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	setCounter(t.counters, last, max(last.value+1, floor))
+	t.counters.setCounter(last, max(last.value+1, floor))
 	return last.value, nil
 }
 
@@ -204,7 +204,7 @@ func (t *Tx) TakeEvidenceID(floor int64) (int64, error) {
 func (t *Tx) RaiseLastEvidenceID(id int64) error {
 	last, err := t.counters.loadTotal(TotalEvidenceIDs)
 	if err == nil {
-		setCounter(t.counters, last, max(last.value, id))
+		t.counters.setCounter(last, max(last.value, id))
 	}
 	return err
 }

@@ -24,7 +24,7 @@ func (r Reader) ScanExpiry(q store.ExpiryQuery) (step store.ExpiryStep, err erro
 		return step, err
 	}
 	notice := sqlMin("(expires_at - accepted_at) / 4", "CAST(?4 AS bigint)")
-	step.Hosts, err = Collect(r.Conn, func(row Row) store.ExpiringHost {
+	step.Hosts, err = r.Conn.Collect(func(row Row) store.ExpiringHost {
 		return store.ExpiringHost{Key: row.Key(0), Name: row.Text(1), UrgentAt: row.Time(2), ExpiresAt: row.Time(3)}
 	}, `SELECT target_pubkey, (SELECT host_name FROM enrolments WHERE host_pubkey = m.target_pubkey), min(urgent_at), min(expires_at)
 		FROM (SELECT target_pubkey, expires_at, expires_at - `+notice+" AS urgent_at"+waitingMessages+" ORDER BY expires_at LIMIT ?5) m GROUP BY target_pubkey",

@@ -68,7 +68,7 @@ func heldItemOf(row Row) store.HeldItem {
 }
 
 func (r Reader) HeldItem(target wire.PublicKey, seq int64) (store.HeldItem, error) {
-	return findOne(r.Conn, heldItemOf, "SELECT "+heldColumns+" FROM quarantine WHERE target_pubkey = ? AND seq = ?", target, seq)
+	return r.Conn.findOne(heldItemOf, "SELECT "+heldColumns+" FROM quarantine WHERE target_pubkey = ? AND seq = ?", target, seq)
 }
 
 func (r Reader) Held(each func(store.HeldItem) bool) error {

@@ -43,7 +43,7 @@ func ItemTable(held bool) string {
 const byItemKey = " WHERE target_pubkey = ? AND seq = ?"
 
 func (r Reader) Item(target wire.PublicKey, seq int64) (store.Item, error) {
-	return findOne(r.Conn, ItemOf, "SELECT "+ItemColumns+" FROM items WHERE target_pubkey = ? AND seq = ?", target, seq)
+	return r.Conn.findOne(ItemOf, "SELECT "+ItemColumns+" FROM items WHERE target_pubkey = ? AND seq = ?", target, seq)
 }
 
 func (r Reader) Items(after store.ItemMark, each func(store.Item) bool) error {
@@ -53,13 +53,13 @@ func (r Reader) Items(after store.ItemMark, each func(store.Item) bool) error {
 }
 
 func (r Reader) QueueItems(target wire.PublicKey, after int64, limit int) ([]store.Item, error) {
-	return Collect(r.Conn, queuedOrHeldItemOf, r.Conn.queuedAndHeld(" WHERE target_pubkey = ?1 AND seq > ?2", "seq"), target, after, limit)
+	return r.Conn.Collect(queuedOrHeldItemOf, r.Conn.queuedAndHeld(" WHERE target_pubkey = ?1 AND seq > ?2", "seq"), target, after, limit)
 }
 
 const whereExpired = " WHERE expires_at <= ?1 AND accepted_at >= ?2"
 
 func (r Reader) Expired(from, now time.Time, limit int) ([]store.Item, error) {
-	list, err := Collect(r.Conn, queuedOrHeldItemOf, r.Conn.queuedAndHeld(whereExpired, "expires_at"), now, from, limit)
+	list, err := r.Conn.Collect(queuedOrHeldItemOf, r.Conn.queuedAndHeld(whereExpired, "expires_at"), now, from, limit)
 	if p := r.Conn.prefetched; p != nil {
 		for _, it := range list {
 			p.items[keyOfItem(it)] = it

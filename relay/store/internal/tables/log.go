@@ -15,13 +15,13 @@ func opOf(row Row) store.Op {
 
 func (r Reader) Log(op string, before int64, limit int) ([]store.Op, error) {
 	if op == "" {
-		return Collect(r.Conn, opOf, selectOps+"WHERE id < ? ORDER BY id DESC LIMIT ?", upperBound(before), limit)
+		return r.Conn.Collect(opOf, selectOps+"WHERE id < ? ORDER BY id DESC LIMIT ?", upperBound(before), limit)
 	}
-	return Collect(r.Conn, opOf, selectOps+"WHERE op = ? AND id < ? ORDER BY id DESC LIMIT ?", op, upperBound(before), limit)
+	return r.Conn.Collect(opOf, selectOps+"WHERE op = ? AND id < ? ORDER BY id DESC LIMIT ?", op, upperBound(before), limit)
 }
 
 // WholeLog returns every log entry, oldest first.
-func (r Reader) WholeLog() ([]store.Op, error) { return Collect(r.Conn, opOf, selectOps+"ORDER BY id") }
+func (r Reader) WholeLog() ([]store.Op, error) { return r.Conn.Collect(opOf, selectOps+"ORDER BY id") }
 
 func (t *Tx) AppendLog(at time.Time, op string, receipt []byte) error {
 	if err := t.Conn.Run("INSERT INTO ops (at, op, receipt) VALUES (?, ?, ?)", at, op, string(receipt)); err != nil {

@@ -85,7 +85,7 @@ func (r Reader) State(name string) (value []byte, err error) {
 }
 
 func (r Reader) StateNames(prefix, after string, limit int) ([]string, error) {
-	return Collect(r.Conn, func(row Row) string { return row.Text(0) },
+	return r.Conn.Collect(func(row Row) string { return row.Text(0) },
 		"SELECT name FROM state WHERE name > ? AND name < ? ORDER BY name LIMIT ?", after, prefix+string(utf8.MaxRune), limit)
 }
 

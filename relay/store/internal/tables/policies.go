@@ -17,7 +17,7 @@ func (r Reader) Policy(kind, subject string) (p store.Policy, err error) {
 	if !r.hasSchema(8) {
 		return p, store.ErrNotFound
 	}
-	return findOne(r.Conn, policyOf,
+	return r.Conn.findOne(policyOf,
 		"SELECT "+PolicyColumns+" FROM policies WHERE subject = ? AND kind = ? AND value IS NOT NULL", subject, kind)
 }
 
@@ -35,7 +35,7 @@ func (r Reader) PoliciesOf(subject string) ([]store.Policy, error) {
 	if !r.hasSchema(8) {
 		return nil, nil
 	}
-	return Collect(r.Conn, policyOf,
+	return r.Conn.Collect(policyOf,
 		"SELECT "+PolicyColumns+" FROM policies WHERE subject = ? AND value IS NOT NULL ORDER BY kind", subject)
 }
 

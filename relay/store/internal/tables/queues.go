@@ -123,7 +123,7 @@ func (t *Tx) TakeSeq(target wire.PublicKey) (int64, error) {
 	seq := max(q.value.nextSeq, t.seqNow(), 1)
 	now := q.value
 	now.nextSeq = seq + 1
-	setCounter(t.counters, q, now)
+	t.counters.setCounter(q, now)
 	return seq, nil
 }
 
@@ -135,6 +135,6 @@ func (t *Tx) RaiseNextSeq(target wire.PublicKey, next int64) (raised bool, err e
 	}
 	now := q.value
 	now.nextSeq = next
-	setCounter(t.counters, q, now)
+	t.counters.setCounter(q, now)
 	return true, nil
 }

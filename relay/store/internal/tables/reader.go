@@ -36,13 +36,13 @@ func (c *Conn) Int(query string, args ...any) (n int64, err error) {
 }
 
 // Collect returns all rows of a query, converted.
-func Collect[T any](c *Conn, convert func(Row) T, query string, args ...any) (list []T, err error) {
+func (c *Conn) Collect[T any](convert func(Row) T, query string, args ...any) (list []T, err error) {
 	err = c.Query(func(r Row) error { list = append(list, convert(r)); return nil }, query, args...)
 	return list, err
 }
 
 // findOne returns the first row of a query, converted, or store.ErrNotFound.
-func findOne[T any](c *Conn, convert func(Row) T, query string, args ...any) (v T, err error) {
+func (c *Conn) findOne[T any](convert func(Row) T, query string, args ...any) (v T, err error) {
 	ok, err := c.One(func(r Row) { v = convert(r) }, query, args...)
 	return v, requireFound(ok, err)
 }

@@ -20,7 +20,7 @@ func (r Reader) Rollups(step time.Duration, from, to time.Time) ([]store.Rollup,
 	if !r.hasSchema(8) {
 		return nil, nil
 	}
-	return Collect(r.Conn, RollupOf,
+	return r.Conn.Collect(RollupOf,
 		"SELECT "+RollupColumns+" FROM rollups WHERE step = ? AND at >= ? AND at < ? ORDER BY at", step.Milliseconds(), from.UnixMilli(), to.UnixMilli())
 }
 

@@ -164,7 +164,7 @@ func (t *Tx) MoveLists(from, to wire.PublicKey) error {
 
 // replaceListedKey replaces a key in every sender list that names it.
 func (t *Tx) replaceListedKey(from, to wire.PublicKey) error {
-	lists, err := Collect(t.Conn, func(row Row) store.SenderList {
+	lists, err := t.Conn.Collect(func(row Row) store.SenderList {
 		return store.SenderList{Target: row.Key(0), Senders: UnpackKeys(row.Bytes(1))}
 	}, `SELECT l.target_pubkey, (SELECT senders FROM sender_lists s WHERE s.target_pubkey = l.target_pubkey)
 		FROM listed_senders l WHERE sender_pubkey = ?`, from)

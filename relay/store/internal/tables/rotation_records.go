@@ -27,7 +27,7 @@ func (r Reader) PublishedRotation(old wire.PublicKey) (store.Rotation, error) {
 }
 
 func (r Reader) rotationIn(table string, old wire.PublicKey) (store.Rotation, error) {
-	return findOne(r.Conn, RotationOf, "SELECT "+RotationColumns+" FROM "+table+" WHERE old_pubkey = ?", old)
+	return r.Conn.findOne(RotationOf, "SELECT "+RotationColumns+" FROM "+table+" WHERE old_pubkey = ?", old)
 }
 
 // RecordRotation stores the record, withdraws the old key's encryption keys and
@@ -127,12 +127,12 @@ var (
 
 // RotatedTo follows a single chain, because a key is rotated only once.
 func (r Reader) RotatedTo(key wire.PublicKey, limit int) ([]wire.PublicKey, error) {
-	return Collect(r.Conn, KeyOf, selectRotatedTo, key, max(limit, 0))
+	return r.Conn.Collect(KeyOf, selectRotatedTo, key, max(limit, 0))
 }
 
 // LaterKeys is like RotatedTo, but follows a published rotation where none is recorded.
 func (r Reader) LaterKeys(key wire.PublicKey, limit int) ([]wire.PublicKey, error) {
-	return Collect(r.Conn, KeyOf, selectLaterKeys, key, max(limit, 0))
+	return r.Conn.Collect(KeyOf, selectLaterKeys, key, max(limit, 0))
 }
 
 // selectRotatedFrom is the loop of RotatedFrom in one statement, for PostgreSQL. A key has one
@@ -143,7 +143,7 @@ const selectRotatedFrom = `SELECT * FROM (WITH RECURSIVE former(k) AS (SELECT CA
 
 func (r Reader) RotatedFrom(key wire.PublicKey, limit int) (keys []wire.PublicKey, err error) {
 	if r.Conn.remote != nil {
-		return Collect(r.Conn, KeyOf, selectRotatedFrom, key, max(limit, 0))
+		return r.Conn.Collect(KeyOf, selectRotatedFrom, key, max(limit, 0))
 	}
 	seen := map[wire.PublicKey]bool{key: true}
 	for next := []wire.PublicKey{key}; len(next) > 0 && len(keys) < limit; next = next[1:] {

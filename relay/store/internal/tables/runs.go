@@ -22,17 +22,17 @@ func (r Reader) Runs(job string, before int64, limit int) ([]store.Run, error) {
 	if job != "" {
 		query, args = "SELECT "+RunColumns+" FROM job_runs WHERE job = ? AND id < ? ORDER BY id DESC LIMIT ?", []any{job, upperBound(before), limit}
 	}
-	return Collect(r.Conn, RunOf, query, args...)
+	return r.Conn.Collect(RunOf, query, args...)
 }
 
 func (r Reader) LastRun(job, outcome string) (store.Run, error) {
 	withOutcome, args := equalsOrNull("outcome", outcome, job)
-	return findOne(r.Conn, RunOf,
+	return r.Conn.findOne(RunOf,
 		"SELECT "+RunColumns+" FROM job_runs WHERE job = ? AND "+withOutcome+" ORDER BY id DESC LIMIT 1", args...)
 }
 
 func (r Reader) Run(id int64) (store.Run, error) {
-	return findOne(r.Conn, RunOf, "SELECT "+RunColumns+" FROM job_runs WHERE id = ?", id)
+	return r.Conn.findOne(RunOf, "SELECT "+RunColumns+" FROM job_runs WHERE id = ?", id)
 }
 
 func (t *Tx) StartRun(r store.Run) (int64, error) {

@@ -18,7 +18,7 @@ func (r Reader) SenderList(target wire.PublicKey) (l store.SenderList, err error
 }
 
 func (r Reader) SenderListTime(target wire.PublicKey) (time.Time, error) {
-	return findOne(r.Conn, func(row Row) time.Time { return row.Time(0) }, "SELECT iat FROM sender_lists WHERE target_pubkey = ?", target)
+	return r.Conn.findOne(func(row Row) time.Time { return row.Time(0) }, "SELECT iat FROM sender_lists WHERE target_pubkey = ?", target)
 }
 
 func (r Reader) SenderLists(after wire.PublicKey, each func(store.SenderList) bool) error {
@@ -28,7 +28,7 @@ func (r Reader) SenderLists(after wire.PublicKey, each func(store.SenderList) bo
 }
 
 func (r Reader) ListedBy(sender wire.PublicKey) ([]wire.PublicKey, error) {
-	return Collect(r.Conn, KeyOf, "SELECT target_pubkey FROM listed_senders WHERE sender_pubkey = ?", sender)
+	return r.Conn.Collect(KeyOf, "SELECT target_pubkey FROM listed_senders WHERE sender_pubkey = ?", sender)
 }
 
 const selectSenders = "SELECT senders FROM sender_lists WHERE target_pubkey = ?"

@@ -23,7 +23,7 @@ func (r Reader) CopiesWithPrefix(prefix string, limit int) ([]store.Copy, error)
 // copiesBetween reads held items from the quarantine, and all others from their dedup
 // rows. Acks do not write those rows; see FindAcked.
 func (r Reader) copiesBetween(first, last string, limit int) (list []store.Copy, err error) {
-	return Collect(r.Conn, copyOf, `SELECT sender_pubkey, item_id, target_pubkey, seq, accepted_at, 'held', 0, NULL
+	return r.Conn.Collect(copyOf, `SELECT sender_pubkey, item_id, target_pubkey, seq, accepted_at, 'held', 0, NULL
 		FROM quarantine WHERE item_id BETWEEN ?1 AND ?2
 		UNION ALL SELECT sender_pubkey, item_id, target_pubkey, seq, accepted_at, `+unheldState+`, dropped, dropped_at
 		FROM dedup d WHERE item_id BETWEEN ?1 AND ?2 AND NOT EXISTS (SELECT 1 FROM quarantine i`+sameItem+`)

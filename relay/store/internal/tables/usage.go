@@ -114,7 +114,7 @@ func (t *Tx) AccountQueues(account string, relayKey wire.PublicKey) ([]store.Acc
 }
 
 func (r Reader) AccountQueues(account string, relayKey wire.PublicKey) ([]store.AccountQueue, error) {
-	return Collect(r.Conn, func(row Row) store.AccountQueue {
+	return r.Conn.Collect(func(row Row) store.AccountQueue {
 		return store.AccountQueue{
 			Host:     EnrolmentOf(row),
 			Usage:    store.Usage{Items: row.Int(10), Bytes: row.Int(11)},

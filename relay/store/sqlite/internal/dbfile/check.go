@@ -114,7 +114,7 @@ func (k Checker) checkPages(c *tables.Conn) (faults []error, err error) {
 func (k Checker) checkIntegrity(c *tables.Conn) (faults []error, err error) {
 	statements := []string{"PRAGMA integrity_check"}
 	if k.SkipDedup { // the check of sqlite_schema covers the free pages
-		statements, err = tables.Collect(c, tables.TextOf, `SELECT 'PRAGMA integrity_check(sqlite_schema)'
+		statements, err = c.Collect(tables.TextOf, `SELECT 'PRAGMA integrity_check(sqlite_schema)'
 			UNION ALL SELECT format('PRAGMA integrity_check(%Q)', name) FROM sqlite_schema
 			WHERE type = 'table' AND name NOT IN ('dedup', 'dedup_prefixes')`)
 		if err != nil {

@@ -166,7 +166,7 @@ func buildLineages(t *tables.Tx) error {
 // fillFingerprints sets the fingerprints of keys that were enrolled before schema 3. The
 // SQL migration cannot, because SQLite does not compute hashes.
 func fillFingerprints(t *tables.Tx) error {
-	keys, err := tables.Collect(t.Conn, tables.KeyOf, "SELECT host_pubkey FROM enrolments")
+	keys, err := t.Conn.Collect(tables.KeyOf, "SELECT host_pubkey FROM enrolments")
 	if err != nil {
 		return err
 	}

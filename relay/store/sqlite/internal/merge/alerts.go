@@ -35,7 +35,7 @@ func (m *merger) mergeAlerts() error {
 // settled, and are dropped.
 func (m *merger) mergeDeliveries() error {
 	if m.replacedSupersedes("deliveries") {
-		inBackup, err := tables.Collect(m.tx.Conn, tables.TextOf, "SELECT id FROM deliveries")
+		inBackup, err := m.tx.Conn.Collect(tables.TextOf, "SELECT id FROM deliveries")
 		if err != nil {
 			return err
 		}

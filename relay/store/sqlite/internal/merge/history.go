@@ -123,7 +123,7 @@ func (m *merger) mergeLog() error {
 }
 
 func allRuns(r tables.Reader) ([]store.Run, error) {
-	return tables.Collect(r.Conn, tables.RunOf, "SELECT "+tables.RunColumns+" FROM job_runs ORDER BY id")
+	return r.Conn.Collect(tables.RunOf, "SELECT "+tables.RunColumns+" FROM job_runs ORDER BY id")
 }
 
 // mergeRuns keeps the replaced store's job history. If that store does not descend from the

@@ -92,7 +92,7 @@ func readWithSQLite(t testing.TB, data []byte) (rows string, err error) {
 		return "", err
 	}
 	defer c.Close()
-	if faults, err := tables.Collect(c, tables.TextOf, "PRAGMA integrity_check"); err != nil || faults[0] != "ok" {
+	if faults, err := c.Collect(tables.TextOf, "PRAGMA integrity_check"); err != nil || faults[0] != "ok" {
 		return "", fmt.Errorf("%q, %v", faults, err)
 	}
 	var b []byte

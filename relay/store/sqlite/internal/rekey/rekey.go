@@ -43,7 +43,7 @@ const BatchSize = 500
 
 // noticesAfter returns the next batch of notices signed by from, ordered by queue and seq.
 func noticesAfter(t *tables.Tx, last store.Item, held bool, from wire.PublicKey) ([]store.Item, error) {
-	return tables.Collect(t.Conn, tables.ItemWithWireOf, "SELECT "+tables.ItemColumns+", wire FROM "+tables.ItemTable(held)+` WHERE kind = ? AND sender_pubkey = ? AND (target_pubkey, seq) > (?, ?)
+	return t.Conn.Collect(tables.ItemWithWireOf, "SELECT "+tables.ItemColumns+", wire FROM "+tables.ItemTable(held)+` WHERE kind = ? AND sender_pubkey = ? AND (target_pubkey, seq) > (?, ?)
 		ORDER BY target_pubkey, seq LIMIT ?`, store.KindExpired, from, last.Target, last.Seq, BatchSize)
 }
 

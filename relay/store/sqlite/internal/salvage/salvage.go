@@ -168,7 +168,7 @@ func (s *DB) recordLoss(table string, pages ...int64) *tableLoss {
 // newInserter returns a function that copies a row into a table. The function reports
 // false for a row that breaks the table's constraints or contradicts itself.
 func (s *DB) newInserter(table string) func(pagefile.Row) bool {
-	columns, err := tables.Collect(s.Conn, tables.TextOf, "SELECT name FROM pragma_table_info(?)", table)
+	columns, err := s.Conn.Collect(tables.TextOf, "SELECT name FROM pragma_table_info(?)", table)
 	s.err = errors.Join(s.err, err)
 	return func(r pagefile.Row) bool {
 		v := r.Values // shorter than columns if a migration added some later
