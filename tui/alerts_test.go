@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
@@ -128,7 +129,7 @@ func TestJourneyUnconfirmedAlert(t *testing.T) {
 		set, err := alert.ParseSettings(fmt.Appendf(nil, `{"channels":{"ops":{"type":"webhook","url":%q}}}`, hook.URL), alert.ChannelOptions{})
 		testkit.NoError(t, err)
 		dispatcher = alert.New(alert.Options{Store: o.Store.(store.Store), Settings: set, Now: o.Now})
-		o.Courier = dispatcher
+		servicetest.ProcessOf(o).Has.Dispatcher = dispatcher
 	})
 	pass := func() {
 		t.Helper()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 )
 
 func TestMaintenanceScreen(t *testing.T) {
@@ -37,7 +38,7 @@ func TestConfigScreen(t *testing.T) {
 	t.Parallel()
 	reads := 0
 	r := newRealRelay(t, func(o *service.Options) {
-		o.Diagnostics = func() (admin.Diagnostics, error) {
+		servicetest.ProcessOf(o).OnDiagnostics = func() (admin.Diagnostics, error) {
 			reads++
 			return showcaseDiagnostics()
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -82,7 +83,7 @@ func TestOverviewShowsTheLagOfWaitingMail(t *testing.T) {
 func TestOverviewLeadsToTheNextStep(t *testing.T) {
 	t.Parallel()
 	r := newRealRelayWith(t, func(o *relay.Options) { o.RequireApproval = true }, func(o *service.Options) {
-		o.Setup = func() admin.Setup { return admin.Setup{} }
+		servicetest.ProcessOf(o).OnSetup = func() admin.Setup { return admin.Setup{} }
 	})
 	r.tryEnrol(seededHost("studio"))
 	r.press("1").sees("▸ • 1 host waits for approval", "3 Hosts (1)", "nobody is notified").press("enter").sees("a approves a host").press("a", "enter", "y", "esc")

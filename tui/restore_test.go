@@ -16,6 +16,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
@@ -35,8 +36,8 @@ type scriptedRestore struct {
 func newScriptedRestore(t *testing.T, change ...func(*service.Options)) *scriptedRestore {
 	s := &scriptedRestore{planned: make(chan admin.RestoreAction, 9), restarted: make(chan func(restore.Receipt, error), 9), discarded: make(chan struct{}, 9)}
 	s.realRelay = newRealRelay(t, append([]func(*service.Options){func(o *service.Options) {
-		o.Setup, o.Restores = showcaseSetup, &service.Restores{}
-		o.PlanRestore = func(_ context.Context, _ string, a admin.RestoreAction, _ func(string, int64, int64)) (service.RestorePlan, error) {
+		servicetest.ProcessOf(o).OnSetup, servicetest.ProcessOf(o).Has.Restores = showcaseSetup, &service.Restores{}
+		servicetest.ProcessOf(o).OnPlanRestore = func(_ context.Context, _ string, a admin.RestoreAction, _ func(string, int64, int64)) (service.RestorePlan, error) {
 			s.planned <- a
 			return s, s.planErr
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
@@ -67,7 +68,7 @@ func newFailingShowcase(t *testing.T) showcase {
 // newEmptyShowcase returns a relay just after its first start.
 func newEmptyShowcase(t *testing.T) showcase {
 	return newShowcaseRelay(t, func(o *service.Options) {
-		o.Setup = func() admin.Setup { return admin.Setup{Listen: "127.0.0.1:7374", RestoresByRestart: true} }
+		servicetest.ProcessOf(o).OnSetup = func() admin.Setup { return admin.Setup{Listen: "127.0.0.1:7374", RestoresByRestart: true} }
 	}).stabilise()
 }
 
@@ -115,7 +116,7 @@ func newShowcaseRelay(t *testing.T, change func(*service.Options)) *realRelay {
 	version := currentVersion(t)
 	r := newRealRelayWith(t, func(o *relay.Options) { o.RequireApproval, o.Version = true, version }, func(o *service.Options) {
 		o.Version, o.Backups.Version, o.BackupSchedule, o.DrillSchedule = version, version, "17 3 * * *", "43 4 * * 0"
-		o.Setup, o.Diagnostics = showcaseSetup, showcaseDiagnostics
+		servicetest.ProcessOf(o).OnSetup, servicetest.ProcessOf(o).OnDiagnostics = showcaseSetup, showcaseDiagnostics
 	}, change)
 	r.app.options.Actor = "tui:ops"
 	return r
@@ -129,7 +130,7 @@ func newShowcaseWith(t *testing.T, change func(*realRelay)) showcase {
 	r := newShowcaseRelay(t, func(o *service.Options) {
 		channels := testkit.Must(alert.ParseSettings(fmt.Appendf(nil, `{"channels":{"ops":{"type":"webhook","url":%q}}}`, hook.URL), alert.ChannelOptions{}))
 		dispatcher = alert.New(alert.Options{Store: o.Store.(store.Store), Settings: channels, Now: o.Now})
-		o.Courier = dispatcher
+		servicetest.ProcessOf(o).Has.Dispatcher = dispatcher
 	})
 	r.addShowcaseHosts()
 	r.press("5", "b", "y", "d", "y", "esc")

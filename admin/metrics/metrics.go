@@ -189,7 +189,7 @@ func (m *Metrics) ObserveLock(held time.Duration, roundTrips int) {
 	m.lockTrips.Add(float64(roundTrips))
 }
 
-// ObserveRun counts a finished run of a job. Use it as service.Options.Ended.
+// ObserveRun counts a finished run of a job. Call it from service.Process.JobEnded.
 func (m *Metrics) ObserveRun(r jobs.Run) { m.runs.WithLabelValues(r.Job, r.Outcome).Inc() }
 
 // codeLabels tracks the error codes in use as labels. Codes come from the program, but the

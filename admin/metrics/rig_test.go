@@ -20,6 +20,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/admin/metrics"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/server"
@@ -81,7 +82,7 @@ func newRig(t testing.TB, change ...func(*server.Options)) *rig {
 		Clock: clock, Key: key, Store: st,
 		Relay: func(o *relay.Options) { o.Limits.PushesPerMinute, o.Limits.EnrolPerMinute = 1e9, 1e9 },
 		Admin: []func(*service.Options){admintest.WithSchedules, admintest.StartBucket(t).Use, func(o *service.Options) {
-			o.Issuer, o.Ended = accounts, r.metrics.ObserveRun
+			servicetest.ProcessOf(o).Has.Issuer, servicetest.ProcessOf(o).OnJobEnded = accounts, r.metrics.ObserveRun
 			o.Offsite.CopyMail = true
 		}},
 	})

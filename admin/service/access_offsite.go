@@ -45,7 +45,7 @@ func (l *Local) uploadForCommand(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%w; the relay tries again at its next start: %w", admin.ErrNotInBucket, err)
 	}
-	if l.store.IsShared() {
+	if l.o.Store.IsShared() {
 		if err := l.awaitBucketReports(ctx); err != nil {
 			return fmt.Errorf("%w: %w", admin.ErrBucketUnknown, err)
 		}
@@ -67,7 +67,7 @@ func (l *Local) uploadForCommand(ctx context.Context) error {
 // that has just started reports that only after its first health check.
 func (l *Local) awaitBucketReports(ctx context.Context) error {
 	for l.o.Offsite == nil {
-		if known, err := store.View(ctx, l.store, l.knowsPeerBuckets); known || err != nil {
+		if known, err := store.View(ctx, l.o.Store, l.knowsPeerBuckets); known || err != nil {
 			return err
 		}
 		if backoff.Sleep(ctx, 50*time.Millisecond) != nil {
@@ -92,7 +92,7 @@ func (l *Local) knowsPeerBuckets(r store.Reader) (bool, error) {
 func (l *Local) checkBucketUnused(ctx context.Context) error {
 	var use string
 	var pending relay.AccessChange
-	err := l.store.View(ctx, func(r store.Reader) (err error) {
+	err := l.o.Store.View(ctx, func(r store.Reader) (err error) {
 		if use, err = l.readBucketUse(r); err != nil {
 			return err
 		}

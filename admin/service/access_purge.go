@@ -72,7 +72,7 @@ func (l *Local) startPurge(ctx context.Context, a admin.AccountAction, r *admin.
 
 // planPurge returns ErrNotFound if the store has nothing of the account.
 func (l *Local) planPurge(ctx context.Context, a admin.Account) (relay.PurgeCounts, error) {
-	plan, err := store.View(ctx, l.store, func(reader store.Reader) (relay.PurgeCounts, error) { return relay.PlanPurge(reader, a.Name) })
+	plan, err := store.View(ctx, l.o.Store, func(reader store.Reader) (relay.PurgeCounts, error) { return relay.PlanPurge(reader, a.Name) })
 	if err == nil && plan.Keys == 0 && !isListedAccount(a) {
 		err = fmt.Errorf("%w: there is no account %q: names are case-sensitive; see agentmbx relay admin accounts", admin.ErrNotFound, a.Name)
 	}
@@ -101,7 +101,7 @@ func (l *Local) runPurges(ctx context.Context, t *jobs.Task) (string, error) {
 	for purged := 0; ; {
 		var account string
 		var progress *relay.PurgeProgress
-		if err := l.store.View(ctx, func(reader store.Reader) (err error) {
+		if err := l.o.Store.View(ctx, func(reader store.Reader) (err error) {
 			var due bool
 			account, due, err = relay.NextPurge(reader)
 			if due {

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -58,7 +59,7 @@ func TestRemoteTokensAlertOnceAnHour(t *testing.T) {
 	defer hook.Close()
 	settings := testkit.Must(alert.ParseSettings(fmt.Appendf(nil, `{"channels":{"ops":{"type":"webhook","url":%q}}}`, hook.URL), alert.ChannelOptions{}))
 	r := newRig(t, withoutSchedules, func(o *service.Options) {
-		o.Courier = alert.New(alert.Options{Store: o.Store.(store.Store), Settings: settings, Now: o.Now})
+		servicetest.ProcessOf(o).Has.Dispatcher = alert.New(alert.Options{Store: o.Store.(store.Store), Settings: settings, Now: o.Now})
 	})
 	laptop := testkit.Must(r.CreateToken(t.Context(), admin.CreateTokenAction{Action: byAnn, Name: "laptop"}))
 	remote := testkit.Must(api.Remote(serveTCP(t, r.Local, r.Relay.VerifyAdminToken), laptop.Token, nil))

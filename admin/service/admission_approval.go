@@ -216,7 +216,7 @@ func (l *Local) backfillApprovals(ctx context.Context) {
 	for pause := time.Duration(0); backoff.Sleep(ctx, pause) == nil; {
 		began := time.Now()
 		pause = 10 * time.Second
-		if !watch.Due(l.store, began) {
+		if !watch.Due(l.o.Store, began) {
 			continue
 		}
 		more, err := l.o.Relay.BackfillApprovals(ctx)

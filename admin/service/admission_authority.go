@@ -19,7 +19,7 @@ import (
 func (l *Local) followAuthority(ctx context.Context) {
 	var watch store.Watch
 	for backoff.Sleep(ctx, time.Second) == nil {
-		if watch.Due(l.store, time.Now()) && !l.syncAuthority(ctx) {
+		if watch.Due(l.o.Store, time.Now()) && !l.syncAuthority(ctx) {
 			watch = store.Watch{}
 		}
 	}
@@ -45,7 +45,7 @@ func (l *Local) syncAuthority(ctx context.Context) (settled bool) {
 
 // isAuthorityInUse reports whether another live replica is explicitly configured with an authority.
 func (l *Local) isAuthorityInUse(r store.Reader, name string) (bool, error) {
-	if !l.store.IsShared() {
+	if !l.o.Store.IsShared() {
 		return false, nil
 	}
 	list, err := l.replicas.readReplicas(r)

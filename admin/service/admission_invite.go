@@ -40,7 +40,7 @@ func (l *Local) CreateInvite(ctx context.Context, a admin.CreateInviteAction) (a
 	if err := a.Validate(reasonOptional); err != nil {
 		return admin.InviteResult{}, err
 	}
-	move, err := store.View(ctx, l.store, relay.ReadMove)
+	move, err := store.View(ctx, l.o.Store, relay.ReadMove)
 	if err != nil {
 		return admin.InviteResult{}, err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -72,7 +73,9 @@ func newPushBench(b *testing.B, alerts alert.Settings) *pushBench {
 			withAlertObserver(o)
 			o.Limits.PushesPerMinute = 1e9
 		},
-		Admin: []func(*service.Options){func(o *service.Options) { o.Courier = alert.New(alert.Options{Store: st, Settings: alerts}) }},
+		Admin: []func(*service.Options){func(o *service.Options) {
+			servicetest.ProcessOf(o).Has.Dispatcher = alert.New(alert.Options{Store: st, Settings: alerts})
+		}},
 	})
 	for n := range pushers {
 		p.from = append(p.from, wiretest.NewHost(fmt.Sprint("from-", n)))

@@ -83,7 +83,7 @@ func deliverySummary(d store.Delivery) admin.Delivery {
 
 // Delivery implements [admin.API].
 func (l *Local) Delivery(ctx context.Context, id string) (admin.Delivery, error) {
-	d, err := store.View(ctx, l.store, func(r store.Reader) (store.Delivery, error) { return r.Delivery(id) })
+	d, err := store.View(ctx, l.o.Store, func(r store.Reader) (store.Delivery, error) { return r.Delivery(id) })
 	if err != nil {
 		return admin.Delivery{}, translateNotFound(err, deliveryNotFound(id))
 	}
@@ -129,8 +129,8 @@ func (l *Local) ResolveDelivery(ctx context.Context, a admin.DeliveryAction) (r 
 		if err != nil {
 			return nil, err
 		}
-		if a.As == string(alert.AsResend) && l.o.Courier != nil { // without a dispatcher, the channels are unknown until the next start
-			if err := l.o.Courier.Knows(was.Channel); err != nil {
+		if a.As == string(alert.AsResend) && l.parts.Dispatcher != nil { // without a dispatcher, the channels are unknown until the next start
+			if err := l.parts.Dispatcher.Knows(was.Channel); err != nil {
 				return nil, fmt.Errorf("resend %s: %w", was.ID, err)
 			}
 		}
@@ -148,12 +148,12 @@ func (l *Local) TestChannel(ctx context.Context, a admin.ChannelAction) (admin.D
 	if err := a.Validate(reasonOptional); err != nil {
 		return admin.DeliveryResult{}, err
 	}
-	if l.o.Courier == nil {
+	if l.parts.Dispatcher == nil {
 		return admin.DeliveryResult{}, fmt.Errorf("test a channel: %w", relay.ErrDetached)
 	}
 	var d store.Delivery
 	err := l.applyLogged(ctx, "test-channel", a.Action, a.DryRun, func(tx store.Tx, _ time.Time, h logHeader) (_ any, err error) {
-		d, err = l.o.Courier.AddTest(tx, a.Channel, a.Actor)
+		d, err = l.parts.Dispatcher.AddTest(tx, a.Channel, a.Actor)
 		return deliveryLogEntry{logHeader: h, ID: d.ID, Channel: d.Channel, Kind: d.Kind}, err
 	})
 	if err != nil {

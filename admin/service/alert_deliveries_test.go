@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -28,7 +29,7 @@ func (channel) Mark() string { return "" }
 
 // withDispatcher gives the admin service a dispatcher with one channel.
 func withDispatcher(o *service.Options) {
-	o.Courier = alert.New(alert.Options{Settings: alert.Settings{Channels: []alert.Channel{channel{}}}, Now: o.Now})
+	servicetest.ProcessOf(o).Has.Dispatcher = alert.New(alert.Options{Settings: alert.Settings{Channels: []alert.Channel{channel{}}}, Now: o.Now})
 }
 
 func (r *rig) resolve(id, as string, dry bool) (admin.DeliveryResult, error) {

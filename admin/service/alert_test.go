@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -28,7 +29,7 @@ func (idleDispatcher) Due(store.Reader, time.Time) (bool, error) { return false,
 func (idleDispatcher) Pass(context.Context) (string, error)      { return "", nil }
 
 func withIdleDispatcher(o *service.Options) {
-	o.Courier = idleDispatcher{alert.New(alert.Options{})}
+	servicetest.ProcessOf(o).Has.Dispatcher = idleDispatcher{alert.New(alert.Options{})}
 }
 
 // monitorFor checks the relay's health, advances the clock by d, and checks it again.
@@ -477,7 +478,7 @@ func TestFailingChannelOutlastsARestart(t *testing.T) {
 	testkit.NoError(t, err)
 	var o service.Options
 	withDispatcher := func(x *service.Options) {
-		x.Courier = alert.New(alert.Options{Store: x.Store.(store.Store), Settings: settings, Now: x.Now})
+		servicetest.ProcessOf(x).Has.Dispatcher = alert.New(alert.Options{Store: x.Store.(store.Store), Settings: settings, Now: x.Now})
 		o = *x
 	}
 	r := newRig(t, withoutSchedules, withDispatcher)

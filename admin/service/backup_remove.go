@@ -19,5 +19,5 @@ func (l *Local) RemoveBackups(ctx context.Context, a admin.RemoveBackupsAction) 
 	return l.backups.RemoveNamed(ctx, a.Names, a.DryRun, a.Actor, a.Reason)
 }
 
-// Reclaimer returns the means by which [Options.PlanRestore] drops local copies of backups for actor.
+// Reclaimer returns the means by which [Process.PlanRestore] drops local copies of backups for actor.
 func (l *Local) Reclaimer(actor string) *backup.Reclaimer { return l.backups.Reclaimer(actor) }

@@ -32,15 +32,15 @@ func (l *Local) PruneReplaced(ctx context.Context, a admin.PruneReplacedAction) 
 	if err := a.Validate(reasonOptional); err != nil {
 		return nil, err
 	}
-	if l.store.IsShared() && !a.DryRun { // another process's restore blocks every write until it ends
-		if err := l.store.Update(ctx, func(store.Tx) error { return nil }); err != nil {
+	if l.o.Store.IsShared() && !a.DryRun { // another process's restore blocks every write until it ends
+		if err := l.o.Store.Update(ctx, func(store.Tx) error { return nil }); err != nil {
 			return nil, err
 		}
 	}
 	if !l.serving.Load() { // no start of this release may have done it yet
 		l.markLeftOutMail(ctx)
 	}
-	err = l.o.Restores.withPendingSource(func(source string) (err error) {
+	err = l.parts.Restores.withPendingSource(func(source string) (err error) {
 		done, err = l.removeReplaced(ctx, a, source)
 		return err
 	})
@@ -112,7 +112,7 @@ func (s *Restores) withPendingSource(fn func(source string) error) error {
 
 // markLeftOutMail protects the replaced stores that have mail which an older release left out.
 func (l *Local) markLeftOutMail(ctx context.Context) {
-	receipts, err := store.View(ctx, l.store, func(r store.Reader) ([]restore.Receipt, error) {
+	receipts, err := store.View(ctx, l.o.Store, func(r store.Reader) ([]restore.Receipt, error) {
 		return readLogEntries[restore.Receipt](r, "restore")
 	})
 	if err == nil && len(receipts) > 0 {

@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -86,8 +87,8 @@ func (emptyPlan) Discard()                 {}
 func TestPlanGivesWayToMailBeforeABackupDoes(t *testing.T) {
 	t.Parallel()
 	r := newTightRig(t, func(o *service.Options) {
-		o.Restores = new(service.Restores)
-		o.PlanRestore = func(context.Context, string, admin.RestoreAction, func(string, int64, int64)) (service.RestorePlan, error) {
+		servicetest.ProcessOf(o).Has.Restores = new(service.Restores)
+		servicetest.ProcessOf(o).OnPlanRestore = func(context.Context, string, admin.RestoreAction, func(string, int64, int64)) (service.RestorePlan, error) {
 			return emptyPlan{}, nil
 		}
 	})

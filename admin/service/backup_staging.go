@@ -30,10 +30,10 @@ type stagingRecord struct {
 
 // listMonitors returns the marks for the bucket, or nil if this process does not know them.
 func (l *Local) listMonitors() []string {
-	if l.o.Monitors == nil {
+	if l.o.Process == nil {
 		return nil
 	}
-	return marksOrNone(l.o.Monitors())
+	return marksOrNone(l.o.Process.Monitors())
 }
 
 func marksOrNone(marks []string) []string {
@@ -48,7 +48,7 @@ func sharesMark(a, b []string) bool {
 }
 
 // IsStagingCopy reports whether a relay that only reads bucket has monitors of its own, and so
-// is not a rehearsal. monitors is as in Options.Monitors. The first call must precede
+// is not a rehearsal. monitors is as in Process.Monitors. The first call must precede
 // [Local.Started]. With an error, the result rests on what could be read, and is safe to use.
 func (l *Local) IsStagingCopy(ctx context.Context, bucket *offsite.Folder, monitors []string) (bool, error) {
 	writer, place, err := l.backups.LoadWriter(ctx)
@@ -59,7 +59,7 @@ func (l *Local) IsStagingCopy(ctx context.Context, bucket *offsite.Folder, monit
 		return false, nil
 	}
 	record := stagingRecord{marksOrNone(monitors), fmt.Sprintf("%x", sha256.Sum256(writer))}
-	staging, err := store.View(ctx, l.store, func(r store.Reader) (bool, error) {
+	staging, err := store.View(ctx, l.o.Store, func(r store.Reader) (bool, error) {
 		saved, err := store.StateJSON[stagingRecord](r, state.StagingCopy)
 		return saved.Writer == record.Writer && sharesMark(saved.Monitors, record.Monitors), err
 	})
@@ -77,6 +77,6 @@ func (l *Local) IsStagingCopy(ctx context.Context, bucket *offsite.Folder, monit
 	case !staging:
 		return false, listErr
 	}
-	err = l.store.Update(ctx, func(tx store.Tx) error { return store.SetStateJSON(tx, state.StagingCopy, record) })
+	err = l.o.Store.Update(ctx, func(tx store.Tx) error { return store.SetStateJSON(tx, state.StagingCopy, record) })
 	return staging, errors.Join(listErr, err)
 }

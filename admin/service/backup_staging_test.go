@@ -6,6 +6,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -16,7 +17,7 @@ func TestStagingCopyHasOnlyItsOwnMonitors(t *testing.T) {
 	production.rig = newRig(t, withoutSchedules, bucket.Use, func(o *service.Options) { production.options = *o })
 	folder := bucket.Folder(production.Key.Public())
 	publish := func(marks ...string) {
-		production.restart(func(o *service.Options) { o.Monitors = func() []string { return marks } })
+		production.restart(func(o *service.Options) { servicetest.ProcessOf(o).Marks = marks })
 		production.MustRunJob(admin.JobBackup, nil)
 	}
 	other := admintest.New(t, admintest.Options{Key: production.Key})

@@ -12,9 +12,9 @@ func (l *Local) Diagnostics(_ context.Context, a admin.Action) (admin.Diagnostic
 	if err := a.Validate(reasonOptional); err != nil {
 		return admin.Diagnostics{}, err
 	}
-	if l.o.Diagnostics == nil {
+	if l.o.Process == nil {
 		return admin.Diagnostics{}, fmt.Errorf("%w: no relay is running here", admin.ErrNotFound)
 	}
 	l.log.Info("diagnostics requested", "actor", a.Actor)
-	return l.o.Diagnostics()
+	return l.o.Process.Diagnostics()
 }

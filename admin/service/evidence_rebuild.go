@@ -26,7 +26,7 @@ func (l *Local) RebuildEvidence(ctx context.Context, a admin.RebuildAction) (adm
 	}
 	now := l.now()
 	n, err := embedded.Rebuild(ctx, l.o.Store, now, a.DryRun, func(tx store.Tx, replayed int64) error {
-		if l.o.Projector != nil { // even with no events, a pass resumes watching the file
+		if l.parts.Projector != nil { // even with no events, a pass resumes watching the file
 			if err := jobs.MarkDue(tx, admin.JobEvidence, "a rebuild"); err != nil {
 				return err
 			}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -154,7 +155,10 @@ func (p fakeProjector) Pass(context.Context) (string, error) {
 func TestEvidenceJob(t *testing.T) {
 	t.Parallel()
 	p := fakeProjector{make(chan struct{})}
-	r := newRig(t, withEvidence, func(o *service.Options) { o.Projector = p; o.BackupSchedule, o.DrillSchedule = "", "" })
+	r := newRig(t, withEvidence, func(o *service.Options) {
+		servicetest.ProcessOf(o).Has.Projector = p
+		o.BackupSchedule, o.DrillSchedule = "", ""
+	})
 	r.RunScheduler()
 	testkit.Receive(t, "a pass of the projector", p.done)
 }
@@ -168,7 +172,7 @@ func (failingProjector) Pass(context.Context) (string, error) {
 
 func TestFailingSinkIsAProblemWhileEventsWait(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, withEvidence, func(o *service.Options) { o.Projector = failingProjector{} })
+	r := newRig(t, withEvidence, func(o *service.Options) { servicetest.ProcessOf(o).Has.Projector = failingProjector{} })
 	r.RunJob(admin.JobEvidence, nil)
 	for _, want := range []bool{false, true} {
 		s, err := r.Status(t.Context())

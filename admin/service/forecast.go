@@ -65,7 +65,7 @@ func (s *survey) readGrowth(ctx context.Context) (*growth, error) {
 		return value, nil
 	}
 	var hours []store.Rollup
-	if err := l.store.View(ctx, func(r store.Reader) (err error) {
+	if err := l.o.Store.View(ctx, func(r store.Reader) (err error) {
 		hours, err = r.Rollups(time.Hour, hour.Add(-horizon), hour.Add(time.Hour))
 		return err
 	}); err != nil {

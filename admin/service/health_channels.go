@@ -22,7 +22,7 @@ import (
 // checkChannels finds the alert channels whose last attempt failed, until a later one
 // succeeds or the operator has resolved every delivery.
 func (s *survey) checkChannels() {
-	dispatcher, ok := s.l.o.Courier.(directDispatcher)
+	dispatcher, ok := s.l.parts.Dispatcher.(directDispatcher)
 	open := s.Deliveries[store.DeliveryPending] + s.Deliveries[store.DeliverySending] + s.Deliveries[store.DeliveryReview] + s.Deliveries[store.DeliveryFailed]
 	if !ok || open == 0 || !s.isLeader() {
 		return
@@ -149,11 +149,11 @@ func (l *Local) followUpDeliveries(ctx context.Context) {
 
 // notifyChannels sends the notifications that are due, and updates their schedule.
 func (l *Local) notifyChannels(ctx context.Context, schedule map[string]followUp) error {
-	dispatcher, ok := l.o.Courier.(directDispatcher)
+	dispatcher, ok := l.parts.Dispatcher.(directDispatcher)
 	if !ok {
 		return nil
 	}
-	unnotified, err := store.View(store.WithRecurring(ctx, "unnotified"), l.store, l.readUnnotified)
+	unnotified, err := store.View(store.WithRecurring(ctx, "unnotified"), l.o.Store, l.readUnnotified)
 	if err != nil {
 		return err
 	}
@@ -176,7 +176,7 @@ func (l *Local) notifyChannels(ctx context.Context, schedule map[string]followUp
 }
 
 func (l *Local) recordNotified(ctx context.Context, channel string, through time.Time) error {
-	return l.store.Update(ctx, func(tx store.Tx) error {
+	return l.o.Store.Update(ctx, func(tx store.Tx) error {
 		earlier, err := store.StateJSON[map[string]time.Time](tx, state.AlertsNotified)
 		if err != nil {
 			return err

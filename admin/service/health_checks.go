@@ -63,14 +63,14 @@ func (s *survey) run(ctx context.Context) (err error) {
 		}
 	}
 	s.Backend, s.ReadOnlyBucket, s.Issuer = admin.BackendSQLite, l.o.ReadOnlyBucket, l.issuer.keyState()
-	if l.store.IsShared() {
+	if l.o.Store.IsShared() {
 		s.Backend = admin.BackendPostgreSQL
 	}
 	s.checkShare()
-	if err := l.o.Misspelt; err != nil {
+	if err := l.parts.Misspelt; err != nil {
 		s.add(health.SettingMisspelt.Because("", strings.ReplaceAll(err.Error(), "\n", "; ")))
 	}
-	s.add(health.AuthorityConflict.When(l.o.EnrolmentProblem()), l.monitor.Stalled())
+	s.add(l.monitor.Stalled())
 	if s.Jobs, err = l.jobs.StatesOf(ctx, s.onlyJobs...); err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (s *survey) run(ctx context.Context) (err error) {
 	s.Backup = backupjobs.NewestVerified(s.folder.Backups)
 	s.add(s.folder.Conditions...)
 	before := len(s.found)
-	if err := l.store.View(store.WithRecurring(ctx, "survey"), func(r store.Reader) error {
+	if err := l.o.Store.View(store.WithRecurring(ctx, "survey"), func(r store.Reader) error {
 		s.found, s.unsettled = s.found[:before], nil // a view may run again
 		return s.checkStore(r)
 	}); err != nil {
@@ -89,12 +89,9 @@ func (s *survey) run(ctx context.Context) (err error) {
 	if err := l.backups.CheckEncryption(ctx); err != nil && l.serving.Load() && expectsBackups {
 		s.add(health.BackupUnencrypted.When("backups are " + err.Error()))
 	}
-	if ages := l.o.AmbiguousAges(); ages != "" {
-		s.add(health.AgeAmbiguous.Because("", ages))
-	}
 	s.add(evidenceConditions(s.Status, s.inherited)...)
 	s.checkEvidenceFile(ctx)
-	s.checkCertificate()
+	s.checkProcess()
 	bucket, err := l.backups.CheckBucket(ctx, s.Job(admin.JobBackup), s.lastBackup)
 	if err != nil {
 		return err
@@ -130,7 +127,7 @@ func (s *survey) checkRelay(ctx context.Context) (err error) {
 			}
 		case health.StoreFull:
 			c.AlertText = "the disk is full: new mail and new hosts are refused until you free disk space; " + describeFreeSpace(s.Store)
-			if !s.l.store.IsShared() {
+			if !s.l.o.Store.IsShared() {
 				c = c.WithNote(s.replacedNote())
 			}
 		case health.Maintenance: // it may have been left on by mistake
@@ -142,12 +139,21 @@ func (s *survey) checkRelay(ctx context.Context) (err error) {
 	return nil
 }
 
-func (s *survey) checkCertificate() {
+// checkProcess finds the problems that only a running relay knows.
+func (s *survey) checkProcess() {
+	process := s.l.o.Process
+	if process == nil {
+		return
+	}
+	if ages := process.AmbiguousAges(); ages != "" {
+		s.add(health.AgeAmbiguous.Because("", ages))
+	}
 	kind := health.Certificate
-	if invalid := s.l.o.CertificateInvalid; invalid != nil && invalid() {
+	problem, invalid := process.CertificateProblem()
+	if invalid {
 		kind = health.CertificateInvalid
 	}
-	s.add(kind.When(s.l.o.CertificateProblem()))
+	s.add(kind.When(problem))
 }
 
 // checkShare checks the file system of an SQLite store.
@@ -206,7 +212,7 @@ func (s *survey) checkEvidenceFile(ctx context.Context) {
 
 // isLeader reports whether this process runs the scheduled jobs.
 func (s *survey) isLeader() bool {
-	if !s.l.store.IsShared() {
+	if !s.l.o.Store.IsShared() {
 		return true
 	}
 	return s.Leader != nil && s.Leader.Self

@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -57,11 +58,11 @@ func TestOnlyAProblemThatIsSeenTwiceCounts(t *testing.T) {
 	t.Parallel()
 	var sightings atomic.Int64
 	r := newRig(t, withoutSchedules, func(o *service.Options) {
-		o.CertificateProblem = func() string {
+		servicetest.ProcessOf(o).OnCertificate = func() (string, bool) {
 			if sightings.Add(-1) >= 0 {
-				return "the certificate has expired"
+				return "the certificate has expired", false
 			}
-			return ""
+			return "", false
 		}
 	})
 	sightings.Store(1)

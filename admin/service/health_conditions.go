@@ -41,7 +41,7 @@ func (l *Local) exportConditions(list []health.Condition) (exported []admin.Cond
 
 func (l *Local) exportCondition(c health.Condition) admin.Condition {
 	e := admin.NewCondition(c)
-	if l.store.IsShared() && !c.Shared {
+	if l.o.Store.IsShared() && !c.Shared {
 		e.Replica = l.o.ReplicaName
 	}
 	return e

@@ -46,7 +46,7 @@ func readDownloads(r store.Reader, now time.Time) (downloadHistory, error) {
 // recordDownload adds a download that has just ended to the history.
 func (l *Local) recordDownload(ctx context.Context) error {
 	now := l.now()
-	err := store.Record(ctx, l.store, func(tx store.Tx) error {
+	err := store.Record(ctx, l.o.Store, func(tx store.Tx) error {
 		h, err := readDownloads(tx, now)
 		if err != nil {
 			return err

@@ -93,7 +93,7 @@ func (s *survey) advanceExpiryScan(ctx context.Context, now time.Time) (*expiryS
 			pass = expiryPass{began: now, queues: queues}
 		}
 		q := store.ExpiryQuery{After: pass.cursor, Until: now.Add(expiryNotice + expiryRescan), ListFrom: s.inherited.At, Notice: expiryNotice, Limit: expiryStepItems}
-		step, err := store.View(ctx, s.l.store, func(r store.Reader) (store.ExpiryStep, error) {
+		step, err := store.View(ctx, s.l.o.Store, func(r store.Reader) (store.ExpiryStep, error) {
 			in, err := r.Info()
 			if err != nil {
 				return store.ExpiryStep{}, err
@@ -143,7 +143,7 @@ func (s *survey) checkExpiry(ctx context.Context) error {
 	if len(hosts) == 0 || s.Clock != nil && !s.ledger.IsOpen(health.MailExpiring.If(true)) {
 		return nil
 	}
-	acknowledged, err := store.View(ctx, s.l.store, func(r store.Reader) (time.Time, error) {
+	acknowledged, err := store.View(ctx, s.l.o.Store, func(r store.Reader) (time.Time, error) {
 		return store.StateJSON[time.Time](r, state.ExpirySeen)
 	})
 	if err != nil {

@@ -33,10 +33,10 @@ type inheritedQueue struct {
 // includes reports whether something that happened at t happened to production.
 func (in inheritance) includes(t time.Time) bool { return t.Before(in.At) }
 
-func (l *Local) isCopy() bool { return l.o.IsCopy || l.o.Rehearsal || l.o.ReadOnlyBucket != "" }
+func (l *Local) isCopy() bool { return l.o.IsCopy || l.o.ReadOnlyBucket != "" }
 
 func (l *Local) isRehearsal() bool {
-	return l.o.Rehearsal || cmp.Or(l.ownSetup(), &admin.Setup{}).Rehearsal
+	return cmp.Or(l.ownSetup(), &admin.Setup{}).Rehearsal
 }
 
 // isStaging is false for a rehearsal, which may be production with a setting left on.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/fault"
@@ -130,7 +131,7 @@ func TestInheritedMailIsReportedOnlyByARelayThatMayBeProduction(t *testing.T) {
 	r.startAs(asStaging)
 	testkit.Equal(t, "the notice", r.expiryText(), "")
 	testkit.Equal(t, "the next expiry", testkit.Must(r.Status(t.Context())).NextExpiry.Equal(expiry), true)
-	r.startAs(func(o *service.Options) { asStaging(o); o.Rehearsal = true })
+	r.startAs(func(o *service.Options) { asStaging(o); asRehearsal(o) })
 	testkit.Contains(t, "a rehearsal", r.expiryText(), named("laptop"))
 	r.startAs(func(*service.Options) {})
 	testkit.Contains(t, "a promoted copy", r.expiryText(), named("laptop"))
@@ -193,4 +194,8 @@ func TestStagingCopyReportsItsOwnStoppedDownloads(t *testing.T) {
 	r.download(oneDay, oneDay)
 	r.wait(6 * oneDay)
 	testkit.Equal(t, "its own", r.hasCondition(downloadsStopped), true)
+}
+
+func asRehearsal(o *service.Options) {
+	servicetest.ProcessOf(o).OnSetup = func() admin.Setup { return admin.Setup{Rehearsal: true} }
 }

@@ -101,7 +101,7 @@ func (s *survey) checkLastBackup(j jobs.State) {
 	if s.lastBackup.Warned {
 		s.add(health.BackupIncomplete.When("the last backup: " + j.LastOK.Detail))
 	}
-	shared, inBucket := s.l.store.IsShared(), s.Offsite != nil
+	shared, inBucket := s.l.o.Store.IsShared(), s.Offsite != nil
 	switch {
 	case !s.folder.Listed || s.l.wasInterruptedByRestore(j) || s.lastBackup.CoveredBy(s.Backup):
 		return

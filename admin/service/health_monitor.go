@@ -35,26 +35,26 @@ type AlertMemory interface {
 }
 
 func (l *Local) newMonitor(registry *health.Registry) *health.Monitor {
-	probes := []health.Probe{{Kind: health.ListenerFailing, Run: l.o.Probes.Listener}, {Kind: health.LogBlocked, Run: l.o.Probes.Log}}
-	if l.store.IsShared() {
+	probes := []health.Probe{{Kind: health.ListenerFailing, Run: l.parts.Probes.Listener}, {Kind: health.LogBlocked, Run: l.parts.Probes.Log}}
+	if l.o.Store.IsShared() {
 		var skip bool // a TLS handshake reads about 5 kB, so a success counts for two checks
 		probes = append(probes, health.Probe{Kind: health.DatabaseLogin, Run: func(ctx context.Context) (err error) {
 			if !skip {
-				err = l.store.CheckLogin(ctx)
+				err = l.o.Store.CheckLogin(ctx)
 			}
 			skip = !skip && err == nil
 			return err
 		}})
 	}
 	probes = slices.DeleteFunc(probes, func(p health.Probe) bool { return p.Run == nil })
-	return &health.Monitor{Registry: registry, Relay: monitored{l}, Probes: probes, Memory: l.o.AlertMemory, Ping: l.o.Probes.Heartbeat}
+	return &health.Monitor{Registry: registry, Relay: monitored{l}, Probes: probes, Memory: l.parts.AlertMemory, Ping: l.parts.Probes.Heartbeat}
 }
 
 // reportRun makes the failure of any job a condition until its next success, unless a
 // check of the survey covers it or it concerns only its requester.
 func (l *Local) reportRun(run jobs.Run) {
-	if l.o.Ended != nil {
-		l.o.Ended(run)
+	if l.o.Process != nil {
+		l.o.Process.JobEnded(run)
 	}
 	requesterErred := run.AskedBy != jobs.BySchedule && concernsOnlyRequest(run)
 	if run.Outcome == store.OutcomeCrashed || errors.Is(run.Err, jobs.ErrStopped) || requesterErred {
@@ -99,13 +99,13 @@ func unlessExplained(err error) error {
 type monitored struct{ *Local }
 
 func (m monitored) ProbeStore(ctx context.Context) (full bool, err error) {
-	if err := m.store.Update(ctx, func(tx store.Tx) error {
+	if err := m.o.Store.Update(ctx, func(tx store.Tx) error {
 		tx.MarkRoutine()
 		return store.SetStateJSON(tx, state.Probe, m.now())
 	}); err != nil {
 		return false, err
 	}
-	if _, err := store.View(ctx, m.store, func(r store.Reader) ([]byte, error) { return r.State(state.Probe) }); err != nil {
+	if _, err := store.View(ctx, m.o.Store, func(r store.Reader) ([]byte, error) { return r.State(state.Probe) }); err != nil {
 		return false, err
 	}
 	size, err := m.o.Store.Size(ctx)
@@ -145,11 +145,11 @@ type conditionLogEntry struct {
 
 func (m monitored) Save(ctx context.Context, active []health.Condition, changes []health.Change, update *health.Update) error {
 	routine := len(changes) == 0 && update == nil
-	if !m.store.IsShared() && routine {
+	if !m.o.Store.IsShared() && routine {
 		return nil
 	}
 	now, report := m.now(), m.newReport(ctx, active)
-	return m.store.Update(ctx, func(tx store.Tx) error {
+	return m.o.Store.Update(ctx, func(tx store.Tx) error {
 		for _, change := range changes {
 			c, op := m.exportCondition(change.Condition), "condition-begin"
 			if !change.Ended.IsZero() {
@@ -163,7 +163,7 @@ func (m monitored) Save(ctx context.Context, active []health.Condition, changes 
 		if err := m.storeAlerts(tx, update); err != nil {
 			return err
 		}
-		if !m.store.IsShared() {
+		if !m.o.Store.IsShared() {
 			return nil
 		}
 		if routine {
@@ -196,8 +196,8 @@ func (l *Local) newReport(ctx context.Context, active []health.Condition) replic
 	if l.o.Offsite != nil {
 		report.Bucket = l.o.Offsite.Folder.URL()
 	}
-	if l.o.AgreedSettings != nil {
-		report.Settings = l.o.AgreedSettings()
+	if l.o.Process != nil {
+		report.Settings = l.o.Process.AgreedSettings()
 	}
 	if e := backupjobs.NewestVerified(l.backups.FolderStatus(ctx, false).Backups); e != nil {
 		report.Backup = &e.Receipt
@@ -206,12 +206,12 @@ func (l *Local) newReport(ctx context.Context, active []health.Condition) replic
 }
 
 func (m monitored) SendDirect(ctx context.Context, a store.Alert) (done bool) {
-	dispatcher, ok := m.o.Courier.(directDispatcher)
+	dispatcher, ok := m.parts.Dispatcher.(directDispatcher)
 	return !ok || dispatcher.SendDirect(ctx, m.signAlert(a))
 }
 
 func (m monitored) Channels(a store.Alert) []string {
-	if dispatcher, ok := m.o.Courier.(directDispatcher); ok {
+	if dispatcher, ok := m.parts.Dispatcher.(directDispatcher); ok {
 		return dispatcher.Channels(a)
 	}
 	return nil
@@ -221,7 +221,7 @@ func (m monitored) IsStandby() bool { return m.replicas.elector != nil && m.repl
 
 // signAlert names the replica that raises an alert.
 func (m monitored) signAlert(a store.Alert) store.Alert {
-	if m.store.IsShared() {
+	if m.o.Store.IsShared() {
 		a.Text += " (reported by the replica " + m.o.ReplicaName + ")"
 	}
 	return a

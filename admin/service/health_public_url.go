@@ -20,7 +20,7 @@ func (l *Local) followPublicURL(ctx context.Context) {
 		return
 	}
 	target := l.targetAt(l.o.PublicURL)
-	w := publicurl.Watcher{URL: target.URL, Probe: target.Probe, PeerReaches: l.peerReachesURL, Store: l.store, Log: l.log, Now: l.now}
+	w := publicurl.Watcher{URL: target.URL, Probe: target.Probe, PeerReaches: l.peerReachesURL, Store: l.o.Store, Log: l.log, Now: l.now}
 	w.IsCopy = l.isCopy()
 	w.Report = func(reached bool, problem error) {
 		l.reachesURL.Store(reached)
@@ -35,11 +35,11 @@ func (l *Local) targetAt(url string) publicurl.Target {
 }
 
 func (l *Local) readEpoch(ctx context.Context) (string, error) {
-	in, err := store.View(ctx, l.store, store.Reader.Info)
+	in, err := store.View(ctx, l.o.Store, store.Reader.Info)
 	return in.Epoch, err
 }
 
 func (l *Local) peerReachesURL(ctx context.Context) bool {
-	peers, _ := store.View(ctx, l.store, l.replicas.readPeers) // the monitor reports a failing store
+	peers, _ := store.View(ctx, l.o.Store, l.replicas.readPeers) // the monitor reports a failing store
 	return slices.ContainsFunc(peers, func(p liveReplica) bool { return p.ReachesURL })
 }

@@ -119,7 +119,12 @@ func TestReadOnlyModeThatIsLeftOn(t *testing.T) {
 	t.Parallel()
 	r := newRestartableRig(t)
 	for _, staging := range []bool{false, true} {
-		r.restart(func(o *service.Options) { o.Offsite, o.ReadOnlyBucket, o.Rehearsal = nil, "s3://box/relay", !staging })
+		r.restart(func(o *service.Options) {
+			o.Offsite, o.ReadOnlyBucket = nil, "s3://box/relay"
+			if !staging {
+				asRehearsal(o)
+			}
+		})
 		for _, want := range []string{"rehearsal", "bucket-read-only"} {
 			r.monitorFor(40 * time.Minute)
 			if staging {

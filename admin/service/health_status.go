@@ -25,8 +25,8 @@ func (l *Local) Status(ctx context.Context) (admin.Status, error) {
 		l.backups.UploadSoon()
 	}
 	s.add(l.backups.CheckNeverPruned(s.CreatedAt))
-	if l.o.BackupSettings != nil {
-		s.BackupSettings = l.o.BackupSettings()
+	if l.o.Process != nil {
+		s.BackupSettings = l.o.Process.BackupSettings()
 	}
 	s.Setup, s.Conditions = s.findSetup(), s.listConditions()
 	s.Problems = admin.ProblemsOf(s.Conditions)
@@ -39,7 +39,7 @@ const problemsTimeout = 2 * time.Second
 // Problems returns this process's problems for public health checks, apart from those in
 // relay.Status. They contain no paths or commands.
 func (l *Local) Problems(ctx context.Context) (list []string) {
-	if l.store.IsShared() { // the database may hang
+	if l.o.Store.IsShared() { // the database may hang
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, problemsTimeout)
 		defer cancel()

@@ -37,6 +37,7 @@ const maxDenyListAge = 10 * time.Minute
 
 // issuerSync fetches the keys and the deny list of the accounts issuer, and reports on them.
 type issuerSync struct {
+	issuer  Issuer // nil without accounts, and in a command
 	o       Options
 	store   store.Store
 	started time.Time
@@ -60,14 +61,14 @@ func (i *issuerSync) updateDenials(ctx context.Context, _ *jobs.Task) (string, e
 }
 
 func (i *issuerSync) pullDenials(ctx context.Context) (string, error) {
-	if i.o.Issuer == nil {
+	if i.issuer == nil {
 		return "", nil
 	}
 	epoch, err := leader.Epoch(ctx, i.store)
 	if err != nil {
 		return "", err
 	}
-	token, err := i.o.Issuer.FetchDenials(ctx)
+	token, err := i.issuer.FetchDenials(ctx)
 	if token == "" && epoch != i.appliedEpoch { // the store may have lost it
 		token = i.appliedToken
 	}
@@ -78,7 +79,7 @@ func (i *issuerSync) pullDenials(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("apply the deny list: %w", err)
 	}
-	i.o.Issuer.Taken(token)
+	i.issuer.Taken(token)
 	if i.store.IsShared() {
 		i.appliedToken, i.appliedEpoch = token, epoch
 	}
@@ -90,10 +91,10 @@ func (i *issuerSync) pullDenials(ctx context.Context) (string, error) {
 
 // keyState returns the state of the issuer's keys, or nil if there is no issuer.
 func (i *issuerSync) keyState() *relay.IssuerState {
-	if i.o.Issuer == nil {
+	if i.issuer == nil {
 		return nil
 	}
-	st := i.o.Issuer.State()
+	st := i.issuer.State()
 	if st.Keys == nil {
 		st.Keys = []string{}
 	}

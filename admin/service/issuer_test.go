@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -60,7 +61,7 @@ func hostedRig(t *testing.T) (*rig, *fakeIssuer) {
 	f := &fakeIssuer{state: relay.IssuerState{Issuer: "https://accounts.example", URL: "https://accounts.example/keys", Keys: []string{"k1"}, Usable: true}}
 	r := newRigWithRelay(t,
 		func(o *relay.Options) { o.Authority, f.now = f, o.Now },
-		func(o *service.Options) { o.Hosted, o.Issuer = true, f })
+		func(o *service.Options) { o.Hosted, servicetest.ProcessOf(o).Has.Issuer = true, f })
 	f.state.FetchedAt = r.Now()
 	return r, f
 }

@@ -20,7 +20,7 @@ import (
 // jobList returns the jobs that apply to this relay's configuration.
 func (l *Local) jobList() []jobs.Job {
 	denyEvery := time.Minute
-	if l.store != nil && l.store.IsShared() && l.o.Issuer == nil { // it only prunes, which is not worth the traffic
+	if l.o.Store.IsShared() && l.parts.Issuer == nil { // it only prunes, which is not worth the traffic
 		denyEvery = 4 * time.Minute
 	}
 	list := []jobs.Job{
@@ -36,14 +36,14 @@ func (l *Local) jobList() []jobs.Job {
 		{Name: admin.JobDeny, Every: denyEvery, Timeout: time.Minute, Do: l.issuer.updateDenials},
 		{Name: admin.JobPurge, Due: purgeDue, Timeout: 6 * time.Hour, Do: l.runPurges},
 	}
-	if l.o.Issuer != nil {
-		list = append(list, jobs.Job{Name: admin.JobJWKS, Every: time.Minute, AtStart: true, EachReplica: true, Timeout: time.Minute, Do: withoutTask(l.o.Issuer.Refresh)})
+	if l.parts.Issuer != nil {
+		list = append(list, jobs.Job{Name: admin.JobJWKS, Every: time.Minute, AtStart: true, EachReplica: true, Timeout: time.Minute, Do: withoutTask(l.parts.Issuer.Refresh)})
 	}
-	if l.o.Courier != nil {
-		list = append(list, jobs.Job{Name: admin.JobAlerts, Due: l.hasAlertsToSend, Timeout: 10 * time.Minute, Do: withoutTask(l.o.Courier.Pass)})
+	if l.parts.Dispatcher != nil {
+		list = append(list, jobs.Job{Name: admin.JobAlerts, Due: l.hasAlertsToSend, Timeout: 10 * time.Minute, Do: withoutTask(l.parts.Dispatcher.Pass)})
 	}
-	if l.o.Projector != nil {
-		list = append(list, jobs.Job{Name: admin.JobEvidence, Due: l.o.Projector.Due, Timeout: 10 * time.Minute, Do: withoutTask(l.o.Projector.Pass)})
+	if l.parts.Projector != nil {
+		list = append(list, jobs.Job{Name: admin.JobEvidence, Due: l.parts.Projector.Due, Timeout: 10 * time.Minute, Do: withoutTask(l.parts.Projector.Pass)})
 	}
 	return list
 }
@@ -67,7 +67,7 @@ func (l *Local) postponeAfterRestore(ctx context.Context) error {
 // hasAlertsToSend is the Due function of the alerts job. The scheduler calls it soon after any
 // change of the store, so it also wakes the monitor for the conditions that hosts cause.
 func (l *Local) hasAlertsToSend(r store.Reader, now time.Time) (bool, error) {
-	if due, err := l.o.Courier.Due(r, now); due || err != nil {
+	if due, err := l.parts.Dispatcher.Due(r, now); due || err != nil {
 		return due, err
 	}
 	pending, errPending := l.o.Relay.AnyPending(r)
@@ -81,7 +81,7 @@ func (l *Local) hasAlertsToSend(r store.Reader, now time.Time) (bool, error) {
 func (l *Local) awaitsNoRetry(r store.Reader) (bool, error) {
 	next, err := r.NextDelivery()
 	soon := !next.IsZero() && next.Sub(l.o.Now()) < 2*time.Minute
-	if err != nil || soon || l.o.Projector == nil {
+	if err != nil || soon || l.parts.Projector == nil {
 		return !soon, err
 	}
 	events, err := r.EvidenceCounts()

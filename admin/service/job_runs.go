@@ -57,7 +57,7 @@ func (l *Local) StartJob(ctx context.Context, q jobs.Request) (jobs.Run, error) 
 	if err := l.checkCanRun(ctx, q.Job); err != nil {
 		return jobs.Run{}, err
 	}
-	if q.Job == admin.JobBackup && !a.Plain && l.store.IsShared() && !l.serving.Load() { // only this command lacks the recipient
+	if q.Job == admin.JobBackup && !a.Plain && l.o.Store.IsShared() && !l.serving.Load() { // only this command lacks the recipient
 		if err := l.backups.CheckEncryption(ctx); err != nil {
 			return jobs.Run{}, err
 		}
@@ -70,14 +70,14 @@ func (l *Local) checkCanRun(ctx context.Context, job string) error {
 	switch {
 	case job == admin.JobBackup:
 		l.peersForBackups(ctx)
-		if l.store.IsShared() { // a run would count as a failed backup
+		if l.o.Store.IsShared() { // a run would count as a failed backup
 			return l.checkMayBackUp(ctx)
 		}
 	case job == admin.JobHeartbeat && l.o.Relay.IsDetached():
 		return fmt.Errorf("%s: %w", job, relay.ErrDetached)
 	case job == admin.JobDrill:
 		l.peersForBackups(ctx)
-	case l.store.IsShared() && l.o.Courier == nil && l.o.Projector == nil && l.o.Issuer == nil && slices.Contains([]string{admin.JobAlerts, admin.JobEvidence, admin.JobJWKS}, job):
+	case l.o.Store.IsShared() && l.parts.Dispatcher == nil && l.parts.Projector == nil && l.parts.Issuer == nil && slices.Contains([]string{admin.JobAlerts, admin.JobEvidence, admin.JobJWKS}, job):
 		return fmt.Errorf("%s: %w", job, relay.ErrDetached)
 	}
 	return nil

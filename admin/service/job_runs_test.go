@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -169,9 +170,9 @@ func TestJobNames(t *testing.T) {
 	t.Parallel()
 	for _, hosted := range []bool{false, true} {
 		r := newRig(t, withIdleDispatcher, func(o *service.Options) {
-			o.Projector = fakeProjector{}
+			servicetest.ProcessOf(o).Has.Projector = fakeProjector{}
 			if hosted {
-				o.Issuer = new(fakeIssuer)
+				servicetest.ProcessOf(o).Has.Issuer = new(fakeIssuer)
 			}
 		})
 		s, err := r.Status(t.Context())

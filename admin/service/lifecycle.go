@@ -28,12 +28,12 @@ func (l *Local) Started(ctx context.Context) error {
 	l.syncOrigin(ctx)
 	l.syncAuthority(ctx)
 	l.backups.RecordEncryption(ctx)
-	if l.store.IsShared() {
+	if l.o.Store.IsShared() {
 		if l.o.Offsite == nil && l.o.BackupSchedule != "" {
 			l.log.Warn("each backup stays in the folder of the replica that takes it; set MBX_BACKUP_URL to keep backups in a bucket")
 		}
 		joined := l.replicas.elector.Join(ctx)
-		return errors.Join(joined, l.store.Update(ctx, func(tx store.Tx) error {
+		return errors.Join(joined, l.o.Store.Update(ctx, func(tx store.Tx) error {
 			if err := l.recordInheritance(tx); err != nil {
 				return err
 			}
@@ -43,7 +43,7 @@ func (l *Local) Started(ctx context.Context) error {
 	l.resumeRestores(ctx)
 	l.markLeftOutMail(ctx)
 	now := l.now()
-	return l.store.Update(ctx, func(tx store.Tx) error {
+	return l.o.Store.Update(ctx, func(tx store.Tx) error {
 		if err := l.recordInheritance(tx); err != nil {
 			return err
 		}
@@ -65,11 +65,11 @@ func (l *Local) Started(ctx context.Context) error {
 
 // Stopped records a clean shutdown and the rejections and stats since the last heartbeat.
 func (l *Local) Stopped(ctx context.Context) error {
-	if l.store.IsShared() { // last, since the store may be replaced once it has no replicas
-		logged := l.store.Update(ctx, func(tx store.Tx) error { return l.logSelf(tx, "stop") })
+	if l.o.Store.IsShared() { // last, since the store may be replaced once it has no replicas
+		logged := l.o.Store.Update(ctx, func(tx store.Tx) error { return l.logSelf(tx, "stop") })
 		return errors.Join(logged, l.o.Relay.WriteHeartbeat(ctx), l.o.Relay.RecordStats(ctx), l.replicas.elector.Leave(ctx))
 	}
-	err := l.store.Update(ctx, func(tx store.Tx) error {
+	err := l.o.Store.Update(ctx, func(tx store.Tx) error {
 		return errors.Join(tx.SetState(state.Serving, nil), l.logSelf(tx, "stop"))
 	})
 	return errors.Join(err, l.o.Relay.WriteHeartbeat(ctx), l.o.Relay.RecordStats(ctx))
@@ -82,8 +82,8 @@ func (l *Local) hasStoppedCleanly(ctx context.Context) (bool, error) {
 	if !l.o.Relay.IsDetached() {
 		return false, nil
 	}
-	return store.View(ctx, l.store, func(r store.Reader) (bool, error) {
-		if l.store.IsShared() { // a replica that crashed stays listed
+	return store.View(ctx, l.o.Store, func(r store.Reader) (bool, error) {
+		if l.o.Store.IsShared() { // a replica that crashed stays listed
 			replicas, err := l.replicas.readReplicas(r)
 			return len(replicas) == 0, err
 		}

@@ -35,6 +35,8 @@ type Options struct {
 	Relay   *relay.Control
 	Store   Store
 	Backups *backup.Folder
+	// Process is nil in a command, which has opened the store but does not serve it.
+	Process Process
 	// Key is the relay's private key, for drills and uploads. It is zero if unknown.
 	Key wire.PrivateKey
 	// IdentityFile decrypts backups for drills and verifications that name no identity.
@@ -50,9 +52,6 @@ type Options struct {
 	// EncryptionProblem says why there are no recipients although the settings ask for encryption,
 	// or returns "". Backups are then refused. It may be nil.
 	EncryptionProblem func() string
-	// AmbiguousAges names the settings that delete nothing because their unit is ambiguous, or
-	// returns "". It may be nil.
-	AmbiguousAges func() string
 	// Offsite is nil if backups are only local.
 	Offsite *Offsite
 	// ReadOnlyBucket is the URL of a bucket that is only restored from. Offsite is then nil.
@@ -61,17 +60,6 @@ type Options struct {
 	IsCopy bool
 	// RestoreIfEmpty is set if the relay is meant to restore itself from a bucket.
 	RestoreIfEmpty bool
-	// Rehearsal is set if the caller has turned the alerts and the heartbeat off, because the
-	// relay may be a copy with production's settings. Setup.Rehearsal has the same effect.
-	Rehearsal bool
-	// Monitors returns a short hash of the address of each alert channel and of the heartbeat
-	// URL, for the bucket; see [Local.IsStagingCopy]. It is nil if the process does not serve.
-	Monitors func() []string
-	// StoreTraces is what this replica's files show of stores with the relay's key. If one is
-	// older than a shared store, the relay refuses hosts until the operator decides.
-	StoreTraces []StoreTrace
-	// NewStore says that the operator chose to leave earlier stores behind.
-	NewStore bool
 	// FolderTimeout is how long Status waits for the backup folder; zero means a second.
 	// Lists and jobs wait a multiple of it.
 	FolderTimeout time.Duration
@@ -86,9 +74,7 @@ type Options struct {
 	// InviteLinks makes the CLI print an invite as a link even when its output is not a terminal.
 	InviteLinks bool
 	// Hosted is set if hosts enrol with account tokens, so that their sessions end.
-	Hosted bool
-	// Issuer is nil unless this process serves a hosted relay.
-	Issuer  Issuer
+	Hosted  bool
 	Version string
 	// ReplicaName names this process in the list of replicas. It need not be unique, and
 	// defaults to the host name.
@@ -98,55 +84,10 @@ type Options struct {
 	// LeaseTime is how long a replica of a shared store, its lease and its runs outlive its
 	// last renewal. It renews four times as often. Zero means jobs.DefaultLeaseTime.
 	LeaseTime time.Duration
-	// Courier is the dispatcher that sends alerts. It is nil unless this process serves
-	// the relay; alerts then stay in the store.
-	Courier Dispatcher
 	// Evidence enables evidence events for backups and drills.
 	Evidence bool
-	// Projector writes all evidence to its sink. It is nil unless this process serves
-	// the relay.
-	Projector Projector
 	// EvidenceProblem describes what is wrong with the evidence sink, or returns "". It may be nil.
 	EvidenceProblem func(ctx context.Context) string
-	// RestoreFromProblem says why the start did not restore MBX_RELAY_RESTORE_FROM, or is "".
-	RestoreFromProblem string
-	// Ended, if not nil, is called after each run of a job. It must not block.
-	Ended func(jobs.Run)
-	// Reload applies the current configuration, or nothing on error, and returns the keys
-	// of changed settings. It may be called concurrently. Nil unless the relay is serving.
-	Reload func() (applied, needRestart []string, err error)
-	// PlanReload is like Reload, but applies nothing.
-	PlanReload func() (applied, needRestart []string, err error)
-	// PlanRetention, if not nil, returns the retention in days that Reload would apply.
-	PlanRetention func() (days int64, err error)
-	// PlanRestore checks the restore of a.File into a store with the epoch id. Restores keeps the
-	// plans. Both are nil unless this process serves the relay and can restart it.
-	PlanRestore func(ctx context.Context, id string, a admin.RestoreAction, progress func(stage string, done, total int64)) (RestorePlan, error)
-	Restores    *Restores
-	// Diagnostics describes this process. It is nil if the process does not serve.
-	Diagnostics func() (admin.Diagnostics, error)
-	// Setup supplies Status.Setup. It is nil if the process does not serve.
-	Setup func() admin.Setup
-	// BackupSettings supplies Status.BackupSettings. It may be nil.
-	BackupSettings func() map[string]string
-	// CertificateProblem describes what is wrong with the TLS certificate of the mail port,
-	// or returns "". It is nil without TLS.
-	CertificateProblem func() string
-	// CertificateInvalid reports whether that problem keeps hosts from connecting. It may be nil.
-	CertificateInvalid func() bool
-	// EnrolmentProblem describes a problem with the enrolment settings, or returns "".
-	// Public health checks never show it. It is nil unless this process serves the relay.
-	EnrolmentProblem func() string
-	// Misspelt names the variables that were probably meant to protect the relay, but are ignored.
-	Misspelt error
-	// Probes are run by RunJobs, along with its own check of the store.
-	Probes Probes
-	// AlertMemory records the alerts that were sent without the store, so that the next process
-	// does not repeat them, and resolves them. It may be nil.
-	AlertMemory AlertMemory
-	// AgreedSettings returns the settings that all replicas must agree on, by name. The
-	// values are stored and shown, so they must not be secret. It may be nil.
-	AgreedSettings func() map[string]string
 	// Faults, if not nil, is the hub of the loggers that the relay's other parts use. Their
 	// failures then become conditions.
 	Faults *fault.Hub
@@ -161,7 +102,7 @@ type Options struct {
 type Local struct {
 	o        Options
 	log      *slog.Logger
-	store    store.Store // o.Store, for transactions
+	parts    Parts // of o.Process
 	started  time.Time
 	serving  atomic.Bool // false in a command that has opened a stopped relay's store
 	jobs     *jobs.Runner
@@ -189,14 +130,17 @@ func New(o Options) (l *Local, err error) {
 	registry := health.NewRegistry(o.Log, o.Now)
 	o.Log = o.Faults.Logger(o.Log)
 	o.Faults.SetObserver(registry.Observe)
-	l = &Local{o: o, log: o.Log, store: o.Store, started: o.Now()}
+	l = &Local{o: o, log: o.Log, started: o.Now()}
+	if o.Process != nil {
+		l.parts = o.Process.Parts()
+	}
 	l.monitor = l.newMonitor(registry)
-	l.replicas = newReplicaSet(o, l.store, l.started, &l.serving)
+	l.replicas = newReplicaSet(o, o.Store, l.started, &l.serving)
 	bucket := cmp.Or(o.Offsite, &Offsite{})
 	l.backups = backupjobs.New(backupjobs.Options{
 		Relay: o.Relay, Key: o.Key, IdentityFile: o.IdentityFile, Identities: o.Identities, AllowUnencrypted: o.AllowUnencrypted,
 		EncryptionProblem: o.EncryptionProblem, Evidence: o.Evidence, FolderTimeout: o.FolderTimeout, BackupSchedule: o.BackupSchedule, DrillSchedule: o.DrillSchedule,
-		Version: o.Version, Log: o.Log, Now: o.Now, Store: l.store, Source: o.Store, Folder: o.Backups,
+		Version: o.Version, Log: o.Log, Now: o.Now, Store: o.Store, Source: o.Store, Folder: o.Backups,
 		Bucket: bucket.Folder, NewStore: bucket.Init, WrongIdentity: bucket.WrongIdentity, CopyMail: bucket.CopyMail, NeedsIdentity: o.RestoreIfEmpty, Changed: registry.Wake,
 		Leader: l.replicas.elector, Started: l.started, Serving: &l.serving, RecoveryDegraded: isRecoveryDegraded, Monitors: l.listMonitors,
 		BackupState: func(ctx context.Context) (*jobs.State, error) {
@@ -205,7 +149,7 @@ func New(o Options) (l *Local, err error) {
 		},
 	})
 	l.uploads = newUploadSet(o.Backups, o.Log, l.backups.CompetesForSpace)
-	l.issuer = &issuerSync{o: o, store: l.store, started: l.started}
+	l.issuer = &issuerSync{o: o, issuer: l.parts.Issuer, store: o.Store, started: l.started}
 	l.jobs, err = jobs.New(jobs.Options{
 		Store: o.Store, Code: admin.Kind, Asked: logJobRequest, Ended: l.reportRun, Now: o.Now, Since: o.Since, Log: o.Log, LeaseTime: o.LeaseTime,
 		Refused:  concernsOnlyRequest,
@@ -226,10 +170,8 @@ func (o *Options) setDefaults() {
 	if o.ReplicaName == "" {
 		o.ReplicaName, _ = os.Hostname() // the ID identifies a replica without a name
 	}
-	for _, describe := range []*func() string{&o.CertificateProblem, &o.EnrolmentProblem, &o.EncryptionProblem, &o.AmbiguousAges} {
-		if *describe == nil {
-			*describe = func() string { return "" }
-		}
+	if o.EncryptionProblem == nil {
+		o.EncryptionProblem = func() string { return "" }
 	}
 	o.Log = cmp.Or(o.Log, o.Backups.Log, slog.New(slog.DiscardHandler))
 	o.Faults = cmp.Or(o.Faults, new(fault.Hub))

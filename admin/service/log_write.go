@@ -29,7 +29,7 @@ var errDryRun = errors.New("dry run")
 // dry run is the same transaction, rolled back.
 func (l *Local) applyLogged(ctx context.Context, op string, a admin.Action, dryRun bool, change func(store.Tx, time.Time, logHeader) (entry any, err error)) error {
 	now := l.now()
-	err := l.store.Update(ctx, func(tx store.Tx) error {
+	err := l.o.Store.Update(ctx, func(tx store.Tx) error {
 		entry, err := change(tx, now, newLogHeader(op, now, a))
 		if err == nil {
 			err = store.AppendLog(tx, now, op, entry)
@@ -48,5 +48,5 @@ func (l *Local) applyLogged(ctx context.Context, op string, a admin.Action, dryR
 // appendLog writes an entry to the relay log for something that has already happened.
 func (l *Local) appendLog(ctx context.Context, op string, entry any) error {
 	at := l.o.Now().UTC()
-	return store.Record(ctx, l.store, func(tx store.Tx) error { return store.AppendLog(tx, at, op, entry) })
+	return store.Record(ctx, l.o.Store, func(tx store.Tx) error { return store.AppendLog(tx, at, op, entry) })
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 )
 
 func TestMaintenanceAlertsAfterAnHour(t *testing.T) {
@@ -22,7 +23,9 @@ func TestMaintenanceAlertsAfterAnHour(t *testing.T) {
 }
 
 func TestCertificateProblemAlertsOnce(t *testing.T) {
-	r := newRig(t, withIdleDispatcher, withoutSchedules, func(o *service.Options) { o.CertificateProblem = func() string { return "it expires" } })
+	r := newRig(t, withIdleDispatcher, withoutSchedules, func(o *service.Options) {
+		servicetest.ProcessOf(o).OnCertificate = func() (string, bool) { return "it expires", false }
+	})
 	r.monitor()
 	r.monitor()
 	r.wantAlerts(t, "two checks", "certificate: it expires")
@@ -32,8 +35,7 @@ func TestCertificateProblemAlertsOnce(t *testing.T) {
 func TestExpiredCertificateIsCritical(t *testing.T) {
 	problem := "it expires"
 	r := newRig(t, withoutSchedules, func(o *service.Options) {
-		o.CertificateProblem = func() string { return problem }
-		o.CertificateInvalid = func() bool { return problem == "it expired" }
+		servicetest.ProcessOf(o).OnCertificate = func() (string, bool) { return problem, problem == "it expired" }
 	})
 	r.monitor()
 	problem = "it expired"

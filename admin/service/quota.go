@@ -16,7 +16,7 @@ import (
 // Quotas implements [admin.API].
 func (l *Local) Quotas(ctx context.Context, s relay.QuotaSubject) (admin.Quotas, error) {
 	q := admin.Quotas{Defaults: l.o.Relay.QuotaDefaults()}
-	err := l.store.View(ctx, func(r store.Reader) (err error) {
+	err := l.o.Store.View(ctx, func(r store.Reader) (err error) {
 		if s == (relay.QuotaSubject{}) {
 			q.Items, err = l.o.Relay.Quotas(r)
 			return err

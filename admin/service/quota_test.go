@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
@@ -80,7 +81,7 @@ func TestHostThatIsOffForAWeek(t *testing.T) {
 	t.Parallel()
 	heartbeats := 0
 	r := newRig(t, withoutSchedules, func(o *service.Options) {
-		o.Probes.Heartbeat = func(context.Context) error { heartbeats++; return nil }
+		servicetest.ProcessOf(o).Has.Probes.Heartbeat = func(context.Context) error { heartbeats++; return nil }
 	})
 	r.enrol("laptop")
 	r.setQuota(relay.QuotaSubject{Host: key("laptop")}, 7*24)

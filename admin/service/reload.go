@@ -25,17 +25,17 @@ type reloadLogEntry struct {
 	NeedRestart []string `json:"need_restart,omitempty"`
 }
 
-// Reload calls Options.Reload and logs the outcome.
+// Reload calls Process.Reload and logs the outcome.
 func (l *Local) Reload(ctx context.Context, a admin.Action) (admin.ReloadResult, error) {
 	if err := a.Validate(reasonOptional); err != nil {
 		return admin.ReloadResult{}, err
 	}
-	if l.o.Reload == nil {
+	if l.o.Process == nil {
 		return admin.ReloadResult{}, relay.ErrDetached
 	}
 	log := l.log.With("actor", a.Actor)
 	retention := l.o.Relay.Limits().RetentionDays
-	applied, needRestart, err := l.o.Reload()
+	applied, needRestart, err := l.o.Process.Reload(false)
 	res := admin.ReloadResult{Applied: append([]string{}, applied...), NeedRestart: append([]string{}, needRestart...)}
 
 	// The entry is written last, so that a full disk cannot prevent revoking a token.
@@ -72,13 +72,13 @@ func (l *Local) PlanReload(ctx context.Context, a admin.Action) (admin.ReloadRes
 	if err := a.Validate(reasonOptional); err != nil {
 		return admin.ReloadResult{}, err
 	}
-	if l.o.PlanReload == nil {
+	if l.o.Process == nil {
 		return admin.ReloadResult{}, relay.ErrDetached
 	}
-	applied, needRestart, err := l.o.PlanReload()
+	applied, needRestart, err := l.o.Process.Reload(true)
 	var retention int64
-	if err == nil && l.o.PlanRetention != nil {
-		retention, err = l.o.PlanRetention()
+	if err == nil {
+		retention, err = l.o.Process.PlanRetention()
 	}
 	if err != nil {
 		return admin.ReloadResult{}, &kindError{admin.ErrBadRequest, "the configuration would not be reloaded: " + err.Error()}

@@ -23,7 +23,7 @@ func (l *Local) countEarlierExpiry(ctx context.Context, res *admin.ReloadResult,
 	}
 	ctx, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()
-	kept, err := store.View(ctx, l.store, func(r store.Reader) (kept admin.EarlierExpiry, err error) {
+	kept, err := store.View(ctx, l.o.Store, func(r store.Reader) (kept admin.EarlierExpiry, err error) {
 		in, err := r.Info()
 		if err == nil {
 			kept.Items, kept.AtLeast, err = r.CountShortLived(in.ExpiryFrom, time.Duration(after)*day, maxCountedItems)

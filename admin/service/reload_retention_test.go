@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -15,9 +16,12 @@ import (
 func withRetention(days *int64) func(*service.Options) {
 	return func(o *service.Options) {
 		r := o.Relay
-		o.PlanRetention = func() (int64, error) { return *days, nil }
-		o.PlanReload = func() (_, _ []string, _ error) { return nil, nil, nil }
-		o.Reload = func() (_, _ []string, _ error) {
+		p := servicetest.ProcessOf(o)
+		p.Retention = days
+		p.OnReload = func(dryRun bool) (_, _ []string, _ error) {
+			if dryRun {
+				return nil, nil, nil
+			}
 			limits := r.Limits()
 			limits.RetentionDays = *days
 			r.SetLimits(limits)

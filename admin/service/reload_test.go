@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -57,7 +58,7 @@ func TestReloadOnFullDisk(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, func(o *service.Options) {
 		o.Store = fullDisk{o.Store}
-		o.Reload = func() (_, _ []string, _ error) { return []string{"alerts"}, nil, nil }
+		servicetest.ProcessOf(o).OnReload = func(bool) (_, _ []string, _ error) { return []string{"alerts"}, nil, nil }
 	})
 	if res, err := r.Reload(t.Context(), admin.Action{Actor: "ann"}); err != nil || len(res.Applied) != 1 || res.Warning == "" {
 		t.Errorf("got %+v, %v; want it applied with a warning", res, err)
@@ -67,7 +68,7 @@ func TestReloadOnFullDisk(t *testing.T) {
 func TestFailedReloadIsLoggedWithoutItsError(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, func(o *service.Options) {
-		o.Reload = func() (_, _ []string, _ error) { return nil, nil, errors.New("port is hunter2") }
+		servicetest.ProcessOf(o).OnReload = func(bool) (_, _ []string, _ error) { return nil, nil, errors.New("port is hunter2") }
 	})
 	if _, err := r.Reload(t.Context(), admin.Action{Actor: "ann"}); !errors.Is(err, admin.ErrBadRequest) {
 		t.Errorf("got %v; want ErrBadRequest", err)

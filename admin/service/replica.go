@@ -23,8 +23,8 @@ const maxReplicas = 1000
 
 // Replicas implements [admin.API].
 func (l *Local) Replicas(ctx context.Context) ([]admin.Replica, error) {
-	if l.store.IsShared() {
-		return store.View(ctx, l.store, l.replicas.readReplicas)
+	if l.o.Store.IsShared() {
+		return store.View(ctx, l.o.Store, l.replicas.readReplicas)
 	}
 	if !l.serving.Load() {
 		return []admin.Replica{}, nil

@@ -26,12 +26,12 @@ func (l *Local) BackupWarning() string {
 // peersForBackups returns the other replicas, and sets BackupWarning. It does not fail, because
 // backups are needed most when the database is down.
 func (l *Local) peersForBackups(ctx context.Context) []liveReplica {
-	if !l.store.IsShared() {
+	if !l.o.Store.IsShared() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, problemsTimeout)
 	defer cancel()
-	peers, err := store.View(ctx, l.store, l.replicas.readPeers)
+	peers, err := store.View(ctx, l.o.Store, l.replicas.readPeers)
 	var warning string
 	if err != nil {
 		warning = "cannot list the backups of other replicas: " + err.Error()

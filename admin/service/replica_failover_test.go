@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -42,7 +43,7 @@ func TestReplicasAfterLostCommits(t *testing.T) {
 	c.changeRelay = func(o *relay.Options) { o.Authority, o.RequireMerge = issuer, true }
 	c.change = func(o *service.Options) {
 		bucket.Use(o)
-		o.Hosted, o.Issuer = true, onRequestIssuer{issuer}
+		o.Hosted, servicetest.ProcessOf(o).Has.Issuer = true, onRequestIssuer{issuer}
 	}
 	a := c.start("a")
 	defer a.stop() // before the standby stops

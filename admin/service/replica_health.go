@@ -71,7 +71,7 @@ type liveReplica struct {
 
 // checkReplicas adds the replicas of a shared store, their reports and their backups to the survey.
 func (s *survey) checkReplicas(r store.Reader) error {
-	if !s.l.store.IsShared() {
+	if !s.l.o.Store.IsShared() {
 		return nil
 	}
 	list, err := s.l.replicas.readReplicas(r)

@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -60,7 +61,9 @@ func TestReplicasReportASaturatedLock(t *testing.T) {
 func TestReplicasHandOver(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, pgtest.URL(t))
-	c.change = func(o *service.Options) { o.Reload = func() (_, _ []string, _ error) { return } }
+	c.change = func(o *service.Options) {
+		servicetest.ProcessOf(o).OnReload = func(bool) (_, _ []string, _ error) { return }
+	}
 	a := c.start("a")
 	a.awaitReplicas("a*")
 	c.lease = jobs.DefaultLeaseTime // b takes over at its next renewal

@@ -26,9 +26,9 @@ type restoreLogEntry struct {
 
 func (l *Local) checkRestorable(a admin.Action) error {
 	switch {
-	case l.store.IsShared():
+	case l.o.Store.IsShared():
 		return admin.ErrRestoreReplicas
-	case l.o.Restores == nil:
+	case l.parts.Restores == nil:
 		return relay.ErrDetached
 	}
 	return a.Validate(reasonOptional)
@@ -48,7 +48,7 @@ func (l *Local) PlanRestore(_ context.Context, a admin.RestoreAction) (admin.Res
 	if a.File != "" && !filepath.IsAbs(a.File) && !offsite.IsURL(a.File) {
 		return admin.RestoreState{}, fmt.Errorf("%w: the file must be an absolute path or an s3:// URL", admin.ErrBadRequest)
 	}
-	return l.o.Restores.begin(a, l.log, func(ctx context.Context, id string, progress func(string, int64, int64)) (_ RestorePlan, err error) {
+	return l.parts.Restores.begin(a, l.log, func(ctx context.Context, id string, progress func(string, int64, int64)) (_ RestorePlan, err error) {
 		if a.Name != "" {
 			if a.File, err = l.findRestorable(ctx, a.Name); err != nil {
 				return nil, err
@@ -94,7 +94,7 @@ func (l *Local) ConfirmRestore(ctx context.Context, a admin.RestoreDecision) (ad
 	if err := l.checkRestorable(a.Action); err != nil {
 		return admin.RestoreState{}, err
 	}
-	err := l.o.Restores.confirm(ctx, a, func(r *restoreRequest) {
+	err := l.parts.Restores.confirm(ctx, a, func(r *restoreRequest) {
 		if r.state.Phase == admin.RestoreFailed {
 			l.log.Error("the requested restore failed; keeping the old store", "actor", a.Actor, "err", r.state.Error)
 			l.logRestore(context.WithoutCancel(ctx), "restore-failed", r)
@@ -120,8 +120,8 @@ func (l *Local) logRestore(ctx context.Context, op string, r *restoreRequest) {
 
 // resumeRestores accepts plans again after a restart, and records a restore that has failed.
 func (l *Local) resumeRestores(ctx context.Context) {
-	if l.o.Restores != nil {
-		l.o.Restores.resume(func(r *restoreRequest) { l.logRestore(ctx, "restore-failed", r) })
+	if l.parts.Restores != nil {
+		l.parts.Restores.resume(func(r *restoreRequest) { l.logRestore(ctx, "restore-failed", r) })
 	}
 }
 
@@ -130,18 +130,18 @@ func (l *Local) CancelRestore(ctx context.Context, a admin.RestoreDecision) (adm
 	if err := l.checkRestorable(a.Action); err != nil {
 		return admin.RestoreState{}, err
 	}
-	l.o.Restores.cancel(a.ID, "the restore was cancelled")
+	l.parts.Restores.cancel(a.ID, "the restore was cancelled")
 	return l.RestoreState(ctx, a.ID)
 }
 
 // RestoreState implements [admin.API].
 func (l *Local) RestoreState(ctx context.Context, id string) (admin.RestoreState, error) {
-	if l.o.Restores != nil {
-		if state, ok := l.o.Restores.stateOf(id); ok {
+	if l.parts.Restores != nil {
+		if state, ok := l.parts.Restores.stateOf(id); ok {
 			return state, nil
 		}
 	}
-	receipts, err := store.View(ctx, l.store, func(r store.Reader) ([]restore.Receipt, error) {
+	receipts, err := store.View(ctx, l.o.Store, func(r store.Reader) ([]restore.Receipt, error) {
 		return readLogEntries[restore.Receipt](r, "restore")
 	})
 	if err != nil && !sqlite.Damaged(err) { // a damaged store is still the old one

@@ -27,7 +27,7 @@ const planStopTimeout = 5 * time.Second
 // before another may replace it.
 const planAbandonedAfter = 5 * time.Second
 
-// RestorePlan is a restore that the serving process has checked; see Options.PlanRestore.
+// RestorePlan is a restore that the serving process has checked; see Process.PlanRestore.
 type RestorePlan interface {
 	// Preview returns what the restore would do.
 	Preview() restore.Receipt

@@ -38,13 +38,13 @@ func (l *Local) planWithClaim(ctx context.Context, id string, a admin.RestoreAct
 			err = release(err)
 		}
 	}()
-	plan, err := l.o.PlanRestore(ctx, id, a, progress)
+	plan, err := l.o.Process.PlanRestore(ctx, id, a, progress)
 	if err != nil {
 		return nil, err
 	}
 	context.AfterFunc(ctx, func() {
 		if errors.Is(context.Cause(ctx), backup.ErrNoSpace) {
-			l.o.Restores.cancel(id, "the plan was dropped to leave disk space for mail"+advisor.Advice())
+			l.parts.Restores.cancel(id, "the plan was dropped to leave disk space for mail"+advisor.Advice())
 		}
 	})
 	return claimedPlan{plan, ctx, release, advisor.Explain}, nil

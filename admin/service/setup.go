@@ -8,10 +8,10 @@ import (
 
 // ownSetup returns nil unless this process serves the relay.
 func (l *Local) ownSetup() *admin.Setup {
-	if l.o.Setup == nil {
+	if l.o.Process == nil {
 		return nil
 	}
-	setup := l.o.Setup()
+	setup := l.o.Process.Setup()
 	setup.HeartbeatPaused = setup.Heartbeat && l.monitor.HeartbeatPaused()
 	if err := l.unreachedURL.Load(); err != nil && *err != nil {
 		setup.PublicURLUnreached = (*err).Error()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -30,7 +31,7 @@ func TestStatusHasTheSetup(t *testing.T) {
 	t.Parallel()
 	wantSetup(t, "a process that does not serve", newRig(t).Local, nil)
 	setup := newSetup()
-	r := newRig(t, func(o *service.Options) { o.Setup = func() admin.Setup { return setup } })
+	r := newRig(t, func(o *service.Options) { servicetest.ProcessOf(o).OnSetup = func() admin.Setup { return setup } })
 	wantSetup(t, "a relay", r.Local, &setup)
 	setup.AlertChannels = []string{"ops", "pager"}
 	wantSetup(t, "after a reload", r.Local, &setup)
@@ -42,7 +43,7 @@ func TestStatusHasTheSetupOfALiveReplica(t *testing.T) {
 	c := newCluster(t, pgtest.URL(t))
 	command := c.open("command")
 	wantSetup(t, "before a replica starts", command.Local, nil)
-	c.change = func(o *service.Options) { o.Setup = newSetup }
+	c.change = func(o *service.Options) { servicetest.ProcessOf(o).OnSetup = newSetup }
 	a := c.start("a")
 	testkit.WaitUntil(t, "the replica reports its set-up", func() bool { return testkit.Must(command.Status(t.Context())).Setup != nil })
 	wantSetup(t, "while it runs", command.Local, new(newSetup()))
@@ -54,9 +55,9 @@ func TestSetupShowsAPausedHeartbeat(t *testing.T) {
 	t.Parallel()
 	var failure error
 	r := newRig(t, withoutSchedules, func(o *service.Options) {
-		o.Setup = func() admin.Setup { return admin.Setup{Heartbeat: true} }
-		o.Probes.Listener = func(context.Context) error { return failure }
-		o.Probes.Heartbeat = func(context.Context) error { return nil }
+		servicetest.ProcessOf(o).OnSetup = func() admin.Setup { return admin.Setup{Heartbeat: true} }
+		servicetest.ProcessOf(o).Has.Probes.Listener = func(context.Context) error { return failure }
+		servicetest.ProcessOf(o).Has.Probes.Heartbeat = func(context.Context) error { return nil }
 	})
 	for _, failure = range []error{nil, errors.New("refused"), nil} {
 		r.monitorFor(5 * time.Minute)

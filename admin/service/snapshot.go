@@ -22,7 +22,7 @@ type snapshot struct {
 
 // view calls fn with a snapshot of the store. fn must not block on anything but the store.
 func (l *Local) view(ctx context.Context, fn func(snap *snapshot) error) error {
-	return l.store.View(ctx, func(r store.Reader) error {
+	return l.o.Store.View(ctx, func(r store.Reader) error {
 		return fn(&snapshot{Reader: r, relay: l.o.Relay, now: l.o.Now().UTC(), hosted: l.o.Hosted, hosts: map[wire.PublicKey]*store.Enrolment{}})
 	})
 }

@@ -91,8 +91,8 @@ type originCheck struct {
 // followOrigin repeats syncOrigin on a shared store until ctx ends.
 func (l *Local) followOrigin(ctx context.Context) {
 	var watch store.Watch
-	for l.store.IsShared() && backoff.Sleep(ctx, time.Second) == nil {
-		if watch.Due(l.store, time.Now()) && !l.syncOrigin(ctx) {
+	for l.o.Store.IsShared() && backoff.Sleep(ctx, time.Second) == nil {
+		if watch.Due(l.o.Store, time.Now()) && !l.syncOrigin(ctx) {
 			watch = store.Watch{}
 		}
 	}
@@ -110,7 +110,7 @@ func (l *Local) syncOrigin(ctx context.Context) (succeeded bool) {
 }
 
 func (l *Local) updateOrigin(ctx context.Context) error {
-	traces := slices.Concat(BackupTraces(l.backups.FolderStatus(ctx, false).Backups), l.o.StoreTraces, l.origin.served)
+	traces := slices.Concat(BackupTraces(l.backups.FolderStatus(ctx, false).Backups), l.parts.StoreTraces, l.origin.served)
 	var in store.Info
 	var was, next storeOrigin
 	plan := func(r store.Reader) (err error) {
@@ -122,13 +122,13 @@ func (l *Local) updateOrigin(ctx context.Context) error {
 		}
 		return err
 	}
-	if err := l.store.View(ctx, plan); err != nil {
+	if err := l.o.Store.View(ctx, plan); err != nil {
 		return err
 	}
 	var err error
 	if next != was {
 		l.o.Relay.PinStore(in.CreatedAt, next.Evidence != "") // even if the write fails
-		err = l.store.Update(ctx, func(tx store.Tx) error {
+		err = l.o.Store.Update(ctx, func(tx store.Tx) error {
 			if err := plan(tx); err != nil {
 				return err
 			}
@@ -154,9 +154,9 @@ func (l *Local) planOrigin(r store.Reader, in store.Info, o storeOrigin, traces 
 	// process started on.
 	startedOn := len(l.origin.served) == 0 || l.origin.served[0].At.Equal(in.CreatedAt)
 	switch {
-	case l.o.NewStore && startedOn:
+	case l.parts.NewStore && startedOn:
 		return storeOrigin{Created: in.CreatedAt.UnixMilli(), Accepted: true}, nil
-	case !l.store.IsShared(), o.Accepted, o.Evidence != "":
+	case !l.o.Store.IsShared(), o.Accepted, o.Evidence != "":
 		return o, nil
 	case o.Created == 0: // earlier releases kept no record of a deliberate fresh start
 		backups, err := r.Log("backup", 0, 1)
@@ -248,7 +248,7 @@ func (l *Local) acceptStore(ctx context.Context, a admin.AcknowledgeAction) (adm
 // checkMayBackUp refuses a regular backup of a store that has replaced an earlier one. Retention
 // would then remove the backups that the operator may need to restore.
 func (l *Local) checkMayBackUp(ctx context.Context) error {
-	return l.store.View(ctx, func(r store.Reader) error {
+	return l.o.Store.View(ctx, func(r store.Reader) error {
 		c, _, err := replacedStore(r)
 		if c.Active() {
 			return fmt.Errorf("%w: %s", admin.ErrRefused, c.Text())

@@ -13,7 +13,7 @@ import (
 func (s *survey) checkRecovery(r store.Reader) error {
 	c, _, err := degradedRecovery(r)
 	s.add(c)
-	if why := s.l.o.RestoreFromProblem; why != "" {
+	if why := s.l.parts.RestoreFromProblem; why != "" {
 		s.add(health.RestoreFromFailed.Because("", why))
 	}
 	return err

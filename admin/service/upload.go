@@ -48,7 +48,7 @@ type uploadLogEntry struct {
 
 // BeginUpload implements [APIWriter].
 func (l *Local) BeginUpload(ctx context.Context, a admin.UploadAction) (admin.Upload, error) {
-	if l.store.IsShared() {
+	if l.o.Store.IsShared() {
 		return admin.Upload{}, errUploadToReplica
 	}
 	if err := validateUpload(a); err != nil {
@@ -129,7 +129,7 @@ func (l *Local) planUploadedRestore(a admin.RestoreAction) (admin.RestoreState, 
 		return admin.RestoreState{}, err
 	}
 	a.File, a.CopyOf = file.path, file.label
-	state, err := l.o.Restores.begin(a, l.log, func(ctx context.Context, id string, progress func(string, int64, int64)) (wrapped RestorePlan, _ error) {
+	state, err := l.parts.Restores.begin(a, l.log, func(ctx context.Context, id string, progress func(string, int64, int64)) (wrapped RestorePlan, _ error) {
 		defer func() {
 			if wrapped == nil {
 				file.release()

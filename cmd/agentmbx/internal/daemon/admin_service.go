@@ -18,8 +18,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
-	"github.com/agentmbx/agentmbx/relay/util/fault"
-	"github.com/agentmbx/agentmbx/relay/util/netutil"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -45,23 +43,8 @@ func flushBucket(l *service.Local, log *slog.Logger) {
 	}
 }
 
-// servingOptions holds the parts of service.Options that only a serving relay has.
-type servingOptions struct {
-	issuer     service.Issuer // nil without accounts
-	dispatcher service.Dispatcher
-	projector  service.Projector // nil without evidence
-	jobEnded   func(jobs.Run)
-	live       *liveRelay // nil in a command
-
-	certificate    *netutil.CertPair // nil without TLS
-	replicaName    string            // in the list of replicas
-	agreedSettings func() map[string]string
-	probes         service.Probes
-	faults         *fault.Hub
-}
-
-// newLocal returns the admin service for a store that this process has open.
-func newLocal(s config.Settings, st service.Store, r *relay.Control, pub wire.PublicKey, key wire.PrivateKey, setting embedded.Setting, serve servingOptions, log *slog.Logger) (*service.Local, error) {
+// newLocal returns the admin service for a store that this process has open. live is nil in a command.
+func newLocal(s config.Settings, st service.Store, r *relay.Control, pub wire.PublicKey, key wire.PrivateKey, setting embedded.Setting, live *liveRelay, log *slog.Logger) (*service.Local, error) {
 	folder := &backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir, Key: pub, Keep: s.BackupKeep, KeepDaily: s.BackupKeepDaily, KeepAll: s.KeepAllBackups,
 		Version: cmdutil.Version, Log: log, Now: time.Now, Config: []byte(s.File)}
 	if s.RecordedSchedule != "" {
@@ -73,32 +56,15 @@ func newLocal(s config.Settings, st service.Store, r *relay.Control, pub wire.Pu
 			return nil, errkind.Usage(fmt.Errorf("MBX_BACKUP_AGE_RECIPIENT: %w", err))
 		}
 	}
-	o := service.Options{Relay: r, Store: st, Backups: folder, Key: key, Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Issuer: serve.issuer, Courier: serve.dispatcher, Evidence: setting.On, Projector: serve.projector,
-		BackupSchedule: adminSchedule(s.BackupSchedule), DrillSchedule: adminSchedule(s.DrillSchedule), IdentityFile: s.AgeIdentityFile, Ended: serve.jobEnded}
+	o := service.Options{Relay: r, Store: st, Backups: folder, Key: key, Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Evidence: setting.On,
+		BackupSchedule: adminSchedule(s.BackupSchedule), DrillSchedule: adminSchedule(s.DrillSchedule), IdentityFile: s.AgeIdentityFile}
 	o.EncryptionProblem = func() string { return s.EncryptionProblem }
-	if lr := serve.live; lr != nil {
-		o.EncryptionProblem = func() string { return lr.currentSettings().EncryptionProblem }
-		o.AmbiguousAges = func() string { return strings.ReplaceAll(lr.currentSettings().AmbiguousAges, "\n", "; ") }
-		o.Reload = func() ([]string, []string, error) { return lr.reload(false) }
-		o.PlanReload = func() ([]string, []string, error) { return lr.reload(true) }
-		o.PlanRetention = lr.planRetention
-		o.PlanRestore, o.Restores = lr.planRestore, &lr.process.restores
-		o.Misspelt = s.CheckSpelling()
-		o.RestoreFromProblem = storage.RestoreFromProblem(s)
-		o.Diagnostics, o.Setup = lr.diagnostics, lr.setup
-		o.Monitors = func() []string { return lr.monitors.Load().marks }
-		if len(lr.alerts.Channels) > 0 {
-			o.AlertMemory = newAlertFile(lr.configured, "alerts")
-		}
-		o.StoreTraces, o.NewStore = storage.Locate(lr.configured).FindTraces(pub, log), s.Platform.Init
-		o.BackupSettings = func() map[string]string { return BackupSettings(lr.currentSettings()) }
+	if live != nil {
+		o.Process, o.ReplicaName, o.Faults = live, replicaName(live.address), &live.output.faults
+		o.EncryptionProblem = func() string { return live.currentSettings().EncryptionProblem }
 	}
-	if cert := serve.certificate; cert != nil {
-		o.CertificateProblem, o.CertificateInvalid = cert.Problem, cert.Invalid
-	}
-	o.AllowUnencrypted, o.ReplicaName = s.AllowUnencrypted, serve.replicaName
+	o.AllowUnencrypted = s.AllowUnencrypted
 	o.EvidenceProblem = evidenceFileProblem(setting, st, s.StoreDir)
-	o.AgreedSettings, o.Probes, o.Faults = serve.agreedSettings, serve.probes, serve.faults
 	o.RestoreIfEmpty, o.MixedAgeKeys = s.RestoreIfEmpty, s.MixedAgeKeys
 	o.DatabaseDigest = postgres.URLDigest(s.DatabaseURL)
 	o.PublicURL, o.CheckPublicURL, o.InviteLinks = s.PublicURL, s.CheckPublicURL, s.InviteLinks
@@ -130,3 +96,37 @@ func adminSchedule(s string) string {
 	}
 	return s
 }
+
+var _ service.Process = (*liveRelay)(nil)
+
+func (lr *liveRelay) Parts() service.Parts {
+	parts := service.Parts{
+		Dispatcher: lr.dispatcher, Issuer: lr.issuer, Restores: &lr.process.restores, Probes: lr.probes(),
+		StoreTraces: lr.traces, NewStore: lr.settings.Platform.Init,
+		Misspelt: lr.settings.CheckSpelling(), RestoreFromProblem: storage.RestoreFromProblem(lr.settings),
+	}
+	if lr.projector != nil { // a nil pointer would not be a nil interface
+		parts.Projector = lr.projector
+	}
+	if len(lr.alerts.Channels) > 0 {
+		parts.AlertMemory = newAlertFile(lr.configured, "alerts")
+	}
+	return parts
+}
+
+func (lr *liveRelay) AmbiguousAges() string {
+	return strings.ReplaceAll(lr.currentSettings().AmbiguousAges, "\n", "; ")
+}
+
+func (lr *liveRelay) CertificateProblem() (problem string, invalid bool) {
+	if lr.cert == nil {
+		return "", false
+	}
+	return lr.cert.Problem(), lr.cert.Invalid()
+}
+
+func (lr *liveRelay) BackupSettings() map[string]string { return BackupSettings(lr.currentSettings()) }
+
+func (lr *liveRelay) Monitors() []string { return lr.monitors.Load().marks }
+
+func (lr *liveRelay) JobEnded(run jobs.Run) { lr.hooks.observeRun(run) }

@@ -84,8 +84,8 @@ func (lr *liveRelay) logAuthority() {
 	}
 }
 
-// agreedSettings omits an authority that is not set, because this replica follows the store.
-func (lr *liveRelay) agreedSettings() map[string]string {
+// AgreedSettings omits an authority that is not set, because this replica follows the store.
+func (lr *liveRelay) AgreedSettings() map[string]string {
 	values := lr.currentSettings().Agreed()
 	if lr.relay.AuthorityState().Configured.Name == "" {
 		delete(values, "MBX_RELAY_AUTHORITY")

@@ -91,7 +91,7 @@ func openLocal(ctx context.Context, e cmdutil.Streams, s config.Settings) (_ *se
 	// retries.
 	_, _ = alert.New(alert.Options{Store: st, Log: log}).Recover(ctx)
 	r := relay.Detached(relay.Options{Store: st, Key: key, Version: cmdutil.Version, Limits: s.Limits, Observers: observers(setting), Log: log})
-	local, err := newLocal(s, st, r, in.RelayKey, key, setting, servingOptions{}, log)
+	local, err := newLocal(s, st, r, in.RelayKey, key, setting, nil, log)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 )
 
-// diagnostics implements service.Options.Diagnostics.
-func (lr *liveRelay) diagnostics() (admin.Diagnostics, error) {
+// Diagnostics implements [service.Process].
+func (lr *liveRelay) Diagnostics() (admin.Diagnostics, error) {
 	lr.reloading.Lock() // a reload changes the reader
 	settings, settingsErr := json.Marshal(lr.describeSettings())
 	lr.reloading.Unlock()

@@ -74,12 +74,11 @@ func (h metricsHooks) responseHook() func(server.CompletedRequest) {
 	return h.metrics.ObserveRequest
 }
 
-// jobHook returns the hook for service.Options.Ended.
-func (h metricsHooks) jobHook() func(jobs.Run) {
-	if h.metrics == nil {
-		return nil
+// observeRun counts a finished run of a job.
+func (h metricsHooks) observeRun(run jobs.Run) {
+	if h.metrics != nil {
+		h.metrics.ObserveRun(run)
 	}
-	return h.metrics.ObserveRun
 }
 
 // attachRelay makes scrapes include the running relay's state.

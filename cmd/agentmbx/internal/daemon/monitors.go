@@ -14,7 +14,7 @@ type monitors struct {
 	channels     []string       // names
 	alerts       alert.Settings // muted in a rehearsal
 	heartbeatURL string
-	marks        []string // see service.Options.Monitors
+	marks        []string // see service.Process.Monitors
 	rehearsal    bool     // they may be production's, so the relay does not use them
 }
 

@@ -6,9 +6,9 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 )
 
-// reload implements service.Options.Reload and PlanReload. Every step that can fail comes
+// Reload implements [service.Process]. Every step that can fail comes
 // before the first change.
-func (lr *liveRelay) reload(dryRun bool) (applied, needRestart []string, err error) {
+func (lr *liveRelay) Reload(dryRun bool) (applied, needRestart []string, err error) {
 	lr.reloading.Lock()
 	defer lr.reloading.Unlock()
 	reader := lr.reader
@@ -55,8 +55,8 @@ func (lr *liveRelay) reload(dryRun bool) (applied, needRestart []string, err err
 	return applied, needRestart, nil
 }
 
-// planRetention implements service.Options.PlanRetention.
-func (lr *liveRelay) planRetention() (days int64, err error) {
+// PlanRetention implements [service.Process].
+func (lr *liveRelay) PlanRetention() (days int64, err error) {
 	lr.reloading.Lock()
 	defer lr.reloading.Unlock()
 	next, err := readSettings(new(*lr.reader))

@@ -33,8 +33,8 @@ type restorePlan struct {
 
 var _ service.RestorePreparer = (*restorePlan)(nil)
 
-// planRestore implements service.Options.PlanRestore.
-func (lr *liveRelay) planRestore(ctx context.Context, id string, a admin.RestoreAction, progress func(string, int64, int64)) (service.RestorePlan, error) {
+// PlanRestore implements [service.Process].
+func (lr *liveRelay) PlanRestore(ctx context.Context, id string, a admin.RestoreAction, progress func(string, int64, int64)) (service.RestorePlan, error) {
 	if err := lr.checkRestart(); err != nil {
 		return nil, toAdminError(err)
 	}

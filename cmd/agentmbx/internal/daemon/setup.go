@@ -9,8 +9,8 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 )
 
-// setup implements service.Options.Setup.
-func (lr *liveRelay) setup() admin.Setup {
+// Setup implements [service.Process].
+func (lr *liveRelay) Setup() admin.Setup {
 	s, m := lr.currentSettings(), lr.monitors.Load()
 	_, onRailway := config.Platform()
 	return admin.Setup{

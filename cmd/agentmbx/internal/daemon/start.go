@@ -82,11 +82,13 @@ type liveRelay struct {
 	sock       net.Listener  // nil for a replica
 	shared     *sharedSocket // nil for SQLite
 
+	issuer    service.Issuer      // nil without accounts
 	projector *embedded.Projector // nil without evidence
 
 	key       wire.PrivateKey
-	keySource string     // where the relay key was loaded from
-	info      relay.Info // at the start
+	keySource string               // where the relay key was loaded from
+	info      relay.Info           // at the start
+	traces    []service.StoreTrace // at the start
 
 	listening net.Addr // the mail port; set by run
 
@@ -301,17 +303,13 @@ func (s *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 	}
 	lr.current.Store(&s.configured)
 	lr.recordRetention(ctx)
-	serve := servingOptions{issuer: issuer, dispatcher: dispatcher, jobEnded: s.hooks.jobHook(), live: lr, replicaName: replicaName(s.address),
-		probes: lr.probes(), faults: &s.output.faults, agreedSettings: lr.agreedSettings, certificate: s.cert}
-	projector := newProjector(s.settings, st, log)
-	if projector != nil {
-		serve.projector = projector
-	}
-	local, err := newLocal(s.settings, st, r, key.Public(), key, setting, serve, log)
+	lr.issuer, lr.projector = issuer, newProjector(s.settings, st, log)
+	lr.traces = storage.Locate(s.configured).FindTraces(key.Public(), log)
+	local, err := newLocal(s.settings, st, r, key.Public(), key, setting, lr, log)
 	if err != nil {
 		return nil, err
 	}
-	lr.admin, lr.projector = local, projector
+	lr.admin = local
 	alerts, err := s.settings.Alerts.Delivery()
 	if err != nil {
 		return nil, err
