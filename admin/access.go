@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -44,36 +43,6 @@ type StolenResult struct {
 	RevokedInvites []relay.Invite `json:"revoked_invites,omitempty"`
 	// Invites are such invites that are still open. Only a relay before 0.13.0 leaves any.
 	Invites []relay.Invite `json:"invites"`
-}
-
-// InviteNotes returns a line for each invite that admitted the host and was open.
-func (r StolenResult) InviteNotes() (lines []string) {
-	verb := "revoked"
-	if r.DryRun {
-		verb = "would revoke"
-	}
-	for _, i := range r.RevokedInvites {
-		lines = append(lines, fmt.Sprintf("%s invite %s, which admitted it and had %s left: other hosts need a new one",
-			verb, i.ID, display.Plural(i.MaxUses-i.Uses, "use")))
-	}
-	for _, i := range r.Invites {
-		lines = append(lines, fmt.Sprintf("admitted by invite %s, which has %s left: run agentmbx relay admin invites revoke %[1]s --reason stolen",
-			i.ID, display.Plural(i.MaxUses-i.Uses, "use")))
-	}
-	return lines
-}
-
-// Advice returns lines that name the invites and the peers, and say what to do about them.
-// The names are untrusted text.
-func (r StolenResult) Advice() []string {
-	lines := r.InviteNotes()
-	for _, p := range r.Peers {
-		lines = append(lines, fmt.Sprintf("still trusted by %s (%s)", p.Name, p.Fingerprint))
-	}
-	return append(lines, "a peer pauses it at its next sync, if both that peer and the relay run agentmbx 0.13.0 or later",
-		"run agentmbx peers remove NAME on every host that is paired with it, listed here or not",
-		"in a group, running it on the introducer covers the members that did not pair with it directly",
-		"if a new machine has taken over the name, remove it only where the peer still has the old fingerprint")
 }
 
 // CredentialAdvice says what a revocation of the host leaves to do at its accounts issuer. It

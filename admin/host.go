@@ -3,11 +3,9 @@ package admin
 import (
 	"cmp"
 	"context"
-	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -118,24 +116,6 @@ func (e Enrolment) HistoryOrZero() HostHistory { return *cmp.Or(e.History, &Host
 
 // IsRevoked reports whether the key is revoked and has no successor.
 func (e Enrolment) IsRevoked() bool { return !e.RevokedAt.IsZero() && e.RotatedTo.Key.IsZero() }
-
-// HistoryFields returns the host's history as labels and untrusted texts.
-func (e Enrolment) HistoryFields(formatTime func(time.Time) string) (fields [][2]string) {
-	h := e.HistoryOrZero()
-	if h.SentItems > 0 {
-		fields = append(fields, [2]string{"sent mail", display.Plural(h.SentItems, "item") + " queued or held"})
-	}
-	if len(h.FormerNames) > 0 {
-		fields = append(fields, [2]string{"former names", strings.Join(h.FormerNames, ", ")})
-	}
-	if !e.RotatedTo.Key.IsZero() {
-		fields = append(fields, [2]string{"rotated to", e.RotatedTo.Fingerprint})
-	}
-	for _, k := range h.Rotations {
-		fields = append(fields, [2]string{"former key", k.Fingerprint + ", rotated " + formatTime(k.RotatedAt)})
-	}
-	return fields
-}
 
 // SenderList is the list of hosts that a target accepts mail from. Senders is omitted
 // in the pages of [API.SenderLists].

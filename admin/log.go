@@ -11,7 +11,7 @@ import (
 // LogReader has the reads that concern the relay log.
 type LogReader interface {
 	// Log returns relay log entries, newest first. It stops early once their contents
-	// exceed MaxLogBytes, so only an empty result marks the end. See LogPage.
+	// exceed MaxLogBytes, so only an empty result marks the end. See admin.LogPage.
 	Log(ctx context.Context, f LogFilter) ([]LogEntry, error)
 }
 

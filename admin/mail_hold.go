@@ -23,7 +23,7 @@ type HoldWriter interface {
 	Discard(ctx context.Context, a ItemAction) (ItemResult, error)
 	// Dismiss removes refused pushes from the quarantine.
 	Dismiss(ctx context.Context, a DismissAction) (DismissResult, error)
-	// ChangeMailBatch changes one batch in one transaction. [ChangeSenderMail] calls it in a loop.
+	// ChangeMailBatch changes one batch in one transaction. workflow.ChangeSenderMail calls it in a loop.
 	ChangeMailBatch(ctx context.Context, a MailBatchAction) (relay.MailBatch, error)
 }
 
@@ -42,18 +42,6 @@ type ItemResult struct {
 	Failed   int             `json:"failed"`
 	Later    int             `json:"later,omitempty"` // not attempted because of relay.MaxActionBytes; call again for these
 	DryRun   bool            `json:"dry_run,omitempty"`
-}
-
-// OutcomeText returns the text to display for the Problem or Notice of a
-// [relay.Outcome]. The values themselves are fixed, because programs compare them.
-func OutcomeText(value string) string {
-	switch value {
-	case relay.ProblemSenderFull:
-		return "the notice does not fit in its sender's queue: raise the sender's quota, or retry after the sender pulls"
-	case relay.NoticeBefore:
-		return "already sent"
-	}
-	return value
 }
 
 // MailBatchAction applies Op to a batch of the mail that a host has sent.

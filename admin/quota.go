@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"strings"
 
 	"github.com/dustin/go-humanize"
 
@@ -56,18 +55,6 @@ type QuotaResult struct {
 // QuotaText formats a limit: "10,000 items and 50 MiB".
 func QuotaText(q relay.Quota) string {
 	return humanize.Comma(q.Items) + " " + display.Agree(q.Items, "item", "items") + " and " + display.Size(q.Bytes)
-}
-
-// AllowanceText describes the mail of an account that has its own limit, or returns "".
-func AllowanceText(u relay.QuotaUsage) string {
-	var parts []string
-	if u.Inactive.Items > 0 {
-		parts = append(parts, QuotaText(u.Inactive)+" for revoked or denied hosts")
-	}
-	if u.Unpaired.Items > 0 {
-		parts = append(parts, QuotaText(u.Unpaired)+" from unpaired senders")
-	}
-	return strings.Join(parts, "; ")
 }
 
 func (readOnly) SetQuota(context.Context, SetQuotaAction) (QuotaResult, error) {

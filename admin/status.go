@@ -10,7 +10,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/evidence"
-	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // StatusReader has the reads that concern the relay's state.
@@ -174,32 +173,6 @@ type Replica struct {
 	LockShare float64 `json:"lock_share,omitempty"`
 	// Database is a digest of its database URL without the password, or "" if unknown.
 	Database string `json:"database,omitempty"`
-}
-
-// Role returns "leader", "follower", or "silent" for a replica that is not live.
-func (r Replica) Role() string {
-	switch {
-	case !r.Live:
-		return "silent"
-	case r.Leader:
-		return "leader"
-	}
-	return "follower"
-}
-
-// ReplicaSummary describes the live replicas of a relay on PostgreSQL in a few words.
-func (s Status) ReplicaSummary() string {
-	count := display.Plural(s.Replicas, "replica")
-	switch {
-	case s.Replicas == 0:
-		return "no replica is running"
-	case s.Leader == nil:
-		return count + ", no leader"
-	case s.Replicas > 1 && s.Replica != "":
-		return count + ", leader " + display.Line(s.Leader.Name) + "; seen from " + display.Line(s.Replica)
-	default:
-		return count + ", leader " + display.Line(s.Leader.Name)
-	}
 }
 
 func (readOnly) Diagnostics(context.Context, Action) (Diagnostics, error) {

@@ -19,7 +19,7 @@ var jargon = regexp.MustCompile(`(?i)\b(desks?|deeds?|mend(s|ed|ing)?|stands|doo
 // releasedText lists strings that contain jargon and must stay, because programs read them.
 var releasedText = []string{
 	"desk         ", // the label of the admin API's address in the start-up lines
-	"its sender's queue is full: the notice of it finds no room", // relay.ProblemSenderFull, a JSON value; admin.OutcomeText rewords it for display
+	"its sender's queue is full: the notice of it finds no room", // relay.ProblemSenderFull, a JSON value; describe.OutcomeText rewords it for display
 }
 
 // releasedNames matches exported Go names, which doc comments have to mention.

@@ -3,6 +3,7 @@ package describe
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
@@ -56,7 +57,7 @@ func (d Describer) Host(h admin.Enrolment) (list Facts) {
 	}
 	list.add("allowed senders", senders)
 	list.add("queue", display.Plural(h.Items, "item")+", "+display.Size(h.Bytes))
-	for _, f := range h.HistoryFields(d.Time) {
+	for _, f := range historyFields(h, d.Time) {
 		list.add(f[0], f[1])
 	}
 	return list
@@ -162,4 +163,52 @@ func SignInHeirs(hosts []admin.Enrolment) string {
 		}
 	}
 	return ""
+}
+
+// StolenInviteNotes returns a line for each invite that admitted the host and was open.
+func StolenInviteNotes(r admin.StolenResult) (lines []string) {
+	verb := "revoked"
+	if r.DryRun {
+		verb = "would revoke"
+	}
+	for _, i := range r.RevokedInvites {
+		lines = append(lines, fmt.Sprintf("%s invite %s, which admitted it and had %s left: other hosts need a new one",
+			verb, i.ID, display.Plural(i.MaxUses-i.Uses, "use")))
+	}
+	for _, i := range r.Invites {
+		lines = append(lines, fmt.Sprintf("admitted by invite %s, which has %s left: run agentmbx relay admin invites revoke %[1]s --reason stolen",
+			i.ID, display.Plural(i.MaxUses-i.Uses, "use")))
+	}
+	return lines
+}
+
+// StolenAdvice returns lines that name the invites and the peers, and say what to do about them.
+// The names are untrusted text.
+func StolenAdvice(r admin.StolenResult) []string {
+	lines := StolenInviteNotes(r)
+	for _, p := range r.Peers {
+		lines = append(lines, fmt.Sprintf("still trusted by %s (%s)", p.Name, p.Fingerprint))
+	}
+	return append(lines, "a peer pauses it at its next sync, if both that peer and the relay run agentmbx 0.13.0 or later",
+		"run agentmbx peers remove NAME on every host that is paired with it, listed here or not",
+		"in a group, running it on the introducer covers the members that did not pair with it directly",
+		"if a new machine has taken over the name, remove it only where the peer still has the old fingerprint")
+}
+
+// historyFields returns the host's history as labels and untrusted texts.
+func historyFields(e admin.Enrolment, formatTime func(time.Time) string) (fields [][2]string) {
+	h := e.HistoryOrZero()
+	if h.SentItems > 0 {
+		fields = append(fields, [2]string{"sent mail", display.Plural(h.SentItems, "item") + " queued or held"})
+	}
+	if len(h.FormerNames) > 0 {
+		fields = append(fields, [2]string{"former names", strings.Join(h.FormerNames, ", ")})
+	}
+	if !e.RotatedTo.Key.IsZero() {
+		fields = append(fields, [2]string{"rotated to", e.RotatedTo.Fingerprint})
+	}
+	for _, k := range h.Rotations {
+		fields = append(fields, [2]string{"former key", k.Fingerprint + ", rotated " + formatTime(k.RotatedAt)})
+	}
+	return fields
 }

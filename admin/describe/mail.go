@@ -131,7 +131,7 @@ func Quota(u relay.QuotaUsage) (list Facts) {
 	list.add("items", usage(humanize.Comma, u.Items, u.Limit.Items, u.Custom.Items))
 	list.add("bytes", usage(display.Size, u.Bytes, u.Limit.Bytes, u.Custom.Bytes))
 	list.addAs(criticalIf(u.NearlyFull()), "used", used)
-	list.add("limited separately", admin.AllowanceText(u))
+	list.add("limited separately", allowanceText(u))
 	if u.Hosts.Limit > 0 {
 		list.add("hosts", usage(humanize.Comma, u.Hosts.Used, u.Hosts.Limit, u.Hosts.Custom))
 	}
@@ -152,4 +152,28 @@ func usage(format func(int64) string, used, limit, custom int64) string {
 		text += "*"
 	}
 	return text
+}
+
+// allowanceText describes the mail of an account that has its own limit, or returns "".
+func allowanceText(u relay.QuotaUsage) string {
+	var parts []string
+	if u.Inactive.Items > 0 {
+		parts = append(parts, admin.QuotaText(u.Inactive)+" for revoked or denied hosts")
+	}
+	if u.Unpaired.Items > 0 {
+		parts = append(parts, admin.QuotaText(u.Unpaired)+" from unpaired senders")
+	}
+	return strings.Join(parts, "; ")
+}
+
+// OutcomeText returns the text to display for the Problem or Notice of a
+// [relay.Outcome]. The values themselves are fixed, because programs compare them.
+func OutcomeText(value string) string {
+	switch value {
+	case relay.ProblemSenderFull:
+		return "the notice does not fit in its sender's queue: raise the sender's quota, or retry after the sender pulls"
+	case relay.NoticeBefore:
+		return "already sent"
+	}
+	return value
 }

@@ -26,7 +26,7 @@ var statusNotices = []string{"admin-token-expiring", "authority-remembered", "ba
 func (d Describer) Status(st admin.Status, running bool) (list Facts) {
 	uptime := "not running"
 	if st.Backend == admin.BackendPostgreSQL { // any uptime would be that of one process
-		uptime = st.ReplicaSummary() + ", on PostgreSQL"
+		uptime = replicaSummary(st) + ", on PostgreSQL"
 	} else if running {
 		uptime = "up " + display.Approx(max(d.Now.Sub(st.StartedAt), 0))
 	}
@@ -288,4 +288,30 @@ func (list *Facts) addEvidence(counts *evidence.Counts) {
 	n := counts.ByState
 	due, poison := n[evidence.Pending]+n[evidence.InFlight]+n[evidence.Failed], n[evidence.Poison]
 	list.addAs(criticalIf(poison > 0), "evidence", join("; ", countIfAny(poison, "cannot be projected"), countIfAny(due, "to be projected")))
+}
+
+// replicaSummary describes the live replicas of a relay on PostgreSQL in a few words.
+func replicaSummary(s admin.Status) string {
+	count := display.Plural(s.Replicas, "replica")
+	switch {
+	case s.Replicas == 0:
+		return "no replica is running"
+	case s.Leader == nil:
+		return count + ", no leader"
+	case s.Replicas > 1 && s.Replica != "":
+		return count + ", leader " + display.Line(s.Leader.Name) + "; seen from " + display.Line(s.Replica)
+	default:
+		return count + ", leader " + display.Line(s.Leader.Name)
+	}
+}
+
+// ReplicaRole returns "leader", "follower", or "silent" for a replica that is not live.
+func ReplicaRole(r admin.Replica) string {
+	switch {
+	case !r.Live:
+		return "silent"
+	case r.Leader:
+		return "leader"
+	}
+	return "follower"
 }

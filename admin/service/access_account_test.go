@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -85,7 +86,7 @@ func TestAccountShowsMailOutsideItsQuota(t *testing.T) {
 	testkit.NoError(t, err)
 	testkit.Equal(t, "stored and counted items", fmt.Sprint(a.Items, a.Quota.Items), "3 2")
 	for _, want := range []string{"for revoked or denied hosts; 1 item and", "from unpaired senders"} {
-		testkit.Contains(t, "facts", fmt.Sprint(a.Facts(time.Time.String)), want)
+		testkit.Contains(t, "facts", fmt.Sprint(describe.AccountFacts(a, time.Time.String)), want)
 	}
 }
 

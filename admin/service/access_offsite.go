@@ -33,7 +33,7 @@ func (l *Local) UploadChanges(ctx context.Context) error {
 	return err
 }
 
-// MissedBucket reports whether the last [AwaitBucket] found that this process, which does not
+// MissedBucket reports whether the last [admin.AwaitBucket] found that this process, which does not
 // serve, leaves changes that are not in the bucket. A command then need not try and warn again.
 func (l *Local) MissedBucket() bool { return l.commandUpload.failed.Load() }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/relay"
@@ -31,7 +32,7 @@ func TestPurgeNamesTheBackups(t *testing.T) {
 		t.Helper()
 		var got []string
 		for _, b := range r.change(r.PurgeAccount, "acme").Account.Remains.Backups {
-			got = append(got, b.Expiry())
+			got = append(got, describe.BackupExpiry(b))
 		}
 		if !slices.Equal(got, want) {
 			t.Errorf("got %q; want %q", got, want)
@@ -93,7 +94,7 @@ func TestPurgeNamesTheUpgradeCopies(t *testing.T) {
 	r.enrolIn("acme", "a1")
 	testkit.NoError(t, errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600), os.Chtimes(path, r.Now(), r.Now())))
 	got := r.change(r.PurgeAccount, "acme").Account.Remains.Backups
-	if len(got) != 1 || got[0].Path != path || got[0].Expiry() != "until you delete it" {
+	if len(got) != 1 || got[0].Path != path || describe.BackupExpiry(got[0]) != "until you delete it" {
 		t.Errorf("got %+v; want %s, until it is deleted", got, path)
 	}
 }
@@ -103,5 +104,5 @@ func TestPurgeNamesTheWaitingMailInTheBucket(t *testing.T) {
 	r := newRig(t, admintest.StartBucket(t).Use)
 	r.enrolIn("acme", "a1")
 	remains := r.change(r.PurgeAccount, "acme").Account.Remains
-	testkit.Contains(t, "what remains", strings.Join(remains.Lines(), "\n"), "its waiting mail in the bucket")
+	testkit.Contains(t, "what remains", strings.Join(describe.RemainsLines(remains), "\n"), "its waiting mail in the bucket")
 }

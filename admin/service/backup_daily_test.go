@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
@@ -77,7 +78,7 @@ func TestPurgeAllowsForDailyBackups(t *testing.T) {
 		}
 		var got []string
 		for _, b := range r.change(r.PurgeAccount, "acme").Account.Remains.Backups {
-			got = append(got, b.Expiry())
+			got = append(got, describe.BackupExpiry(b))
 		}
 		testkit.EqualSlices(t, "schedule "+schedule, got, want)
 	}

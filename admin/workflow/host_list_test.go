@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -68,5 +69,5 @@ func TestListHostsHasOneRowForEachHost(t *testing.T) {
 	}
 	account := testkit.Must(r.Account(ctx, "acme"))
 	testkit.Equal(t, "revoked keys in JSON", account.Revoked, 37)
-	testkit.Equal(t, "hosts of the account", account.Facts(time.Time.String)[2][1], "3 live, 1 revoked key")
+	testkit.Equal(t, "hosts of the account", describe.AccountFacts(account, time.Time.String)[2][1], "3 live, 1 revoked key")
 }

@@ -67,7 +67,7 @@ func Revoke(ctx context.Context, svc admin.API, a admin.HostAction, stolen bool)
 		verb = "would hold"
 	}
 	held := fmt.Sprintf("%s %s that it sent: see agentmbx relay admin quarantine", verb, display.Plural(r.Held, "item"))
-	return r, append([]string{held}, r.Advice()...), nil
+	return r, append([]string{held}, describe.StolenAdvice(r)...), nil
 }
 
 // PlanStolenInvites returns lines that say what revoking the hosts as stolen would do to their invites.
@@ -78,7 +78,7 @@ func PlanStolenInvites(ctx context.Context, svc admin.API, actor string, hosts [
 		if err != nil {
 			return append(lines, "the open invites cannot be listed: "+err.Error())
 		}
-		for _, note := range r.InviteNotes() {
+		for _, note := range describe.StolenInviteNotes(r) {
 			lines = append(lines, describe.HostLabel(h.Host)+": "+note)
 		}
 	}

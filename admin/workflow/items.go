@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
@@ -119,11 +120,11 @@ func (r ItemsResult) Summary() string {
 func (r ItemsResult) OutcomeText(o relay.Outcome) string {
 	switch {
 	case !o.Done:
-		return "not " + r.change.past + ": " + admin.OutcomeText(o.Problem)
+		return "not " + r.change.past + ": " + describe.OutcomeText(o.Problem)
 	case o.NewSeq > 0:
 		return fmt.Sprintf("%s as %d", r.verb(), o.NewSeq)
 	case o.Notice != "":
-		return fmt.Sprintf("%s, notice: %s", r.verb(), admin.OutcomeText(o.Notice))
+		return fmt.Sprintf("%s, notice: %s", r.verb(), describe.OutcomeText(o.Notice))
 	}
 	return r.verb()
 }
@@ -140,5 +141,5 @@ func (r ItemsResult) Err() error {
 	case refused < 0:
 		return errorOf(admin.ErrNotFound, "%s gone: nothing was done; list the items again", display.PluralOf(r.Failed, "item is", "items are"))
 	}
-	return errorOf(admin.ErrRefused, "none of the items was %s: %s", r.change.past, admin.OutcomeText(r.Outcomes[refused].Problem))
+	return errorOf(admin.ErrRefused, "none of the items was %s: %s", r.change.past, describe.OutcomeText(r.Outcomes[refused].Problem))
 }

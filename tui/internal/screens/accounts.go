@@ -46,8 +46,8 @@ func newAccount(a admin.Account) kit.Screen {
 			return e.Service.Account(ctx, a.Name)
 		},
 		Lines: func(e kit.Env, d kit.Detail[admin.Account]) []string {
-			facts := kit.Map(d.Value.Facts(e.Describer().Time), func(f [2]string) describe.Fact { return fact(f[0], f[1]) })
-			return slices.Concat(e.DrawFacts(facts), []string{""}, widget.WrapLines(d.Value.Remains.Lines(), e.Width))
+			facts := kit.Map(describe.AccountFacts(d.Value, e.Describer().Time), func(f [2]string) describe.Fact { return fact(f[0], f[1]) })
+			return slices.Concat(e.DrawFacts(facts), []string{""}, widget.WrapLines(describe.RemainsLines(d.Value.Remains), e.Width))
 		},
 		Actions: accountActions(),
 	})
@@ -95,7 +95,7 @@ func purgeAccountDialog(e kit.Env, rows []admin.Account) kit.Dialog {
 			return accountResult("being purged; press enter to see the progress")(a)
 		}
 		r := accountResult("purged")(a)
-		r.Lines = append([]string{"removed " + admin.PurgeSummary(a.Purge.PurgeCounts), ""}, a.Remains.Lines()...)
+		r.Lines = append([]string{"removed " + describe.PurgeSummary(a.Purge.PurgeCounts), ""}, describe.RemainsLines(a.Remains)...)
 		return r
 	})
 }

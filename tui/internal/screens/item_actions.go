@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/util/display"
@@ -68,7 +69,7 @@ func changeItems(e kit.Env, op relay.MailOp, list []admin.Item) kit.Write {
 		case at >= 0: // the cause comes first, because the line may be cut
 			return kit.Result{}, fmt.Errorf("%s: %s · %s", r.OutcomeText(r.Outcomes[at]), r.Outcomes[at].ID, r.Summary())
 		case len(r.Outcomes) == 1 && r.Outcomes[0].Notice != "":
-			return kit.Result{Text: r.Summary() + "; notice: " + admin.OutcomeText(r.Outcomes[0].Notice)}, nil
+			return kit.Result{Text: r.Summary() + "; notice: " + describe.OutcomeText(r.Outcomes[0].Notice)}, nil
 		}
 		return kit.Result{Text: r.Summary()}, nil
 	}

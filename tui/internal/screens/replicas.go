@@ -22,11 +22,11 @@ func newReplicas(filter string) kit.Screen {
 		},
 		ID: func(r admin.Replica) string { return r.ID },
 		Row: func(e kit.Env, r admin.Replica) widget.Row {
-			return widget.Row{Alarm: !r.Live, Cells: []string{r.Name, r.Role(), r.Version, e.Age(r.StartedAt), e.Ago(r.LastSeen), humanize.Comma(int64(r.LongPolls))}}
+			return widget.Row{Alarm: !r.Live, Cells: []string{r.Name, describe.ReplicaRole(r), r.Version, e.Age(r.StartedAt), e.Ago(r.LastSeen), humanize.Comma(int64(r.LongPolls))}}
 		},
 		Facts: func(e kit.Env, r admin.Replica) describe.Facts {
 			when := e.Describer().Time
-			return describe.Facts{fact("name", r.Name), fact("id", r.ID), alarmIf(!r.Live, "role", r.Role()), fact("version", r.Version),
+			return describe.Facts{fact("name", r.Name), fact("id", r.ID), alarmIf(!r.Live, "role", describe.ReplicaRole(r)), fact("version", r.Version),
 				fact("started", when(r.StartedAt)), fact("last seen", when(r.LastSeen)), fact("long polls", humanize.Comma(int64(r.LongPolls)))}
 		},
 		Fetch: func(e kit.Env, _ kit.Query) kit.Fetch[admin.Replica] { return kit.OnePage(e.Service.Replicas) },

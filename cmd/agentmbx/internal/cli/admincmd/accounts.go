@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/util/display"
@@ -71,10 +72,10 @@ To list its hosts, run "agentmbx relay admin hosts --account ACCOUNT".`,
 }
 
 func printAccount(e cmdutil.Streams, a admin.Account) error {
-	if err := cmdutil.PrintFields(e.Out, a.Facts(cmdutil.AgeDescriber(e.Out).Time)...); err != nil {
+	if err := cmdutil.PrintFields(e.Out, describe.AccountFacts(a, cmdutil.AgeDescriber(e.Out).Time)...); err != nil {
 		return err
 	}
-	return cmdutil.PrintLines(e.Out, a.Remains.Lines()...)
+	return cmdutil.PrintLines(e.Out, describe.RemainsLines(a.Remains)...)
 }
 
 // accountCommand completes a command that changes an account. change returns the result
@@ -155,11 +156,11 @@ it after a restore. To confirm, type the account's name or pass --yes.`,
 		}
 		if !r.Changed && r.Account.Progress == nil {
 			r.DryRun = a.DryRun
-			return r, append([]string{"account " + a.Account + " is already purged"}, r.Account.Remains.Lines()...), nil
+			return r, append([]string{"account " + a.Account + " is already purged"}, describe.RemainsLines(r.Account.Remains)...), nil
 		}
-		plan := fmt.Sprintf("purge account %s: %s", a.Account, admin.PurgeSummary(*r.Plan))
+		plan := fmt.Sprintf("purge account %s: %s", a.Account, describe.PurgeSummary(*r.Plan))
 		if a.DryRun {
-			return r, append([]string{"would " + plan}, r.Account.Remains.Lines()...), nil
+			return r, append([]string{"would " + plan}, describe.RemainsLines(r.Account.Remains)...), nil
 		}
 		if err := f.Confirm(e, plan, a.Account); err != nil {
 			return r, nil, err
@@ -169,9 +170,9 @@ it after a restore. To confirm, type the account's name or pass --yes.`,
 		}
 		line := "purged account " + a.Account
 		if p := r.Account.Purge; p != nil {
-			line += ": " + admin.PurgeSummary(p.PurgeCounts)
+			line += ": " + describe.PurgeSummary(p.PurgeCounts)
 		}
-		return r, append([]string{line}, r.Account.Remains.Lines()...), nil
+		return r, append([]string{line}, describe.RemainsLines(r.Account.Remains)...), nil
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
@@ -31,6 +32,6 @@ func printReplicas(e cmdutil.Streams, list []admin.Replica) error {
 		return cmdutil.PrintLines(e.Out, "no replica is running")
 	}
 	return cmdutil.PrintTable(e.Out, "NAME\tROLE\tVERSION\tSTARTED\tLAST SEEN\tLONG POLLS", list, func(r admin.Replica) []string {
-		return []string{r.Name, r.Role(), r.Version, cmdutil.TimeOrDash(r.StartedAt), cmdutil.AgeOrTime(e.Out, r.LastSeen), fmt.Sprint(r.LongPolls)}
+		return []string{r.Name, describe.ReplicaRole(r), r.Version, cmdutil.TimeOrDash(r.StartedAt), cmdutil.AgeOrTime(e.Out, r.LastSeen), fmt.Sprint(r.LongPolls)}
 	})
 }

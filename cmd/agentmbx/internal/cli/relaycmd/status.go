@@ -226,7 +226,7 @@ func (o StatusOutput) facts(details, terminal bool) (list describe.Facts) {
 		}
 		list = append(list, status...)
 		for _, r := range o.Replicas {
-			list = append(list, describe.Fact{Label: "replica", Value: fmt.Sprintf("%s: %s, %s, up %s", r.Name, r.Role(), r.Version, r.LastSeen.Sub(r.StartedAt).Round(time.Second))})
+			list = append(list, describe.Fact{Label: "replica", Value: fmt.Sprintf("%s: %s, %s, up %s", r.Name, describe.ReplicaRole(r), r.Version, r.LastSeen.Sub(r.StartedAt).Round(time.Second))})
 		}
 		if details {
 			list = append(list, d.StatusDetails(*o.Relay, o.Dir)...)
