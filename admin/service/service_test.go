@@ -17,7 +17,7 @@ func TestEveryCallIsAReadOrAWrite(t *testing.T) {
 	for method := range reflect.TypeFor[*Local]().Methods() {
 		want := reflect.TypeFor[admin.APIReader]()
 		for in := range method.Type.Ins() {
-			if in == reflect.TypeFor[jobs.Request]() || in == reflect.TypeFor[admin.UploadPart]() || in.Implements(reflect.TypeFor[interface{ toRelayAction(bool) relay.Action }]()) {
+			if in == reflect.TypeFor[jobs.Request]() || in == reflect.TypeFor[admin.UploadPart]() || in.Implements(reflect.TypeFor[interface{ ForRelay(bool) relay.Action }]()) {
 				want = reflect.TypeFor[admin.APIWriter]()
 			}
 		}

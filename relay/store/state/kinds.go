@@ -1,4 +1,4 @@
-// Package staterow declares every kind of row in a store's state table. Each kind has a constant,
+// Package state declares every kind of row in a store's state table. Each kind has a constant,
 // whose comment describes its JSON value, and a line in [Kinds], which says what happens to it.
 // [PolicyKinds] does the same for the policies table.
 //

@@ -39,7 +39,7 @@ type MergeRule int
 // Values of PolicyKind.Merge.
 const (
 	LastChange MergeRule = iota // it keeps the newest change from any source
-	OwnStep                     // like LastChange, and then a step in revrecord does what the kind's comment says
+	OwnStep                     // like LastChange, and then a step in package revocation does what the kind's comment says
 )
 
 // BucketRule says what a policy means if only another relay's record in the bucket has it.
