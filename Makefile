@@ -5,6 +5,7 @@ GO         ?= go
 FUZZTIME   ?= 5s
 STORE      ?= ./data
 STATICCHECK = "$(CURDIR)/bin/staticcheck"
+DEADCODE   = "$(CURDIR)/bin/deadcode"
 PROMTOOL   ?= promtool
 TEST       = GO=$(GO) .ci/test
 TOOL_TEST  = GO=$(GO) $(GO) -C .ci/testrun run . test -count=1
@@ -35,7 +36,7 @@ export CGO_ENABLED = 0
 export GOFLAGS := $(strip -gcflags=all=-dwarf=false $(shell $(GO) env GOFLAGS 2>/dev/null))
 
 .DEFAULT_GOAL := help
-.PHONY: help help-all build run test test-full test-minio integration compat race race-tests race-concurrent race-program test-build race-build fuzz alerts torture powercut docs docs-tui dockerfile vet vet-macos fmt staticcheck rules lint check
+.PHONY: help help-all build run test test-full test-minio integration compat race race-tests race-concurrent race-program test-build race-build fuzz alerts torture powercut docs docs-tui dockerfile vet vet-macos fmt staticcheck deadcode rules lint check
 
 EVERYDAY = build run test lint check docs package install race integration torture help-all
 
@@ -181,11 +182,18 @@ staticcheck: ## staticcheck, at the version pinned in .ci/tools
 	for file in $(RACE_FILES); do $(STATICCHECK) -checks inherit,-U1000 $$file || exit; done
 
 # The rules read files outside their module, which Go's test cache does not track.
+# GOOS is fixed, because each system leaves other functions unused.
+deadcode: ## fail unless .ci/deadcode.txt lists exactly the functions that the program cannot reach
+	$(GO) -C .ci/tools build -trimpath -o $(DEADCODE) golang.org/x/tools/cmd/deadcode
+	GOOS=linux $(DEADCODE) -f '{{range .Funcs}}{{println $$.Path .Name}}{{end}}' ./cmd/agentmbx >bin/deadcode.txt
+	cut -d / -f 4- bin/deadcode.txt | sort >bin/deadcode.sorted
+	grep -v -e '^#' -e '^$$' .ci/deadcode.txt | sort | diff - bin/deadcode.sorted
+
 rules: ## check the direction of imports, wording, the kinds of tests, and the names in documents and release files
 	$(TOOL_TEST) -C .ci/lint .
 	$(TOOL_TEST) -C .ci/testrun .
 
-lint: fmt rules vet staticcheck ## gofmt, the repository's rules, vet and staticcheck
+lint: fmt rules vet staticcheck deadcode ## gofmt, the repository's rules, vet, staticcheck and deadcode
 
 check: ## run the steps of CI that need only Go and a C compiler (.ci/run full runs all)
 	$(if $(RELEASE_BINARY),,@echo "git history does not have the release, so compatibility is not checked" >&2)

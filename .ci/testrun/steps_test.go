@@ -72,7 +72,7 @@ func TestEveryStepRunsOnceDespiteFailures(t *testing.T) {
 // The audit finds a missing test, but not a missing check of another sort.
 func TestFullRunHasEveryCheck(t *testing.T) {
 	commands, summary := runSteps(t, "nothing", 0, "full")
-	const steps = "services gofmt rules vet staticcheck build api compile realclock-test upgrade replicas realclock-race " +
+	const steps = "services gofmt rules vet staticcheck deadcode build api compile realclock-test upgrade replicas realclock-race " +
 		"macos package dockerfile fuzz install alerts race integration test race-program compat powercut bench audit"
 	for step := range strings.FieldsSeq(steps) {
 		wantText(t, summary, "==> "+step+" ok ")
