@@ -22,21 +22,14 @@ type ConditionWriter interface {
 	Acknowledge(ctx context.Context, a AcknowledgeAction) (AcknowledgeResult, error)
 }
 
-// Values of Condition.Severity. A relay with only notices is healthy.
-const (
-	SeverityCritical = string(health.Critical)
-	SeverityWarning  = string(health.Warning)
-	SeverityNotice   = string(health.Notice)
-)
-
 // Condition is something that is wrong with a relay, or that waits for its operator.
 type Condition struct {
-	ID       string    `json:"id"` // stable; the runbook lists them all
-	Severity string    `json:"severity"`
-	Subject  string    `json:"subject,omitempty"` // such as a route, a job or a setting
-	Since    time.Time `json:"since,omitzero"`
-	Cause    string    `json:"cause"`
-	Next     string    `json:"next"` // what the operator should do
+	ID       string          `json:"id"` // stable; the runbook lists them all
+	Severity health.Severity `json:"severity"`
+	Subject  string          `json:"subject,omitempty"` // such as a route, a job or a setting
+	Since    time.Time       `json:"since,omitzero"`
+	Cause    string          `json:"cause"`
+	Next     string          `json:"next"` // what the operator should do
 	// Replica names the replica that has it. It is "" on SQLite, and for a condition of the store.
 	Replica string `json:"replica,omitempty"`
 	// Text describes it in one line, as in Status.Problems.
@@ -48,27 +41,19 @@ func (c Condition) SameAs(other Condition) bool {
 	return c.ID == other.ID && c.Subject == other.Subject && c.Replica == other.Replica
 }
 
-// ConditionSeverities returns the severity of every condition, by ID.
-func ConditionSeverities() map[string]string {
-	all := map[string]string{}
-	for _, k := range health.Kinds() {
-		all[k.ID] = string(k.Severity)
-	}
-	return all
-}
-
 // NotResponding returns the condition of a relay that does not respond on its admin socket.
 func NotResponding() Condition { return NewCondition(health.SocketSilent.If(true)) }
 
+// NewCondition returns c as the API reports it.
 func NewCondition(c health.Condition) Condition {
-	return Condition{ID: c.ID, Severity: string(c.Severity), Subject: c.Subject, Since: c.Since, Cause: c.Cause, Next: c.Next, Text: c.Text()}
+	return Condition{ID: c.ID, Severity: c.Severity, Subject: c.Subject, Since: c.Since, Cause: c.Cause, Next: c.Next, Text: c.Text()}
 }
 
 // ProblemsOf returns the text of each condition that makes a relay unhealthy.
 func ProblemsOf(list []Condition) []string {
 	problems := []string{}
 	for _, c := range list {
-		if c.Severity != SeverityNotice {
+		if c.Severity != health.Notice {
 			problems = append(problems, c.Text)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -43,8 +44,8 @@ func (s withCondition) Conditions(context.Context) ([]admin.Condition, error) {
 func TestEveryConditionOpens(t *testing.T) {
 	t.Parallel()
 	r := newRealRelay(t)
-	for id := range admin.ConditionSeverities() {
-		s := newDriver(t, withCondition{r.local, admin.Condition{ID: id, Text: "something is wrong"}}).press("1", "enter")
+	for _, kind := range health.Kinds() {
+		s := newDriver(t, withCondition{r.local, admin.Condition{ID: kind.ID, Text: "something is wrong"}}).press("1", "enter")
 		s.lacks("something is wrong").sees("healthy", "q back").fits().press("q").sees("[1 Overview]", "q quit")
 	}
 }

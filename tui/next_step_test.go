@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/alert"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/restore"
@@ -62,7 +63,8 @@ func (s *driver) title() string { return s.app.tabs[s.app.current].Title() }
 func TestEveryConditionHasATargetOrANextStep(t *testing.T) {
 	t.Parallel()
 	r, declared := newRealRelay(t), readDeclarations(t)
-	for id := range admin.ConditionSeverities() {
+	for _, kind := range health.Kinds() {
+		id := kind.ID
 		d := declared[id]
 		c := admin.Condition{ID: id, Text: "something is wrong", Next: d.next}
 		s := newDriver(t, withAlert{withCondition: withCondition{r.local, c}, kind: d.alertKind}).press("1", "enter")

@@ -15,6 +15,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/backup"
@@ -174,7 +175,7 @@ type damagedRelay struct{ *service.Local }
 
 func (r damagedRelay) Status(ctx context.Context) (admin.Status, error) {
 	st, err := r.Local.Status(ctx)
-	st.Conditions = []admin.Condition{{ID: "store-damaged", Severity: admin.SeverityCritical, Text: "the database is damaged"}}
+	st.Conditions = []admin.Condition{{ID: "store-damaged", Severity: health.Critical, Text: "the database is damaged"}}
 	st.Problems = admin.ProblemsOf(st.Conditions)
 	return st, err
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -20,7 +21,7 @@ import (
 // Fact is one labelled value.
 type Fact struct {
 	Label, Value string
-	Severity     string // "", admin.SeverityWarning or admin.SeverityCritical
+	Severity     health.Severity // "", health.Warning or health.Critical
 }
 
 // Facts is the description of one result.
@@ -44,7 +45,7 @@ func (list Facts) Values(labels ...string) (values []string) {
 
 // IsCritical reports whether any fact is.
 func (list Facts) IsCritical() bool {
-	return slices.ContainsFunc(list, func(f Fact) bool { return f.Severity == admin.SeverityCritical })
+	return slices.ContainsFunc(list, func(f Fact) bool { return f.Severity == health.Critical })
 }
 
 // adviceLabels belong to the facts that may suggest a command. No user writes their values.
@@ -65,22 +66,22 @@ func (list Facts) MapAdvice(change func(string) string) Facts {
 // add appends a fact, unless value is empty.
 func (list *Facts) add(label, value string) { list.addAs("", label, value) }
 
-func (list *Facts) addAs(severity, label, value string) {
+func (list *Facts) addAs(severity health.Severity, label, value string) {
 	if value != "" {
 		*list = append(*list, Fact{label, value, severity})
 	}
 }
 
-func warningIf(is bool) string {
+func warningIf(is bool) health.Severity {
 	if is {
-		return admin.SeverityWarning
+		return health.Warning
 	}
 	return ""
 }
 
-func criticalIf(is bool) string {
+func criticalIf(is bool) health.Severity {
 	if is {
-		return admin.SeverityCritical
+		return health.Critical
 	}
 	return ""
 }

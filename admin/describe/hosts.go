@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
@@ -37,10 +38,10 @@ func (d Describer) Host(h admin.Enrolment) (list Facts) {
 	list.add("key", h.Key.String())
 	list.addAs(criticalIf(HostState(h) != admin.StateLive), "state", HostState(h))
 	if h.Denial != nil {
-		list.addAs(admin.SeverityCritical, "blocked", Denial(*h.Denial))
+		list.addAs(health.Critical, "blocked", Denial(*h.Denial))
 	}
 	if h.AccountBlocked {
-		list.addAs(admin.SeverityCritical, "blocked", blockedWithAccount)
+		list.addAs(health.Critical, "blocked", blockedWithAccount)
 	}
 	list.add("owner (claim)", h.OwnerFP)
 	list.add("account", h.Account)

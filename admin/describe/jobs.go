@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -77,7 +77,7 @@ func (d Describer) Manifest(m backup.Manifest) (list Facts) {
 		list.add("redacted", "yes: alerts were omitted")
 	}
 	if m.Redacted && m.Items > 0 {
-		list.addAs(admin.SeverityWarning, "WARNING", "version "+m.Version+" has kept the subjects of mail in this redacted backup")
+		list.addAs(health.Warning, "WARNING", "version "+m.Version+" has kept the subjects of mail in this redacted backup")
 	} else if m.Redacted {
 		list.add("also omitted", "all mail and receipts, with their subjects, tags and notes")
 		list.add("remains", "metadata: host, account and mailbox names, keys, addresses, who wrote to whom and when, and the relay log")
@@ -89,6 +89,6 @@ func (d Describer) Manifest(m backup.Manifest) (list Facts) {
 		list.add("removed", path)
 	}
 	list.add("restore with", m.Restore)
-	list.addAs(admin.SeverityWarning, "WARNING", m.Warning)
+	list.addAs(health.Warning, "WARNING", m.Warning)
 	return list
 }

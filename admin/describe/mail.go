@@ -8,6 +8,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/display"
@@ -46,7 +47,7 @@ func (d Describer) Item(it admin.Item) (list Facts) {
 	list.add("accepted", d.Time(it.AcceptedAt))
 	list.add("expires", d.Time(it.ExpiresAt))
 	if h := it.Held; h != nil {
-		list.addAs(admin.SeverityWarning, "held", fmt.Sprintf("%s by %s: %s", display.Time(h.At), h.Actor, cmp.Or(h.Reason, "-")))
+		list.addAs(health.Warning, "held", fmt.Sprintf("%s by %s: %s", display.Time(h.At), h.Actor, cmp.Or(h.Reason, "-")))
 	}
 	return list
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/display"
@@ -25,7 +25,7 @@ func PendingRestore(r restore.Receipt) Facts { return planFacts(r, "would restor
 func planFacts(r restore.Receipt, heading string) Facts {
 	list := restoreFacts(r, heading, "a new one")
 	for _, path := range r.Removed {
-		list.addAs(admin.SeverityWarning, "would remove", "the replaced store "+path)
+		list.addAs(health.Warning, "would remove", "the replaced store "+path)
 	}
 	addDropped(&list, r)
 	return list
@@ -74,7 +74,7 @@ func restoreFacts(r restore.Receipt, heading, epoch string) (list Facts) {
 			countIfAny(int64(c.RestoredPaths), display.Agree(c.RestoredPaths, "restored path", "restored paths"))))
 	}
 	for _, warning := range r.Warnings {
-		list.addAs(admin.SeverityWarning, "WARNING", warning)
+		list.addAs(health.Warning, "WARNING", warning)
 	}
 	return list
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/util/display"
@@ -28,7 +28,7 @@ func RestorePlanSummary(r restore.Receipt, relay string, dryRun bool) Summary {
 	if r.Undo != "" {
 		s.Rows.add("undo", "the present store is kept")
 	}
-	s.Rows.addAs(admin.SeverityWarning, "removes", removedStores(r.Removed))
+	s.Rows.addAs(health.Warning, "removes", removedStores(r.Removed))
 	s.Rows.add("dropped", droppedCopies(r.Dropped))
 	s.Rows.add("would drop", droppedCopies(r.WouldDrop))
 	return s
@@ -57,19 +57,19 @@ func summariseRestore(r restore.Receipt, details Facts) Summary {
 		s.Rows.add("copy", "from the bucket")
 	}
 	if r.Undo == "" && r.Rollback != "" {
-		s.Rows.addAs(admin.SeverityWarning, "undo", "not possible: the store is damaged, but its files are kept in "+filepath.Dir(r.Rollback))
+		s.Rows.addAs(health.Warning, "undo", "not possible: the store is damaged, but its files are kept in "+filepath.Dir(r.Rollback))
 	}
 	if len(r.LostHostNames) > 0 {
 		s.Details.add("enrol again", listSome(quoteNames(r.LostHostNames), lost))
 	}
-	s.Warnings.addAs(admin.SeverityCritical, "", mostHostsWarning(r))
-	s.Details.addAs(admin.SeverityCritical, "WARNING", mostHostsWarning(r))
+	s.Warnings.addAs(health.Critical, "", mostHostsWarning(r))
+	s.Details.addAs(health.Critical, "WARNING", mostHostsWarning(r))
 	var advice Facts
 	for _, warning := range r.Warnings {
 		if slices.Contains(r.Degraded, warning) {
-			s.Warnings.addAs(admin.SeverityCritical, "", warning)
+			s.Warnings.addAs(health.Critical, "", warning)
 		} else {
-			advice.addAs(admin.SeverityWarning, "", warning)
+			advice.addAs(health.Warning, "", warning)
 		}
 	}
 	s.Warnings = append(s.Warnings, advice...)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/display"
@@ -19,9 +20,9 @@ func (list *Facts) addListeners(s *admin.Setup) {
 	}
 	switch {
 	case s.PublicURL == "":
-		list.addAs(admin.SeverityWarning, "public URL", "not set, so invites have no link; set MBX_RELAY_PUBLIC_URL")
+		list.addAs(health.Warning, "public URL", "not set, so invites have no link; set MBX_RELAY_PUBLIC_URL")
 	case s.PublicURLUnreached != "":
-		list.addAs(admin.SeverityWarning, "public URL", s.PublicURL+" (not reached yet: "+s.PublicURLUnreached+")")
+		list.addAs(health.Warning, "public URL", s.PublicURL+" (not reached yet: "+s.PublicURLUnreached+")")
 	default:
 		list.add("public URL", s.PublicURL)
 	}
@@ -54,38 +55,38 @@ func (list *Facts) addMonitoring(st admin.Status) {
 	for _, state := range store.DeliveryStates {
 		counts = append(counts, countIfAny(st.Deliveries[state], state))
 	}
-	s, channels, severity := st.Setup, "", ""
+	s, channels, severity := st.Setup, "", health.Severity("")
 	switch {
 	case s == nil:
 	case s.Rehearsal:
-		channels, severity = "off, because this is a rehearsal", admin.SeverityWarning
+		channels, severity = "off, because this is a rehearsal", health.Warning
 	case len(s.AlertChannels) == 0:
-		channels, severity = "no channel, so nobody is notified; set MBX_ALERTS", admin.SeverityWarning
+		channels, severity = "no channel, so nobody is notified; set MBX_ALERTS", health.Warning
 	default:
 		channels = "to " + strings.Join(s.AlertChannels, ", ")
 	}
 	if st.Waiting != nil {
-		severity = admin.SeverityCritical
+		severity = health.Critical
 	}
 	list.addAs(severity, "alerts", join("; ", channels, join(", ", counts...)))
 	switch {
 	case s == nil:
 	case s.Rehearsal:
-		list.addAs(admin.SeverityWarning, "heartbeat", "off, because this is a rehearsal")
+		list.addAs(health.Warning, "heartbeat", "off, because this is a rehearsal")
 	case s.Heartbeat && isHeartbeatPaused(st):
-		list.addAs(admin.SeverityCritical, "heartbeat", "paused because of a problem, so that the outside service alerts you")
+		list.addAs(health.Critical, "heartbeat", "paused because of a problem, so that the outside service alerts you")
 	case slices.ContainsFunc(st.Conditions, func(c admin.Condition) bool { return c.ID == "heartbeat-url-failing" }):
-		list.addAs(admin.SeverityWarning, "heartbeat", "calls to the outside service fail")
+		list.addAs(health.Warning, "heartbeat", "calls to the outside service fail")
 	case s.Heartbeat:
 		list.add("heartbeat", "sent to an outside service")
 	default:
-		list.addAs(admin.SeverityWarning, "heartbeat", "none, so a dead relay goes unnoticed; set MBX_HEARTBEAT_URL")
+		list.addAs(health.Warning, "heartbeat", "none, so a dead relay goes unnoticed; set MBX_HEARTBEAT_URL")
 	}
 }
 
 // isHeartbeatPaused also covers a critical condition that is newer than the relay's last check.
 func isHeartbeatPaused(st admin.Status) bool {
-	return st.Setup.HeartbeatPaused || slices.ContainsFunc(st.Conditions, func(c admin.Condition) bool { return c.Severity == admin.SeverityCritical })
+	return st.Setup.HeartbeatPaused || slices.ContainsFunc(st.Conditions, func(c admin.Condition) bool { return c.Severity == health.Critical })
 }
 
 // Move describes the announcement of a new URL. m is nil if there is none.

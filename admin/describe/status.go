@@ -9,6 +9,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/relay"
@@ -34,7 +35,7 @@ func (d Describer) Status(st admin.Status, running bool) (list Facts) {
 	list.add("relay key", st.Fingerprint)
 	list.addListeners(st.Setup)
 	if m := st.Move; m != nil {
-		list.addAs(admin.SeverityWarning, "moving to", m.URL+" since "+display.Time(m.Since))
+		list.addAs(health.Warning, "moving to", m.URL+" since "+display.Time(m.Since))
 	}
 	if st.Edge != nil {
 		list.add("cloudflare", fmt.Sprintf("%d of %s had the CF-Connecting-IP header", st.Edge.Cloudflare, display.Plural(st.Edge.Calls, "host request")))
@@ -44,7 +45,7 @@ func (d Describer) Status(st admin.Status, running bool) (list Facts) {
 	list.add("hosts", fmt.Sprintf("%d enrolled", st.Totals.Enrolments))
 	list.add("queued", join("; ", display.Plural(st.Totals.Items, "item")+", "+display.Size(st.Totals.Bytes), countIfAny(st.Totals.Held, "of them held")))
 	if st.Maintenance != nil {
-		list.addAs(admin.SeverityWarning, "maintenance", st.Maintenance.String())
+		list.addAs(health.Warning, "maintenance", st.Maintenance.String())
 	}
 	list.addDisk(st)
 	list.addForecast(st.Forecast)
@@ -55,7 +56,7 @@ func (d Describer) Status(st admin.Status, running bool) (list Facts) {
 	list.addEvidence(st.Evidence)
 	for _, c := range st.Conditions {
 		if slices.Contains(statusNotices, c.ID) {
-			list.addAs(admin.SeverityWarning, "notice", c.Text)
+			list.addAs(health.Warning, "notice", c.Text)
 		}
 	}
 	return list
@@ -100,7 +101,7 @@ func countIfAny(n int64, what string) string {
 func (list *Facts) addEnrolment(st admin.Status) {
 	switch {
 	case st.Enrolment == relay.EnrolOpen:
-		list.addAs(admin.SeverityWarning, "enrolment", "open: any host that can reach the relay may enrol")
+		list.addAs(health.Warning, "enrolment", "open: any host that can reach the relay may enrol")
 	case st.Enrolment == relay.EnrolByApproval:
 		list.add("enrolment", "private: a host needs an invite or your approval")
 	case st.Enrolment == relay.EnrolByAccount:
@@ -109,7 +110,7 @@ func (list *Facts) addEnrolment(st admin.Status) {
 		list.add("enrolment", "unknown: only a replica can report who may enrol; run this command on a replica's machine")
 	}
 	if st.Pending > 0 {
-		list.addAs(admin.SeverityWarning, "approval", fmt.Sprintf("%d waiting: see agentmbx relay admin hosts pending", st.Pending))
+		list.addAs(health.Warning, "approval", fmt.Sprintf("%d waiting: see agentmbx relay admin hosts pending", st.Pending))
 	}
 }
 
@@ -122,7 +123,7 @@ func (d Describer) addIssuer(list *Facts, st *relay.IssuerState) {
 		keys = display.Plural(len(st.Keys), "key") + ", fetched " + d.age(st.FetchedAt)
 	}
 	if !st.Usable {
-		keys, severity = keys+"; new hosts are refused", admin.SeverityCritical
+		keys, severity = keys+"; new hosts are refused", health.Critical
 	}
 	if st.Trouble != "" {
 		keys += "; the last fetch failed: " + st.Trouble
@@ -216,12 +217,12 @@ func (d Describer) addOffsite(list *Facts, st admin.Status) {
 	o := st.Offsite
 	switch {
 	case st.ReadOnlyBucket != "":
-		list.addAs(admin.SeverityWarning, "off-site", st.ReadOnlyBucket+": read-only (MBX_BACKUP_READ_ONLY); backups and revocations are not uploaded")
+		list.addAs(health.Warning, "off-site", st.ReadOnlyBucket+": read-only (MBX_BACKUP_READ_ONLY); backups and revocations are not uploaded")
 		return
 	case o == nil && st.Setup == nil: // this process may lack the relay's settings
 		return
 	case o == nil:
-		list.addAs(admin.SeverityWarning, "off-site", "none: backups stay on the relay's machine; set MBX_BACKUP_URL")
+		list.addAs(health.Warning, "off-site", "none: backups stay on the relay's machine; set MBX_BACKUP_URL")
 		return
 	}
 	backups, revocations := "no backup yet", "up to date"
@@ -266,13 +267,13 @@ func WaitingMail(o *admin.OffsiteStatus) Fact {
 }
 
 func (d Describer) addDrill(list *Facts, st admin.Status) {
-	last, severity := "none yet", admin.SeverityWarning
+	last, severity := "none yet", health.Warning
 	switch j := st.Job(admin.JobDrill); {
 	case j == nil:
 		return
 	case j.Last == nil:
 	case j.Last.Outcome != store.OutcomeOK:
-		last, severity = j.Last.Outcome+" "+d.age(j.Last.StartedAt), admin.SeverityCritical
+		last, severity = j.Last.Outcome+" "+d.age(j.Last.StartedAt), health.Critical
 	case strings.Contains(j.Last.Detail, drill.Receipt{Passed: true, Source: drill.FromOffsiteHash}.Verdict()):
 		last = "checked only the off-site hash " + d.age(j.Last.StartedAt)
 	default:

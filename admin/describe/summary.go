@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/health"
 )
 
 // Summary is the short form of a result, for one screen of a terminal.
@@ -55,13 +55,13 @@ func (s Summary) Lines(l Layout) (rows, warnings Facts) {
 		warnings.addLines(f.Severity, warningMark, l.shorten(f.Value, heights[i]))
 	}
 	if shortened {
-		warnings.addLines(admin.SeverityCritical, "", l.Wrap("Read the whole warnings first: "+l.DetailsHint, l.Width))
+		warnings.addLines(health.Critical, "", l.Wrap("Read the whole warnings first: "+l.DetailsHint, l.Width))
 	}
 	return rows, warnings
 }
 
 // addLines puts label before the first line, and indents the others.
-func (list *Facts) addLines(severity, label string, lines []string) {
+func (list *Facts) addLines(severity health.Severity, label string, lines []string) {
 	for _, line := range lines {
 		list.addAs(severity, label, line)
 		label = strings.Repeat(" ", len(label))

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/relay"
@@ -161,8 +162,8 @@ func (e emitter) emitConditions(active []admin.Condition) {
 	for _, c := range active {
 		counts[c.ID]++
 	}
-	for id, severity := range admin.ConditionSeverities() {
-		e.emitGauge(descCondition, float64(counts[id]), id, severity)
+	for _, k := range health.Kinds() {
+		e.emitGauge(descCondition, float64(counts[k.ID]), k.ID, string(k.Severity))
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/admin/service"
@@ -167,7 +168,7 @@ func TestStatusNamesScheduledBackupsWithoutASchedule(t *testing.T) {
 	r.MustRunJob(admin.JobBackup, nil)
 	hasNotice := func() bool {
 		return slices.ContainsFunc(testkit.Must(r.Status(t.Context())).Conditions, func(c admin.Condition) bool {
-			return c.ID == "backups-never-pruned" && c.Severity == admin.SeverityNotice
+			return c.ID == "backups-never-pruned" && c.Severity == health.Notice
 		})
 	}
 	testkit.Equal(t, "notice with a schedule", hasNotice(), false)

@@ -134,13 +134,13 @@ func (m monitored) Survey(ctx context.Context) (health.Survey, error) {
 // conditionLogEntry is the relay log entry for the beginning or the end of a condition.
 type conditionLogEntry struct {
 	logHeader
-	ID       string    `json:"id"`
-	Severity string    `json:"severity"`
-	Subject  string    `json:"subject,omitempty"`
-	Replica  string    `json:"replica,omitempty"`
-	Cause    string    `json:"cause"`
-	Since    time.Time `json:"since"`
-	Until    time.Time `json:"until,omitzero"`
+	ID       string          `json:"id"`
+	Severity health.Severity `json:"severity"`
+	Subject  string          `json:"subject,omitempty"`
+	Replica  string          `json:"replica,omitempty"`
+	Cause    string          `json:"cause"`
+	Since    time.Time       `json:"since"`
+	Until    time.Time       `json:"until,omitzero"`
 }
 
 func (m monitored) Save(ctx context.Context, active []health.Condition, changes []health.Change, update *health.Update) error {

@@ -272,7 +272,7 @@ func (s *survey) listPeerConditions() (list []health.Condition) {
 			}
 			kind := health.Lookup(c.ID)
 			if kind.ID != c.ID { // it is from a later release
-				kind = &health.Kind{ID: c.ID, Severity: health.Severity(c.Severity)}
+				kind = &health.Kind{ID: c.ID, Severity: c.Severity}
 			}
 			list = append(list, health.Condition{Kind: kind, Subject: c.Subject, Cause: c.Cause, Since: c.Since})
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
@@ -277,5 +278,5 @@ func awaitBucket(e Env, writeErr error) describe.Facts {
 	if errors.Is(warning, admin.ErrBucketUnknown) && !uploadExpected {
 		return nil
 	}
-	return describe.Facts{{Label: "warning", Value: warning.Error(), Severity: admin.SeverityWarning}}
+	return describe.Facts{{Label: "warning", Value: warning.Error(), Severity: health.Warning}}
 }

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
@@ -54,11 +54,11 @@ func Join(separator string, texts ...string) string {
 }
 
 // Paint styles sanitised text by the severity of a describe.Fact.
-func (e Env) Paint(severity, text string) string {
+func (e Env) Paint(severity health.Severity, text string) string {
 	switch severity {
-	case admin.SeverityCritical:
+	case health.Critical:
 		return e.Theme.Alarm(text)
-	case admin.SeverityWarning:
+	case health.Warning:
 		return e.Theme.Warn(text)
 	}
 	return text

@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
@@ -305,7 +306,7 @@ func (m List[T]) detailOf(row T) Screen {
 		Lines: func(e Env, d Detail[T]) []string {
 			facts := m.spec.Facts(e, d.Value)
 			if d.Removed {
-				facts = slices.Insert(facts, 0, describe.Fact{Label: "note", Value: "no longer in this list", Severity: admin.SeverityWarning})
+				facts = slices.Insert(facts, 0, describe.Fact{Label: "note", Value: "no longer in this list", Severity: health.Warning})
 			}
 			return e.DrawFacts(facts)
 		},

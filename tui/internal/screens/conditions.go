@@ -5,6 +5,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
@@ -14,7 +15,7 @@ func newConditions(filter string) kit.Screen {
 		Title: "Conditions", Caption: "of all replicas", Empty: "no conditions are active", ID: conditionID, WrapLast: true,
 		Columns: []widget.Column{{Title: "CONDITION"}, {Title: "SEVERITY", Drop: 1}, {Title: "FOR", AlignRight: true}, {Title: "CAUSE", IsText: true}},
 		Row: func(e kit.Env, c admin.Condition) widget.Row {
-			return widget.Row{Alarm: c.Severity != admin.SeverityNotice, Cells: []string{c.ID, c.Severity, e.Age(c.Since), e.Suggest(c.Cause)}}
+			return widget.Row{Alarm: c.Severity != health.Notice, Cells: []string{c.ID, string(c.Severity), e.Age(c.Since), e.Suggest(c.Cause)}}
 		},
 		Fetch: func(e kit.Env, _ kit.Query) kit.Fetch[admin.Condition] { return kit.OnePage(e.Service.Conditions) },
 		Actions: []kit.Action[admin.Condition]{
@@ -32,7 +33,7 @@ func newCondition(c admin.Condition) kit.Screen {
 	return kit.NewDetail(kit.DetailSpec[admin.Condition]{
 		Title: "Condition", Initial: &c, Removable: true,
 		Lines: func(e kit.Env, _ kit.Detail[admin.Condition]) []string {
-			return e.DrawFacts(factsOf(fact("condition", c.ID), describe.Fact{Label: "severity", Value: c.Severity, Severity: c.Severity},
+			return e.DrawFacts(factsOf(fact("condition", c.ID), describe.Fact{Label: "severity", Value: string(c.Severity), Severity: c.Severity},
 				fact("replica", c.Replica), fact("since", e.Describer().Time(c.Since)), fact("cause", c.Cause), fact("next step", c.Next)))
 		},
 		Actions: []kit.Action[admin.Condition]{{Key: keyNextStep, Applies: hasTarget, Run: openSubject}, acknowledgeAction()},

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
@@ -90,7 +91,7 @@ func waitingHosts(_ context.Context, e kit.Env) (describe.Facts, error) {
 	if e.Status.Pending == 0 {
 		return nil, nil
 	}
-	return describe.Facts{{Value: pendingText(e.Status.Pending) + ": press w", Severity: admin.SeverityWarning}}, nil
+	return describe.Facts{{Value: pendingText(e.Status.Pending) + ": press w", Severity: health.Warning}}, nil
 }
 
 func (v hostsView) idleSince(now time.Time) time.Time {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
@@ -72,7 +73,7 @@ func newLog() kit.Screen {
 func logGaps(ctx context.Context, e kit.Env) (describe.Facts, error) {
 	gaps, err := admin.LogGaps(ctx, e.Service, admin.LogFilter{})
 	return kit.Map(describe.LogGaps(gaps), func(line string) describe.Fact {
-		return describe.Fact{Value: line, Severity: admin.SeverityWarning}
+		return describe.Fact{Value: line, Severity: health.Warning}
 	}), err
 }
 

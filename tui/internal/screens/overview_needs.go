@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
@@ -41,7 +42,7 @@ func (m overview) needs() (list []need) {
 	}
 	for _, c := range v.Conditions {
 		repeatsAlarm := c.ID == "alerts-to-review" && slices.ContainsFunc(v.Conditions, func(c admin.Condition) bool { return c.ID == "alerts-unresolved" })
-		if c.Severity == admin.SeverityNotice && c.ID != "enrolment-pending" && !repeatsAlarm {
+		if c.Severity == health.Notice && c.ID != "enrolment-pending" && !repeatsAlarm {
 			add(c, false)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
@@ -23,7 +24,7 @@ func fact(label, value string) describe.Fact { return describe.Fact{Label: label
 // alarmIf is like fact, for a value that may need the operator.
 func alarmIf(is bool, label, value string) describe.Fact {
 	if is {
-		return describe.Fact{Label: label, Value: value, Severity: admin.SeverityCritical}
+		return describe.Fact{Label: label, Value: value, Severity: health.Critical}
 	}
 	return fact(label, value)
 }

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/relaycmd"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
@@ -207,7 +208,7 @@ func (r *watchedRelay) awaitUntil(deadline time.Time, what string, ok func() boo
 func (r *watchedRelay) hasCondition(id string, cause *regexp.Regexp) bool {
 	got := r.run("status", "--json")
 	code := 5
-	if admin.ConditionSeverities()[id] == admin.SeverityNotice {
+	if health.Lookup(id).Severity == health.Notice {
 		code = 0
 	}
 	if got.code != code || got.out == "" {

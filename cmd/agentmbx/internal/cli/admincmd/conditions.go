@@ -31,7 +31,7 @@ func printConditions(e cmdutil.Streams, list []admin.Condition) error {
 	}
 	var fields [][2]string
 	for _, c := range list {
-		what := c.ID + " (" + c.Severity + "), since " + cmdutil.AgeOrTime(e.Out, c.Since)
+		what := c.ID + " (" + string(c.Severity) + "), since " + cmdutil.AgeOrTime(e.Out, c.Since)
 		if c.Replica != "" {
 			what += ", on the replica " + c.Replica
 		}

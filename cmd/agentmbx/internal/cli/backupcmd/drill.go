@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/backup/offsite"
@@ -231,19 +232,19 @@ func summariseDrill(r drill.Receipt) describe.Summary {
 		Title: "drill " + r.Verdict(),
 		Rows:  describe.Facts{{Label: "backup", Value: filepath.Base(r.File)}, {Label: "source", Value: r.Source}},
 	}
-	warn := func(severity, text string) {
+	warn := func(severity health.Severity, text string) {
 		s.Warnings = append(s.Warnings, describe.Fact{Value: text, Severity: severity})
 	}
 	for _, c := range r.Checks {
 		if !c.OK {
-			warn(admin.SeverityCritical, "FAIL "+c.Name+": "+c.Text)
+			warn(health.Critical, "FAIL "+c.Name+": "+c.Text)
 		}
 	}
 	if r.TakenAt.Sub(r.At) > time.Minute {
-		warn(admin.SeverityWarning, "the backup is dated in the future: a clock was or is wrong")
+		warn(health.Warning, "the backup is dated in the future: a clock was or is wrong")
 	}
 	for _, path := range r.Removed {
-		warn(admin.SeverityWarning, "removed "+path+" to free disk space")
+		warn(health.Warning, "removed "+path+" to free disk space")
 	}
 	return s
 }

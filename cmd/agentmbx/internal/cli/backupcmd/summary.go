@@ -8,17 +8,17 @@ import (
 
 	"github.com/charmbracelet/x/ansi"
 
-	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
 var (
 	titleStyle     = ansi.Style{}.Bold()
 	labelStyle     = ansi.Style{}.ForegroundColor(ansi.Cyan)
-	severityStyles = map[string]ansi.Style{
-		admin.SeverityWarning:  ansi.Style{}.ForegroundColor(ansi.Yellow),
-		admin.SeverityCritical: ansi.Style{}.Bold().ForegroundColor(ansi.Red),
+	severityStyles = map[health.Severity]ansi.Style{
+		health.Warning:  ansi.Style{}.ForegroundColor(ansi.Yellow),
+		health.Critical: ansi.Style{}.Bold().ForegroundColor(ansi.Red),
 	}
 )
 

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -250,7 +251,7 @@ func (o StatusOutput) scriptFacts() describe.Facts {
 // ProblemFacts returns a line for each problem of a relay.
 func ProblemFacts(problems []string) (list describe.Facts) {
 	for _, p := range problems {
-		list = append(list, describe.Fact{Label: "PROBLEM", Value: p, Severity: admin.SeverityCritical})
+		list = append(list, describe.Fact{Label: "PROBLEM", Value: p, Severity: health.Critical})
 	}
 	return list
 }
