@@ -52,6 +52,6 @@ func TestSendDirect(t *testing.T) {
 	alert.At = now
 	step("another alert within the hour", time.Minute, false, [4]int{1, 2, 1, 1})
 	step("after the hour", time.Hour, true, [4]int{2, 3, 2, 2})
-	alert = store.Alert{At: now, Kind: kindChannelFailed, Subject: "unsure", Text: "it fails"}
+	alert = store.Alert{At: now, Kind: KindChannelFailed, Subject: "unsure", Text: "it fails"}
 	step("an alert about a channel", 0, true, [4]int{3, 4, 2, 3})
 }

@@ -46,7 +46,7 @@ func (s Settings) ruleFor(kind, channel string) (Rule, bool) {
 // gets an alert about its own failure.
 func (s Settings) ruleForAlert(kind, subject, channel string) (Rule, bool) {
 	kind, subject = Topic(kind, subject)
-	if kind == kindChannelFailed && subject == channel {
+	if kind == KindChannelFailed && subject == channel {
 		return Rule{}, false
 	}
 	return s.ruleFor(kind, channel)

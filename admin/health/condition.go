@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 )
@@ -65,12 +66,6 @@ type Kind struct {
 	Retried bool
 }
 
-// The default kinds of alert.
-const (
-	alertFailing  = "failing"
-	alertDegraded = "degraded"
-)
-
 // Values of Kind.AlertAfter.
 const (
 	promptly   = 2 * time.Second // for a condition that does not pass by itself
@@ -82,9 +77,9 @@ var kinds []*Kind
 
 func declare(k Kind) *Kind {
 	if k.Severity == Critical {
-		k.Alert = cmp.Or(k.Alert, alertFailing)
+		k.Alert = cmp.Or(k.Alert, alert.KindFailing)
 	}
-	k.Alert, k.AlertAfter = cmp.Or(k.Alert, alertDegraded), cmp.Or(k.AlertAfter, alertDelay)
+	k.Alert, k.AlertAfter = cmp.Or(k.Alert, alert.KindDegraded), cmp.Or(k.AlertAfter, alertDelay)
 	kinds = append(kinds, &k)
 	return &k
 }
@@ -176,7 +171,7 @@ func (c Condition) ShortText() string { return folders().ReplaceAllString(c.Text
 func (c Condition) Message() string { return cmp.Or(c.AlertText, c.ShortText()) }
 
 func (c Condition) alertSubject() string {
-	if c.Alert == alertFailing || c.Alert == alertDegraded {
+	if c.Alert == alert.KindFailing || c.Alert == alert.KindDegraded {
 		return strings.TrimSpace(c.ID + " " + c.Subject)
 	}
 	return cmp.Or(c.AlertSubject, c.Subject)

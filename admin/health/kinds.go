@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
@@ -33,17 +34,17 @@ var (
 	LockSaturated = declare(Kind{ID: "write-lock-saturated", Severity: Notice, Shared: true, HostCaused: true,
 		Summary: "the database's write lock has been held nine tenths of the time for two minutes, so another replica would not speed up mail",
 		Next:    "if mail is delayed, move the database closer to the replicas, or give it a faster processor or disk", Docs: "docs/operate/replicas.md#would-another-replica-help"})
-	Maintenance = declare(Kind{ID: "maintenance", Severity: Warning, Shared: true, Alert: "maintenance", AlertAfter: promptly,
+	Maintenance = declare(Kind{ID: "maintenance", Severity: Warning, Shared: true, Alert: alert.KindMaintenance, AlertAfter: promptly,
 		Summary: "maintenance mode is on: new mail is refused", Next: "run agentmbx relay admin maintenance off", Docs: "docs/operate/queues.md#pause-new-mail"})
-	QueueFull = declare(Kind{ID: "queue-full", Severity: Warning, Shared: true, Private: true, HostCaused: true, Alert: "queue-full", AlertAfter: promptly,
+	QueueFull = declare(Kind{ID: "queue-full", Severity: Warning, Shared: true, Private: true, HostCaused: true, Alert: alert.KindQueueFull, AlertAfter: promptly,
 		Summary: "a queue, sender or account is near its quota", Next: "see agentmbx relay admin quotas", Docs: "docs/operate/queues.md#change-a-quota"})
 	MailExpiring = declare(Kind{ID: "mail-expiring", Severity: Notice, Shared: true, Private: true, HostCaused: true,
 		Summary: "uncollected mail is close to its expiry", Ended: "the mail has expired, or was collected or held, or you revoked its host or acknowledged the notice",
 		Next: "bring each host online, or run agentmbx relay admin conditions acknowledge mail-expiring to let the mail expire, after which its senders can resend it",
 		Docs: "docs/operate/queues.md#a-host-is-away-for-long"})
-	Certificate = declare(Kind{ID: "certificate", Severity: Warning, Alert: "certificate", AlertAfter: promptly,
+	Certificate = declare(Kind{ID: "certificate", Severity: Warning, Alert: alert.KindCertificate, AlertAfter: promptly,
 		Summary: "the TLS certificate expires soon", Next: "replace its files", Docs: "docs/deploy/proxy.md#tls-without-a-proxy"})
-	CertificateInvalid = declare(Kind{ID: "certificate-invalid", Severity: Critical, Alert: "certificate", AlertAfter: promptly,
+	CertificateInvalid = declare(Kind{ID: "certificate-invalid", Severity: Critical, Alert: alert.KindCertificate, AlertAfter: promptly,
 		Summary: "the TLS certificate is invalid, so hosts cannot connect", Next: "replace its files, or correct the clock", Docs: "docs/deploy/proxy.md#tls-without-a-proxy"})
 	PublicURLFailing = declare(Kind{ID: "public-url-failing", Severity: Critical, FollowsStore: true, AlertAfter: 20 * time.Second,
 		Summary: "the public URL no longer reaches this relay", Next: "check the proxy, the DNS record and the certificate", Docs: "docs/reference/health.md#the-public-url"})
@@ -53,11 +54,11 @@ var (
 var (
 	StoreFailing = declare(Kind{ID: "store-failing", Severity: Critical, BlocksAlerts: true,
 		Summary: "the store cannot be written or read", Next: "repair the disk or the database; restart the relay only if you change a setting or replace the store"})
-	StoreDamaged = declare(Kind{ID: "store-damaged", Severity: Critical, Alert: "store-damaged", AlertAfter: promptly,
+	StoreDamaged = declare(Kind{ID: "store-damaged", Severity: Critical, Alert: alert.KindStoreDamaged, AlertAfter: promptly,
 		Summary: "the database is damaged", Next: "run agentmbx relay restore latest --restart --force", Docs: "docs/troubleshoot/disk.md#the-database-is-damaged"})
-	StoreFull = declare(Kind{ID: "store-full", Severity: Critical, Shared: true, Alert: "store-full", AlertAfter: promptly,
+	StoreFull = declare(Kind{ID: "store-full", Severity: Critical, Shared: true, Alert: alert.KindStoreFull, AlertAfter: promptly,
 		Summary: "the disk is nearly full: new mail is refused", Next: "free some space", Docs: "docs/troubleshoot/disk.md#the-disk-is-full"})
-	DiskLow = declare(Kind{ID: "disk-low", Severity: Notice, Shared: true, Alert: "disk-low", AlertAfter: promptly,
+	DiskLow = declare(Kind{ID: "disk-low", Severity: Notice, Shared: true, Alert: alert.KindDiskLow, AlertAfter: promptly,
 		Summary: "free disk space is low", Next: "free some space, or enlarge the disk", Docs: "docs/troubleshoot/disk.md#the-disk-is-full"})
 	StoreWillNotFit = declare(Kind{ID: "store-will-not-fit", Severity: Warning, Private: true, HostCaused: true, AlertAfter: time.Minute,
 		Summary: "the store's volume will soon be too small", Next: "enlarge the volume, or lower MBX_BACKUP_KEEP, MBX_BACKUP_KEEP_DAILY or MBX_RELAY_RETENTION_DAYS",
@@ -72,7 +73,7 @@ var (
 		Summary: "no recent heartbeat was written to the store", Next: "check the relay's log and the disk"})
 	Stopped = declare(Kind{ID: "stopped", Severity: Warning, Shared: true,
 		Summary: "the relay is stopped", Next: display.Advice("start it when hosts should be served again", "check the deployment's log, then redeploy")})
-	SweepHeld = declare(Kind{ID: "sweep-held", Severity: Warning, Shared: true, Alert: "sweep-stopped", AlertAfter: promptly, AlertSubject: "sweep",
+	SweepHeld = declare(Kind{ID: "sweep-held", Severity: Warning, Shared: true, Alert: alert.KindSweepStopped, AlertAfter: promptly, AlertSubject: "sweep",
 		Summary: "the sweep is held after a clock jump", Next: "check the clock", Docs: "docs/troubleshoot/README.md#the-clock-jumped"})
 	RestoreFromFailed = declare(Kind{ID: "restore-from-failed", Severity: Warning, Private: true, AlertAfter: promptly,
 		Summary: "the restore at start-up failed, so the relay serves its earlier store", Next: "correct or unset MBX_RELAY_RESTORE_FROM",
@@ -121,7 +122,7 @@ var (
 		Docs: "docs/operate/configuration.md#misspelt-variables"})
 	EnrolmentReview = declare(Kind{ID: "enrolment-review", Severity: Notice, Shared: true, Private: true,
 		Summary: "some hosts enrolled without approval", Next: "approve or revoke each in agentmbx relay admin hosts pending --state unreviewed", Docs: "docs/operate/access.md#change-the-authority"})
-	EnrolmentPending = declare(Kind{ID: "enrolment-pending", Severity: Notice, Shared: true, Alert: "enrolment-pending", AlertAfter: promptly,
+	EnrolmentPending = declare(Kind{ID: "enrolment-pending", Severity: Notice, Shared: true, Alert: alert.KindEnrolmentPending, AlertAfter: promptly,
 		Summary: "a host is waiting for approval", Next: "approve or reject it", Docs: "docs/operate/access.md#approve-a-host"})
 	TokenExpiring = declare(Kind{ID: "admin-token-expiring", Severity: Notice, Shared: true, Private: true, AlertAfter: promptly,
 		Summary: "an admin token that is in use, or the last with full access, expires within 14 days, or has just expired", Next: "give its holder a new token, and revoke this one with --keep-descendants",
@@ -140,11 +141,11 @@ var (
 
 // Backups.
 var (
-	BackupFailed = declare(Kind{ID: "backup-failed", Severity: Warning, Shared: true, FollowsStore: true, Alert: "backup-failed", AlertSubject: "backup", AlertAfter: promptly,
+	BackupFailed = declare(Kind{ID: "backup-failed", Severity: Warning, Shared: true, FollowsStore: true, Alert: alert.KindBackupFailed, AlertSubject: "backup", AlertAfter: promptly,
 		Summary: "the last backup failed", Next: "fix the cause, then run agentmbx relay backup", Docs: "docs/operate/backups.md#take-a-backup"})
-	BackupOverdue = declare(Kind{ID: "backup-overdue", Severity: Warning, Shared: true, Alert: "backup-overdue", AlertSubject: "backup", AlertAfter: promptly,
+	BackupOverdue = declare(Kind{ID: "backup-overdue", Severity: Warning, Shared: true, Alert: alert.KindBackupOverdue, AlertSubject: "backup", AlertAfter: promptly,
 		Summary: "the scheduled backup is overdue", Next: "run agentmbx relay backup", Docs: "docs/operate/backups.md#take-a-backup"})
-	BackupsStopped = declare(Kind{ID: "backups-stopped", Severity: Notice, Shared: true, Private: true, Alert: "backup-overdue", AlertSubject: "unscheduled", AlertAfter: promptly,
+	BackupsStopped = declare(Kind{ID: "backups-stopped", Severity: Notice, Shared: true, Private: true, Alert: alert.KindBackupOverdue, AlertSubject: "unscheduled", AlertAfter: promptly,
 		Summary: "the relay has no backup schedule, and its backups have stopped",
 		Next:    "check the cron job and its token, set MBX_BACKUP_SCHEDULE, or run agentmbx relay admin conditions acknowledge backups-stopped",
 		Docs:    "docs/operate/admin.md#a-token-for-cron"})
@@ -158,9 +159,9 @@ var (
 		Summary: "the last backup no longer exists", Next: "run agentmbx relay backup"})
 	BackupBad = declare(Kind{ID: "backup-bad", Severity: Warning,
 		Summary: "a backup failed a verification or drill", Next: "verify it again, or take another", Docs: "docs/operate/backups.md#verify-and-drill"})
-	BackupFolder = declare(Kind{ID: "backup-folder", Severity: Warning, Alert: "backup-folder",
+	BackupFolder = declare(Kind{ID: "backup-folder", Severity: Warning, Alert: alert.KindBackupFolder,
 		Summary: "the backup folder cannot be used", Next: "check its disk or share", Docs: "docs/operate/backups.md#the-backup-folder"})
-	BackupSpace = declare(Kind{ID: "backup-space", Severity: Warning, HostCaused: true, Alert: "backup-space", AlertAfter: promptly,
+	BackupSpace = declare(Kind{ID: "backup-space", Severity: Warning, HostCaused: true, Alert: alert.KindBackupSpace, AlertAfter: promptly,
 		Summary: "disk space is too low to keep backups or restore the newest", Next: "add space", Docs: "docs/operate/backups.md#disk-space"})
 	BackupsWillNotFit = declare(Kind{ID: "backups-will-not-fit", Severity: Warning, Private: true, HostCaused: true, AlertAfter: time.Minute,
 		Summary: "the backup folder's volume will soon be too small", Next: "enlarge the volume, or lower MBX_BACKUP_KEEP, MBX_BACKUP_KEEP_DAILY or MBX_RELAY_RETENTION_DAYS",
@@ -180,15 +181,15 @@ var (
 	IdentityMissing = declare(Kind{ID: "backup-identity-missing", Severity: Warning, Private: true,
 		Summary: "the age identity is missing, so the relay cannot restore its backups", Next: "set MBX_BACKUP_AGE_IDENTITY or MBX_BACKUP_AGE_IDENTITY_FILE",
 		Docs: "docs/operate/offsite.md#check-that-it-could-recover"})
-	DrillFailed = declare(Kind{ID: "drill-failed", Severity: Warning, Shared: true, FollowsStore: true, Alert: "drill-failed", AlertSubject: "drill", AlertAfter: promptly,
+	DrillFailed = declare(Kind{ID: "drill-failed", Severity: Warning, Shared: true, FollowsStore: true, Alert: alert.KindDrillFailed, AlertSubject: "drill", AlertAfter: promptly,
 		Summary: "the last drill failed", Next: "take another backup if this one is damaged, then run agentmbx relay drill", Docs: "docs/operate/backups.md#verify-and-drill"})
-	DrillOverdue = declare(Kind{ID: "drill-overdue", Severity: Warning, Shared: true, Alert: "drill-overdue", AlertSubject: "drill", AlertAfter: promptly,
+	DrillOverdue = declare(Kind{ID: "drill-overdue", Severity: Warning, Shared: true, Alert: alert.KindDrillOverdue, AlertSubject: "drill", AlertAfter: promptly,
 		Summary: "the scheduled drill is overdue", Next: "run agentmbx relay drill", Docs: "docs/operate/backups.md#verify-and-drill"})
 )
 
 // declareBucket declares a condition of the bucket. They share one kind of alert.
 func declareBucket(k Kind) *Kind {
-	k.Severity, k.Shared, k.Alert, k.Docs = cmp.Or(k.Severity, Warning), true, "offsite-failed", "docs/troubleshoot/bucket.md#fix-bucket-problems"
+	k.Severity, k.Shared, k.Alert, k.Docs = cmp.Or(k.Severity, Warning), true, alert.KindOffsiteFailed, "docs/troubleshoot/bucket.md#fix-bucket-problems"
 	return declare(k)
 }
 
@@ -217,21 +218,21 @@ var (
 		Summary: "the bucket lacks the last backup", Next: "run agentmbx relay backup"})
 
 	// Only the process that looks after the waiting mail knows these, so they are not shared.
-	BucketMailFailing = declare(Kind{ID: "bucket-mail-failing", Severity: Notice, FollowsStore: true, Alert: "offsite-failed", AlertSubject: "waiting mail", AlertAfter: 30 * time.Second,
+	BucketMailFailing = declare(Kind{ID: "bucket-mail-failing", Severity: Notice, FollowsStore: true, Alert: alert.KindOffsiteFailed, AlertSubject: "waiting mail", AlertAfter: 30 * time.Second,
 		Summary: "waiting mail is not being copied to the bucket, so it would be lost with the volume",
 		Next:    "fix the cause, or set MBX_BACKUP_WAITING_MAIL=off", Docs: "docs/troubleshoot/bucket.md#waiting-mail"})
-	BucketMailUndeleted = declare(Kind{ID: "bucket-mail-undeleted", Severity: Notice, Alert: "offsite-failed", AlertSubject: "delivered mail", AlertAfter: 30 * time.Second,
+	BucketMailUndeleted = declare(Kind{ID: "bucket-mail-undeleted", Severity: Notice, Alert: alert.KindOffsiteFailed, AlertSubject: "delivered mail", AlertAfter: 30 * time.Second,
 		Summary: "delivered or purged mail cannot be removed from the bucket, so the relay stops copying waiting mail within a day",
 		Next:    "let the credentials delete objects, or add a lifecycle rule and set MBX_BACKUP_APPEND_ONLY=true and MBX_BACKUP_WAITING_MAIL=on", Docs: "docs/troubleshoot/bucket.md#waiting-mail"})
-	BucketMailKept = declare(Kind{ID: "bucket-mail-kept", Severity: Notice, Private: true, Alert: "offsite-failed", AlertSubject: "unmerged mail",
+	BucketMailKept = declare(Kind{ID: "bucket-mail-kept", Severity: Notice, Private: true, Alert: alert.KindOffsiteFailed, AlertSubject: "unmerged mail",
 		Summary: "the bucket has waiting mail that this store may lack",
 		Next:    "fix the cause, or run agentmbx relay admin conditions acknowledge bucket-mail-kept", Docs: "docs/troubleshoot/bucket.md#waiting-mail"})
 
 	// Each replica has its own settings, so these are not shared.
-	BucketIdentity = declare(Kind{ID: "bucket-identity", Severity: Warning, Alert: "offsite-failed", AlertSubject: "identity", AlertAfter: promptly,
+	BucketIdentity = declare(Kind{ID: "bucket-identity", Severity: Warning, Alert: alert.KindOffsiteFailed, AlertSubject: "identity", AlertAfter: promptly,
 		Summary: "the age identity does not match the recipient, so a restore would fail", Next: "correct MBX_BACKUP_AGE_IDENTITY or MBX_BACKUP_AGE_RECIPIENT",
 		Docs: "docs/operate/offsite.md#check-that-it-could-recover"})
-	BucketUnset = declare(Kind{ID: "bucket-unset", Severity: Warning, Private: true, Alert: "offsite-failed", AlertSubject: "unset",
+	BucketUnset = declare(Kind{ID: "bucket-unset", Severity: Warning, Private: true, Alert: alert.KindOffsiteFailed, AlertSubject: "unset",
 		Summary: "the relay has used a bucket or expects one, but has none, so revocations and backups stay on the volume, and revocations that only the bucket has do not apply",
 		Next:    "set MBX_BACKUP_URL, or stay without a bucket with agentmbx relay admin conditions acknowledge bucket-unset",
 		Docs:    "docs/operate/offsite.md#check-that-it-could-recover"})
@@ -252,7 +253,7 @@ var (
 		Summary: "a background task failed", Next: "fix the cause; the task is retried"})
 	SchedulerFailing = declare(Kind{ID: "scheduler-failing", Severity: Critical, FollowsStore: true, Retried: true, BlocksAlerts: true,
 		Summary: "jobs cannot be scheduled, or stored alerts cannot be sent", Next: "fix the cause, or report it with the relay's log"})
-	SweepFailed = declare(Kind{ID: "sweep-failed", Severity: Warning, FollowsStore: true, Retried: true, Alert: "sweep-stopped", AlertSubject: "sweep",
+	SweepFailed = declare(Kind{ID: "sweep-failed", Severity: Warning, FollowsStore: true, Retried: true, Alert: alert.KindSweepStopped, AlertSubject: "sweep",
 		Summary: "the last sweep failed, so expired mail is not removed", Next: "fix the cause, then run agentmbx relay admin jobs run sweep"})
 	SweepBehind = declare(Kind{ID: "sweep-behind", Severity: Warning, Shared: true, Private: true, FollowsStore: true,
 		Summary: "the sweep removes old rows more slowly than new ones arrive, so the store keeps growing",
@@ -261,23 +262,23 @@ var (
 		Summary: "an age has an ambiguous unit, so nothing is deleted by it", Next: "correct the setting, and restart the relay", Docs: "docs/reference/input.md#minutes-or-months"})
 	PurgeStuck = declare(Kind{ID: "purge-stuck", Severity: Warning, Shared: true, Private: true, FollowsStore: true, AlertAfter: afterRetry,
 		Summary: "an account's purge is unfinished", Next: "fix the cause; the purge is retried"})
-	EvidencePoison = declare(Kind{ID: "evidence-poison", Severity: Warning, Shared: true, HostCaused: true, Alert: "evidence-poison", AlertAfter: promptly,
+	EvidencePoison = declare(Kind{ID: "evidence-poison", Severity: Warning, Shared: true, HostCaused: true, Alert: alert.KindEvidencePoison, AlertAfter: promptly,
 		Summary: "some evidence events cannot be projected", Next: "see agentmbx relay admin evidence list", Docs: "docs/integrations/evidence.md"})
 	EvidenceWaiting = declare(Kind{ID: "evidence-waiting", Severity: Warning, Shared: true, FollowsStore: true, AlertAfter: afterRetry,
 		Summary: "evidence events are waiting because the last projection failed", Next: "fix the cause; no event is lost"})
 	EvidenceLost = declare(Kind{ID: "evidence-lost", Severity: Warning,
 		Summary: "the evidence file cannot be read, or events are missing from it", Next: "run agentmbx relay admin evidence rebuild", Docs: "docs/integrations/evidence.md#recover-a-lost-evidencedb"})
-	ChannelFailing = declare(Kind{ID: "alert-channel-failing", Severity: Warning, Alert: "channel-failed",
+	ChannelFailing = declare(Kind{ID: "alert-channel-failing", Severity: Warning, Alert: alert.KindChannelFailed,
 		Summary: "an alert channel does not work", Next: "repair it, then check it with agentmbx relay admin alerts test CHANNEL", Docs: "docs/operate/alerts.md#add-a-channel"})
-	AlertsUnresolved = declare(Kind{ID: "alerts-unresolved", Severity: Warning, Shared: true, Alert: "summary", AlertAfter: promptly,
+	AlertsUnresolved = declare(Kind{ID: "alerts-unresolved", Severity: Warning, Shared: true, Alert: alert.KindSummary, AlertAfter: promptly,
 		Summary: "some alert deliveries are unresolved", Next: "see agentmbx relay admin alerts", Docs: "docs/operate/alerts.md#resolve-a-delivery"})
-	AlertsToReview = declare(Kind{ID: "alerts-to-review", Severity: Notice, Shared: true, Alert: "summary", AlertAfter: promptly,
+	AlertsToReview = declare(Kind{ID: "alerts-to-review", Severity: Notice, Shared: true, Alert: alert.KindSummary, AlertAfter: promptly,
 		Summary: "some alerts may not have arrived, and their channels have been notified of that", Next: "see agentmbx relay admin alerts", Docs: "docs/operate/alerts.md#resolve-a-delivery"})
 	// Only the status lists AlertUnconfirmed, so it raises no alert of its own.
 	AlertUnconfirmed = declare(Kind{ID: "alert-unconfirmed", Severity: Notice, Shared: true, Private: true,
 		Summary: "an alert is still open, because what failed has not succeeded since",
 		Next:    "try it again, or run agentmbx relay admin conditions acknowledge alert-unconfirmed", Docs: "docs/operate/alerts.md#when-an-alert-is-resolved"})
-	Backlog = declare(Kind{ID: "quarantine-growing", Severity: Notice, Shared: true, Alert: "quarantine-growing", AlertAfter: promptly,
+	Backlog = declare(Kind{ID: "quarantine-growing", Severity: Notice, Shared: true, Alert: alert.KindQuarantineGrowing, AlertAfter: promptly,
 		Summary: "many held items or alerts need review", Next: "see agentmbx relay admin quarantine"})
 	LogBlocked = declare(Kind{ID: "log-blocked", Severity: Warning,
 		Summary: "the relay's log cannot be written", Next: "repair or restart the program that reads it"})

@@ -14,16 +14,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Kinds of alert that report an event. Package health declares those of conditions.
-const (
-	alertItemDamaged = "item-damaged"
-	alertKeyMismatch = "key-mismatch"
-	alertEpoch       = "epoch-rotated"
-	alertDenyList    = "deny-list"
-	alertCrashed     = "crashed"
-	alertNewToken    = "token-created"
-)
-
 // AlertObserver is a [relay.Observer] that stores an alert when the epoch is rotated, an item
 // is found damaged, a deny list is applied or an admin token is created remotely.
 type AlertObserver struct{}
@@ -43,17 +33,17 @@ func (AlertObserver) Observe(tx store.Tx, e relay.Effect) error {
 		if e.Reason != "" {
 			why = ": " + e.Reason
 		}
-		return tx.AddAlert(store.Alert{At: e.At, Kind: alertEpoch,
+		return tx.AddAlert(store.Alert{At: e.At, Kind: alert.KindEpochRotated,
 			Text: fmt.Sprintf("the store has a new epoch, %s, set by %s%s; hosts will resend unconfirmed mail", e.Epoch, e.Actor, why)})
 	case relay.Damaged:
-		return tx.AddAlert(store.Alert{At: e.At, Kind: alertItemDamaged,
+		return tx.AddAlert(store.Alert{At: e.At, Kind: alert.KindItemDamaged,
 			Text: fmt.Sprintf("item %d for host %s is damaged on disk and was quarantined; check the disk, and see agentmbx relay admin quarantine", e.Seq, e.Host.Fingerprint())})
 	case relay.DenyListed:
 		how := "pushed"
 		if e.Actor == relay.SourceIssuerList {
 			how = "pulled"
 		}
-		return tx.AddAlert(store.Alert{At: e.At, Kind: alertDenyList, Subject: e.Actor,
+		return tx.AddAlert(store.Alert{At: e.At, Kind: alert.KindDenyList, Subject: e.Actor,
 			Text: fmt.Sprintf("the accounts issuer's deny list was applied (%s): %s; see: agentmbx relay admin deny", how, display.PluralOf(e.Count, "entry is new", "entries are new"))})
 	case relay.TokenCreated:
 		return alertForToken(tx, e.At, e.Token)
@@ -72,7 +62,7 @@ func alertForToken(tx store.Tx, at time.Time, t relay.TokenGrant) error {
 	if !t.ExpiresAt.IsZero() {
 		expiry = "expires at " + display.Time(t.ExpiresAt)
 	}
-	return tx.AddAlert(store.Alert{At: at, Kind: alertNewToken,
+	return tx.AddAlert(store.Alert{At: at, Kind: alert.KindTokenCreated,
 		Text: fmt.Sprintf("the admin token %s was created with %s; it has %s access, and %s; if you did not expect that, see docs/operate/admin.md#an-admin-laptop-was-stolen",
 			t.Name, creator, t.Permission(), expiry)})
 }
@@ -109,7 +99,7 @@ func RecordKeyMismatch(ctx context.Context, st store.Store, given, own wire.Publ
 		if err := store.SetStateJSON(tx, state.KeyMismatch, event); err != nil {
 			return err
 		}
-		return tx.AddAlert(store.Alert{At: event.At, Kind: alertKeyMismatch, Subject: event.Fingerprint,
+		return tx.AddAlert(store.Alert{At: event.At, Kind: alert.KindKeyMismatch, Subject: event.Fingerprint,
 			Text: fmt.Sprintf("a start at %s was refused: it used the relay key %s, but the store belongs to %s; the relay is now running with the correct key",
 				display.Time(event.At), event.Fingerprint, own.Fingerprint())})
 	})

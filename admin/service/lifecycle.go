@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/state"
@@ -138,7 +139,7 @@ func (l *Local) logSelf(tx store.Tx, op string) error {
 
 // recordCrash stores the alert and the log entry for a process that did not stop cleanly.
 func recordCrash(tx store.Tx, at time.Time, replica, text string) error {
-	if err := tx.AddAlert(store.Alert{At: at, Kind: alertCrashed, Text: text}); err != nil {
+	if err := tx.AddAlert(store.Alert{At: at, Kind: alert.KindCrashed, Text: text}); err != nil {
 		return err
 	}
 	return logProcess(tx, "crash", at, replica, "", text)

@@ -176,14 +176,14 @@ func openActive(e kit.Env, matches func(admin.Condition) bool) kit.Effect {
 
 // eventTargets has the command line for each kind of alert that reports an event, not a condition.
 var eventTargets = map[string]string{
-	"authority-changed": "config authority",
-	"crashed":           "log kind:crash",
-	"deny-list":         "deny",
-	"epoch-rotated":     "log",
-	"item-damaged":      "quarantine kind:held",
-	"key-mismatch":      "config key",
-	"restored":          "log kind:restore",
-	"token-created":     "tokens",
+	alert.KindAuthorityChanged: "config authority",
+	alert.KindCrashed:          "log kind:crash",
+	alert.KindDenyList:         "deny",
+	alert.KindEpochRotated:     "log",
+	alert.KindItemDamaged:      "quarantine kind:held",
+	alert.KindKeyMismatch:      "config key",
+	alert.KindRestored:         "log kind:restore",
+	alert.KindTokenCreated:     "tokens",
 }
 
 // alertNextStep opens what an alert is about.

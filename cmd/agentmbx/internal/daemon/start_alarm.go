@@ -29,7 +29,7 @@ const (
 	// relapseTime is how long after a resolution another alert counts as the same fault.
 	relapseTime = 6 * time.Hour
 
-	startAlertKind, startAlertSubject = "failing", "start"
+	startAlertKind, startAlertSubject = alert.KindFailing, "start"
 )
 
 // startAlarm sends one alert for a relay that cannot start or keeps exiting, however often it is
