@@ -31,7 +31,7 @@ func TestOnlyALastingShortageIsAProblem(t *testing.T) {
 			r.Clock.Advance(30 * time.Second)
 			step.event()
 		}
-		if got := slices.ContainsFunc(r.Relay.Findings(relay.Status{}), func(f relay.Finding) bool { return f.ID == "memory-short" }); got != step.want {
+		if got := slices.ContainsFunc(r.Relay.Findings(relay.Status{}), func(f relay.Finding) bool { return f.Kind == relay.FindingMemoryShort }); got != step.want {
 			t.Errorf("%s: got memory-short %v; want %v", step.name, got, step.want)
 		}
 	}

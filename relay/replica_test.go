@@ -170,7 +170,7 @@ func TestReplicaWithAWrongClock(t *testing.T) {
 	testkit.Equal(t, "epoch", a.Epoch(), epoch)
 	testkit.Equal(t, "heartbeat is on the database's clock", a.status().Heartbeat.Before(time.Now().Add(day)), true)
 	testkit.Contains(t, "problems", strings.Join(b.status().Problems, "; "), "clock differs from the database's")
-	testkit.Equal(t, "the finding", b.Relay.Findings(b.status())[0].ID, "clock-wrong")
+	testkit.Equal(t, "the finding", b.Relay.Findings(b.status())[0].Kind, relay.FindingClockWrong)
 	testkit.Equal(t, "ready", b.Relay.Ready(), true)
 }
 

@@ -2,8 +2,6 @@ package tui
 
 import (
 	"context"
-	"os"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -19,21 +17,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
-
-// declaration is a condition's row in the runbook, which is generated from a package that the TUI cannot import.
-type declaration struct{ next, alertKind string }
-
-var runbookRow = regexp.MustCompile("(?m)^\\| \\[?`([a-z-]+)`.* \\| (.*) \\| `?([a-z-]+)`? \\|$")
-
-func readDeclarations(t *testing.T) map[string]declaration {
-	runbook, err := os.ReadFile("../docs/troubleshoot/conditions.md")
-	testkit.NoError(t, err)
-	all := map[string]declaration{}
-	for _, row := range runbookRow.FindAllStringSubmatch(string(runbook), -1) {
-		all[row[1]] = declaration{strings.ReplaceAll(row[2], "`", ""), row[3]}
-	}
-	return all
-}
 
 // withAlert is a relay that also has an unconfirmed alert, and has logged the start of its condition.
 type withAlert struct {
@@ -62,28 +45,29 @@ func (s *driver) title() string { return s.app.tabs[s.app.current].Title() }
 // Wherever a condition is shown, one key opens its screen or else its next step.
 func TestEveryConditionHasATargetOrANextStep(t *testing.T) {
 	t.Parallel()
-	r, declared := newRealRelay(t), readDeclarations(t)
+	r := newRealRelay(t)
 	for _, kind := range health.Kinds() {
 		id := kind.ID
-		d := declared[id]
-		c := admin.Condition{ID: id, Text: "something is wrong", Next: d.next}
-		s := newDriver(t, withAlert{withCondition: withCondition{r.local, c}, kind: d.alertKind}).press("1", "enter")
+		c := admin.Condition{ID: id, Text: "something is wrong", Next: kind.Next}
+		s := newDriver(t, withAlert{withCondition: withCondition{r.local, c}, kind: kind.Alert}).press("1", "enter")
 		opened, routes := s.title(), []string{"! enter", "7 n", "7 enter n"}
 		switch {
-		case opened == "Overview", opened == "Condition" && d.next == "":
-			t.Errorf("%s has neither a screen in targetOf nor a next step: declare one, and run make docs", id)
+		case opened == "Overview":
+			t.Errorf("%s opens nothing", id)
+		case opened == "Condition" && kind.Screen != health.NoScreen:
+			t.Errorf("the screen of %s does not exist: add it to targetOf", id)
 		case opened == "Condition":
-			s.reads("next step " + d.next)
+			s.reads("next step " + kind.Next)
 		default:
 			routes = append(routes, "! d n")
 		}
-		if strings.Contains(d.next, "conditions acknowledge") {
+		if kind.Acknowledge != "" {
 			s.press("!", "a").sees("Acknowledge " + id + "?").press("esc")
 		}
 		if testing.Short() && id != "maintenance" {
 			continue
 		}
-		if d.alertKind != "none" {
+		if !kind.NeverAlerts {
 			routes = append(routes, "4 n", "4 enter n", "4 e n")
 		}
 		for _, keys := range routes {
@@ -92,11 +76,20 @@ func TestEveryConditionHasATargetOrANextStep(t *testing.T) {
 	}
 }
 
+// A newer relay may report a condition that this program does not declare.
+func TestUnknownConditionIsShownPlainly(t *testing.T) {
+	t.Parallel()
+	c := admin.Condition{ID: "from-a-later-release", Severity: health.Warning, Text: "something is wrong", Cause: "a new cause", Next: "a new repair"}
+	s := newDriver(t, withCondition{newRealRelay(t).local, c}).press("1").sees(c.Text).press("enter")
+	testkit.Equal(t, "the screen", s.title(), "Condition")
+	s.sees(c.ID, c.Cause, c.Next).press("a").lacks("Acknowledge")
+}
+
 func TestEveryAlertAboutAnEventHasATarget(t *testing.T) {
 	t.Parallel()
 	r, hasNoEvent := newRealRelay(t), map[string]bool{alert.KindTest: true, alert.KindResolved: true}
-	for _, d := range readDeclarations(t) {
-		hasNoEvent[d.alertKind] = true
+	for _, kind := range health.Kinds() {
+		hasNoEvent[kind.Alert] = true
 	}
 	for _, kind := range alert.Kinds {
 		if hasNoEvent[kind.Name] {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/util/input"
@@ -36,7 +37,7 @@ func HowToRestore(st admin.Status, m backup.Manifest, selection string) (command
 	}
 	command = RestartCommand(m.File, selection)
 	for _, c := range st.Conditions {
-		if c.ID == "store-damaged" {
+		if c.ID == health.StoreDamaged.ID {
 			command += " --force"
 			break
 		}

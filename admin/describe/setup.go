@@ -75,7 +75,7 @@ func (list *Facts) addMonitoring(st admin.Status) {
 		list.addAs(health.Warning, "heartbeat", "off, because this is a rehearsal")
 	case s.Heartbeat && isHeartbeatPaused(st):
 		list.addAs(health.Critical, "heartbeat", "paused because of a problem, so that the outside service alerts you")
-	case slices.ContainsFunc(st.Conditions, func(c admin.Condition) bool { return c.ID == "heartbeat-url-failing" }):
+	case slices.ContainsFunc(st.Conditions, func(c admin.Condition) bool { return c.ID == health.HeartbeatURL.ID }):
 		list.addAs(health.Warning, "heartbeat", "calls to the outside service fail")
 	case s.Heartbeat:
 		list.add("heartbeat", "sent to an outside service")

@@ -18,10 +18,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
-// statusNotices are the notices that a status shows, although they are not problems.
-var statusNotices = []string{"admin-token-expiring", "authority-remembered", "backup-mixed-age-keys", "backups-never-pruned", "backups-stopped",
-	"bucket-mail-failing", "bucket-mail-kept", "bucket-mail-undeleted", "downloads-stopped", "enrolment-review", "mail-expiring", "store-on-share"}
-
 // Status describes how a relay is set up and what state it is in, apart from st.Problems.
 // running is false for the store of a stopped relay.
 func (d Describer) Status(st admin.Status, running bool) (list Facts) {
@@ -55,7 +51,7 @@ func (d Describer) Status(st admin.Status, running bool) (list Facts) {
 	list.addMonitoring(st)
 	list.addEvidence(st.Evidence)
 	for _, c := range st.Conditions {
-		if slices.Contains(statusNotices, c.ID) {
+		if health.Lookup(c.ID).InStatus {
 			list.addAs(health.Warning, "notice", c.Text)
 		}
 	}

@@ -63,7 +63,7 @@ type alerter struct {
 type situation struct {
 	Survey  // the last that succeeded
 	now     time.Time
-	own     []observation // without those that have NoAlert
+	own     []observation // without those that have NoAlert or NeverAlerts
 	standby bool          // see Relay.IsStandby
 }
 

@@ -85,9 +85,12 @@ func TestNoAlertHoldsInEveryProcess(t *testing.T) {
 }
 
 func TestEveryCauseSendsOneAlert(t *testing.T) {
-	for cause, list := range consequences {
+	for _, cause := range Kinds() {
+		if len(cause.Causes) == 0 {
+			continue
+		}
 		withRelay(t, func(r *fakeRelay) {
-			r.find(5*time.Minute, append([]*Kind{cause}, list...)...)
+			r.find(5*time.Minute, append([]*Kind{cause}, cause.Causes...)...)
 			if n := len(r.stored) + len(r.direct); n != 1 {
 				t.Errorf("%s: got %+v and %+v; want one alert", cause.ID, r.stored, r.direct)
 			}
@@ -304,7 +307,7 @@ func TestHeartbeatStopsOnlyIfNothingElseReports(t *testing.T) {
 		r.channels = func(store.Alert) []string { return nil }
 		r.find(time.Minute, BackupFolder)
 		r.wantHeartbeat("with a warning and no channel", false)
-		r.find(time.Minute, QueueFull, Lookup("memory-short"), EnrolmentPending, Backlog, DiskLow, BackupSpace, EvidencePoison)
+		r.find(time.Minute, QueueFull, MemoryShort, EnrolmentPending, Backlog, DiskLow, BackupSpace, EvidencePoison)
 		r.wantHeartbeat("with all that a host can cause, and no channel", true)
 
 		peer.find(time.Minute, ListenerFailing)

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/alert"
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 )
@@ -44,6 +45,14 @@ type Kind struct {
 	// Shared means that every replica finds the same condition, so only the leader records
 	// it and alerts.
 	Shared bool
+	// Finding is set if package relay finds it.
+	Finding relay.FindingKind
+
+	// Causes lists the conditions that it can cause. They send no alerts of their own while it
+	// lasts, and for quietTime afterwards.
+	Causes []*Kind
+	// FailsStore means that it can also cause every condition that has FollowsStore.
+	FailsStore bool
 	// FollowsStore means that a failing, full or damaged store can cause it.
 	FollowsStore bool
 	// BlocksAlerts means that stored alerts may not be sent while it lasts.
@@ -64,6 +73,23 @@ type Kind struct {
 	AlertAfter time.Duration
 	// Retried means that its operation runs again by itself, so only a second failure alerts.
 	Retried bool
+	// NeverAlerts means that it is shown, but raises no alert.
+	NeverAlerts bool
+
+	// InStatus means that the status command shows it, although it is only a notice.
+	InStatus bool
+	// Acknowledge is the warning that the TUI shows before the operator ends it. If it is "", the
+	// condition cannot be acknowledged while it is active. Otherwise AcknowledgeHelp names it, and
+	// package service registers its acknowledgement.
+	Acknowledge string
+	// Screen is where the operator can act on it in the TUI, if anywhere.
+	Screen Screen
+	// Hint says what to do on that screen. The default is Next.
+	Hint string
+	// Area is the row of the TUI's recovery panel that shows it, if any.
+	Area Area
+	// Label describes it in that row, in a few words.
+	Label string
 }
 
 // Values of Kind.AlertAfter.
@@ -84,15 +110,32 @@ func declare(k Kind) *Kind {
 	return &k
 }
 
-// Kinds returns every declared kind.
+// Kinds returns every declared kind, in no particular order.
 func Kinds() []*Kind { return slices.Clone(kinds) }
 
-// Lookup returns the kind with an ID, or Unexpected if there is none.
+// Lookup returns the kind with an ID, or Unexpected if there is none. Unexpected has no screen,
+// area or acknowledgement, so a client shows the unknown condition of a newer relay plainly.
 func Lookup(id string) *Kind {
 	if i := slices.IndexFunc(kinds, func(k *Kind) bool { return k.ID == id }); i >= 0 {
 		return kinds[i]
 	}
 	return Unexpected
+}
+
+// FromFinding returns the condition that package relay has found.
+func FromFinding(f relay.Finding) Condition {
+	if i := slices.IndexFunc(kinds, func(k *Kind) bool { return k.Finding == f.Kind }); i >= 0 {
+		return kinds[i].When(f.Text)
+	}
+	return Unexpected.When(f.Text)
+}
+
+// canCause reports whether a condition of kind k can explain one of another kind.
+func (k *Kind) canCause(other *Kind) bool {
+	if k.FailsStore && other.FollowsStore {
+		return true
+	}
+	return slices.Contains(k.Causes, other)
 }
 
 // Condition is the result of checking for one Kind.
@@ -108,7 +151,8 @@ type Condition struct {
 	AlertAt time.Time
 	// RepeatAt replaces the daily repeat of the alert: it repeats if the last was earlier.
 	RepeatAt time.Time
-	// NoAlert means that it neither raises an alert nor keeps one open.
+	// NoAlert means that it neither raises an alert nor keeps one open. For a whole kind, set
+	// Kind.NeverAlerts.
 	NoAlert bool
 
 	lacksNext bool   // Cause does not say what to do

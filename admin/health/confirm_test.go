@@ -14,17 +14,21 @@ func TestEveryReportedKindWaitsForASuccess(t *testing.T) {
 		if kind == StatusUnreadable || kind == HeartbeatURL || kind == StoreFailing {
 			continue // the Monitor reports these itself
 		}
+		want := 1
+		if kind.NeverAlerts {
+			want = 0
+		}
 		withRelay(t, func(r *fakeRelay) {
 			r.Report(kind, "", errUnknown)
 			r.Report(kind, "", errUnknown)
 			r.wait(kind.AlertAfter + time.Minute)
 			r = r.restart()
 			r.wait(10 * time.Minute)
-			testkit.Equal(t, kind.ID+": messages after a restart", len(r.stored)+len(r.direct), 1)
-			testkit.Equal(t, kind.ID+": unconfirmed alerts", len(r.Unconfirmed(r.readLedger(), nil)), 1)
+			testkit.Equal(t, kind.ID+": messages after a restart", len(r.stored)+len(r.direct), want)
+			testkit.Equal(t, kind.ID+": unconfirmed alerts", len(r.Unconfirmed(r.readLedger(), nil)), want)
 			r.Report(kind, "", nil)
 			r.wait(20 * time.Second)
-			testkit.Equal(t, kind.ID+": messages after a success", len(r.stored)+len(r.direct), 2)
+			testkit.Equal(t, kind.ID+": messages after a success", len(r.stored)+len(r.direct), 2*want)
 		})
 	}
 }

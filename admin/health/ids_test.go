@@ -6,7 +6,8 @@ import (
 	"go/token"
 	"go/types"
 	"io/fs"
-	"path/filepath"
+	"os"
+	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -16,81 +17,97 @@ import (
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
-// hyphenated matches the form of nearly every ID.
-var hyphenated = regexp.MustCompile(`^[a-z]+(-[a-z]+)+$`)
+// homonyms lists the files in which the spelling of an ID names something else. Most of these
+// names are stored, so they must not follow a condition's ID.
+var homonyms = map[string][]string{
+	"admin/log_gaps.go":                   {SweepHeld.ID},      // a kind of log entry
+	"relay/admin_log.go":                  {SweepHeld.ID},      // the same
+	"relay/clock_jump.go":                 {SweepHeld.ID},      // the same
+	"admin/service/evidence.go":           {EvidencePoison.ID}, // the name of a list in its cursors
+	"relay/host/internal/hostdb/relay.go": {ClockSkew.ID},      // a host's state of its relay
+}
 
-// otherWords have that form, but are not the IDs of conditions.
-var otherWords = []string{"condition-begin", "off-site", "pre-upgrade", "read-only", "set-up",
-	"authority-changed", "deny-list", "epoch-rotated", "item-damaged", "key-mismatch", "token-created"} // alerts about events
+// notChecked matches this package, the declarations of alert kinds and of state rows, which are
+// often named after their condition, and what is not part of the program.
+var notChecked = regexp.MustCompile(`^admin/health$|^admin/alert/kinds\.go$|^relay/store/state/kinds\.go$|` +
+	`_test\.go$|^\.[a-z]|(^|/)(testdata|node_modules)$`)
 
-// The TUI and package describe name conditions by ID, and a wrong ID would never match.
-func TestNamedConditionsAreDeclared(t *testing.T) {
-	for _, dir := range []string{"../../tui", "../describe"} {
-		found := 0
-		testkit.NoError(t, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
-			if err != nil || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go") {
-				return err
-			}
-			file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
-			if err != nil {
-				return err
-			}
-			for _, id := range findIDs(file) {
-				found++
-				if !isDeclared(id) {
-					t.Errorf("%s: kinds.go declares no condition %q; correct it, or add it to otherWords if it is not a condition", path, id)
-				}
-			}
+var words = regexp.MustCompile(`\w+(-\w+)*`)
+
+func TestNoOtherProgramFileSpellsAnID(t *testing.T) {
+	root, spelled := os.DirFS("../.."), map[string][]string{}
+	testkit.NoError(t, fs.WalkDir(root, ".", func(name string, entry fs.DirEntry, err error) error {
+		switch skip := notChecked.MatchString(name); {
+		case err != nil:
+			return err
+		case skip && entry.IsDir():
+			return fs.SkipDir
+		case skip, path.Ext(name) != ".go":
 			return nil
-		}))
-		if found == 0 {
-			t.Errorf("%s: got no IDs; want those that it names", dir)
 		}
+		spelled[name] = findIDs(testkit.Must(fs.ReadFile(root, name)))
+		return nil
+	}))
+	for name, ids := range spelled {
+		for _, id := range ids {
+			if !slices.Contains(homonyms[name], id) {
+				t.Errorf("%s spells %q: use its entry in package health, or add it to homonyms if it is not the condition", name, id)
+			}
+		}
+	}
+	for name, ids := range homonyms {
+		testkit.EqualSlices(t, "the homonyms of "+name, spelled[name], ids)
 	}
 }
 
 func TestFindIDs(t *testing.T) {
 	for code, want := range map[string][]string{
-		`const id = "store-ful"`:                                      {"store-ful"},
-		`_ = has(list, "store-ful")`:                                  {"store-ful"},
-		`_ = c.ID == "stoped" || "exitted" != c.ID`:                   {"exitted", "stoped"},
-		`switch c.ID { case "stoped", "exitted": show("text") }`:      {"exitted", "stoped"},
-		`_ = admin.Condition{ID: "stoped", Text: "text"}`:             {"stoped"},
-		`_ = []string{"store-full", "stoped"}`:                        {"stoped", "store-full"},
-		`_ = map[string]string{"stopped": "text", "exitted": "text"}`: {"exitted", "stopped"},
-		`_ = c.ID == "" || c.Name == "text" || has("read-only")`:      nil,
+		`const id = "store-full"`:                                {"store-full"},
+		`show("acknowledge bucket-unset, or backups-stopped.")`:  {"backups-stopped", "bucket-unset"},
+		`_ = c.ID == "stopped" || "exited" != c.ID`:              {"exited", "stopped"},
+		`switch c.ID { case "stopped", "exited": show("text") }`: {"exited", "stopped"},
+		`_ = admin.Condition{ID: "stopped", Text: "exited"}`:     {"stopped"},
+		`_ = health.Lookup("maintenance")`:                       {"maintenance"},
+		`_ = c.ID == "" || c.Name == "stopped" || has("exited")`: nil,
+		`show("read-only store-fullness")`:                       nil,
 	} {
-		file := testkit.Must(parser.ParseFile(token.NewFileSet(), "", "package p; func f() {"+code+"}", parser.SkipObjectResolution))
-		testkit.EqualSlices(t, code, findIDs(file), want)
+		testkit.EqualSlices(t, code, findIDs([]byte("package p; func f() {"+code+"}")), want)
 	}
 }
 
-func isDeclared(id string) bool { return Lookup(id).ID == id }
-
-// findIDs returns the strings of a file that are meant as IDs, sorted. A hyphenated string counts
-// wherever it is. Any other counts if it meets a field named ID, or is listed beside a declared ID.
-func findIDs(file *ast.File) (ids []string) {
+// findIDs returns the declared IDs that the strings of a Go file spell, sorted. A hyphenated ID
+// counts wherever it is. Any other is also an ordinary word, so it counts only if it meets a field
+// named ID or is looked up.
+func findIDs(source []byte) (ids []string) {
+	file := testkit.Must(parser.ParseFile(token.NewFileSet(), "", source, parser.SkipObjectResolution))
 	ast.Inspect(file, func(node ast.Node) bool {
 		switch node := node.(type) {
 		case *ast.BasicLit:
-			if text := textOf(node); hyphenated.MatchString(text) {
-				ids = append(ids, text)
+			for _, word := range words.FindAllString(textOf(node), -1) {
+				if strings.Contains(word, "-") {
+					ids = append(ids, word)
+				}
 			}
 		case *ast.BinaryExpr:
-			isComparison := node.Op == token.EQL || node.Op == token.NEQ
-			if isComparison && (isIDField(node.X) || isIDField(node.Y)) {
+			if isIDField(node.X) || isIDField(node.Y) {
 				ids = append(ids, textOf(node.X), textOf(node.Y))
 			}
 		case *ast.SwitchStmt:
 			if isIDField(node.Tag) {
 				ids = append(ids, listCases(node)...)
 			}
-		case *ast.CompositeLit:
-			ids = append(ids, findListedIDs(node)...)
+		case *ast.KeyValueExpr:
+			if types.ExprString(node.Key) == "ID" {
+				ids = append(ids, textOf(node.Value))
+			}
+		case *ast.CallExpr:
+			if types.ExprString(node.Fun) == "health.Lookup" {
+				ids = append(ids, textOf(node.Args[0]))
+			}
 		}
 		return true
 	})
-	ids = slices.DeleteFunc(ids, func(id string) bool { return id == "" || slices.Contains(otherWords, id) })
+	ids = slices.DeleteFunc(ids, func(id string) bool { return Lookup(id).ID != id })
 	slices.Sort(ids)
 	return slices.Compact(ids)
 }
@@ -100,24 +117,6 @@ func listCases(s *ast.SwitchStmt) (texts []string) {
 		for _, e := range clause.(*ast.CaseClause).List {
 			texts = append(texts, textOf(e))
 		}
-	}
-	return texts
-}
-
-// findListedIDs returns the ID of an admin.Condition, or all keys or elements if one is a declared ID.
-func findListedIDs(literal *ast.CompositeLit) []string {
-	var texts []string
-	for _, e := range literal.Elts {
-		if pair, ok := e.(*ast.KeyValueExpr); ok {
-			if types.ExprString(literal.Type) == "admin.Condition" && types.ExprString(pair.Key) == "ID" {
-				return []string{textOf(pair.Value)}
-			}
-			e = pair.Key
-		}
-		texts = append(texts, textOf(e))
-	}
-	if !slices.ContainsFunc(texts, isDeclared) {
-		return nil
 	}
 	return texts
 }

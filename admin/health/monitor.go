@@ -175,7 +175,7 @@ func (m *Monitor) adoptSurvey(s Survey) {
 }
 
 func (m *Monitor) readSituation() situation {
-	own := slices.DeleteFunc(m.listObservations(), func(o observation) bool { return o.NoAlert })
+	own := slices.DeleteFunc(m.listObservations(), func(o observation) bool { return o.NoAlert || o.NeverAlerts })
 	return situation{Survey: m.survey, own: own, now: m.now(), standby: m.Relay.IsStandby()}
 }
 

@@ -134,9 +134,13 @@ func TestEveryKindIsRecordedAndAlerts(t *testing.T) {
 				if kind.Shared && follower {
 					want = 0
 				}
+				wantAlerts := want
+				if kind.NeverAlerts {
+					wantAlerts = 0
+				}
 				resolved := len(r.stored) + len(r.direct) - alerts
-				if len(r.changes) != 2*want || alerts != want || resolved != want || (pings > 1) != (kind.Severity != Critical) {
-					t.Errorf("%s, follower %v: got %d changes, %d alerts, %d resolved and %d pings; want %d episode", kind.ID, follower, len(r.changes), alerts, resolved, pings, want)
+				if len(r.changes) != 2*want || alerts != wantAlerts || resolved != wantAlerts || (pings > 1) != (kind.Severity != Critical) {
+					t.Errorf("%s, follower %v: got %d changes, %d alerts, %d resolved and %d pings; want %d episode and %d alert", kind.ID, follower, len(r.changes), alerts, resolved, pings, want, wantAlerts)
 				}
 			})
 		}

@@ -147,7 +147,7 @@ func (r *fakeRelay) Survey(context.Context) (Survey, error) {
 	}
 	s := Survey{Found: r.found, Self: r.id, Ledger: r.readLedger(), Leader: !r.follower && !r.readOnly}
 	if r.readOnly {
-		s.Found = slices.Concat(s.Found, []Condition{NoLeader.If(true), Lookup("database-unavailable").If(true)})
+		s.Found = slices.Concat(s.Found, []Condition{NoLeader.If(true), DatabaseUnavailable.If(true)})
 	}
 	for peer, active := range r.reports {
 		s.Replicas = append(s.Replicas, peer.id)

@@ -1,17 +1,16 @@
 package service
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/admin/service/internal/backupjobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -56,18 +55,9 @@ func (l *Local) FlushRevocations(ctx context.Context) error { return l.backups.F
 // FlushMail uploads the waiting mail that is not in the bucket yet. It is for a relay that has stopped its jobs.
 func (l *Local) FlushMail(ctx context.Context) error { return l.backups.FlushMail(ctx) }
 
+func init() { registerAcknowledgement(health.BucketMailKept, (*Local).dismissKeptMail) }
+
 // dismissKeptMail ends the condition BucketMailKept. The mail stays in the bucket until it has expired.
 func (l *Local) dismissKeptMail(ctx context.Context, a admin.AcknowledgeAction) (admin.AcknowledgeResult, error) {
-	result := admin.AcknowledgeResult{DryRun: a.DryRun}
-	err := l.applyLogged(ctx, opAcknowledge, a.Action, a.DryRun, func(tx store.Tx, _ time.Time, h logHeader) (any, error) {
-		c, dismissErr := l.backups.DismissKeptMail(tx)
-		epochs, err := acknowledgedEpochs(tx) // repeated, because only the latest entries are read
-		result.Condition = l.exportCondition(c)
-		return acknowledgeLogEntry{h, a.ID, epochs}, cmp.Or(dismissErr, err)
-	})
-	if err != nil {
-		return admin.AcknowledgeResult{}, err
-	}
-	l.monitor.Wake()
-	return result, nil
+	return l.dismiss(ctx, a, l.backups.DismissKeptMail)
 }

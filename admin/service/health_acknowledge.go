@@ -20,48 +20,37 @@ type acknowledgeLogEntry struct {
 	Epochs []string `json:"epochs"` // identify the restores that it covers
 }
 
+// acknowledgement ends an active condition at the operator's request.
+type acknowledgement func(*Local, context.Context, admin.AcknowledgeAction) (admin.AcknowledgeResult, error)
+
+// acknowledgements has an entry for every kind that has [health.Kind.Acknowledge].
+var acknowledgements = map[*health.Kind]acknowledgement{}
+
+// registerAcknowledgement says how a condition is acknowledged. Call it from an init function
+// beside the condition's check.
+func registerAcknowledgement(kind *health.Kind, end acknowledgement) { acknowledgements[kind] = end }
+
 // Acknowledge implements [admin.API].
 func (l *Local) Acknowledge(ctx context.Context, a admin.AcknowledgeAction) (admin.AcknowledgeResult, error) {
 	if err := a.Validate(reasonOptional); err != nil {
 		return admin.AcknowledgeResult{}, err
 	}
-	switch kind := health.Lookup(a.ID); {
-	case kind.ID != a.ID:
+	kind := health.Lookup(a.ID)
+	if kind.ID != a.ID {
 		return admin.AcknowledgeResult{}, fmt.Errorf("%w: there is no condition %.80q: see agentmbx relay admin conditions", admin.ErrNotFound, a.ID)
-	case kind == health.StoreReplaced:
-		return l.acceptStore(ctx, a)
-	case kind == health.BucketUnset:
-		return l.dismissBucket(ctx, a)
-	case kind == health.BucketMailKept:
-		return l.dismissKeptMail(ctx, a)
-	case kind == health.BackupsStopped:
-		return l.dismissStoppedBackups(ctx, a)
-	case kind == health.DownloadsStopped:
-		return l.dismissStoppedDownloads(ctx, a)
-	case kind == health.MailExpiring:
-		return l.acknowledgeExpiry(ctx, a)
-	case kind != health.RecoveryDegraded:
-		return l.acknowledgeAlerts(ctx, a, kind)
 	}
-	result := admin.AcknowledgeResult{DryRun: a.DryRun}
-	err := l.applyLogged(ctx, opAcknowledge, a.Action, a.DryRun, func(tx store.Tx, _ time.Time, h logHeader) (any, error) {
-		c, epochs, err := degradedRecovery(tx)
-		if err == nil && !c.Active() {
-			err = fmt.Errorf("%w: no degraded recovery is waiting to be acknowledged", admin.ErrNotFound)
-		}
-		result.Condition = l.exportCondition(c)
-		return acknowledgeLogEntry{h, a.ID, epochs}, err
-	})
-	if err != nil {
-		return admin.AcknowledgeResult{}, err
+	if kind.Acknowledge == "" {
+		return l.acknowledgeAlerts(ctx, a)
 	}
-	l.monitor.Wake()
-	return result, nil
+	return acknowledgements[kind](l, ctx, a)
 }
+
+func init() { registerAcknowledgement(health.AlertUnconfirmed, (*Local).acknowledgeAlerts) }
 
 // acknowledgeAlerts resolves the open alerts of a kind whose conditions are no longer active.
 // For AlertUnconfirmed, it resolves all that the notice lists.
-func (l *Local) acknowledgeAlerts(ctx context.Context, a admin.AcknowledgeAction, kind *health.Kind) (admin.AcknowledgeResult, error) {
+func (l *Local) acknowledgeAlerts(ctx context.Context, a admin.AcknowledgeAction) (admin.AcknowledgeResult, error) {
+	kind := health.Lookup(a.ID)
 	s, err := l.runSurvey(ctx, true, checkedJobs...)
 	if err != nil {
 		return admin.AcknowledgeResult{}, err
@@ -87,4 +76,24 @@ func (l *Local) acknowledgeAlerts(ctx context.Context, a admin.AcknowledgeAction
 	}
 	l.monitor.Wake()
 	return admin.AcknowledgeResult{Condition: l.exportCondition(health.DescribeUnconfirmed(list)), DryRun: a.DryRun}, nil
+}
+
+// dismiss logs an acknowledgement in one transaction with end, which ends a condition and returns
+// it as it was.
+func (l *Local) dismiss(ctx context.Context, a admin.AcknowledgeAction, end func(store.Tx) (health.Condition, error)) (admin.AcknowledgeResult, error) {
+	result := admin.AcknowledgeResult{DryRun: a.DryRun}
+	err := l.applyLogged(ctx, opAcknowledge, a.Action, a.DryRun, func(tx store.Tx, _ time.Time, h logHeader) (any, error) {
+		c, err := end(tx)
+		if err != nil {
+			return nil, err
+		}
+		result.Condition = l.exportCondition(c)
+		epochs, err := acknowledgedEpochs(tx) // repeated, because only the latest entries are read
+		return acknowledgeLogEntry{h, a.ID, epochs}, err
+	})
+	if err != nil {
+		return admin.AcknowledgeResult{}, err
+	}
+	l.monitor.Wake()
+	return result, nil
 }

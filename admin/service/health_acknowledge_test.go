@@ -48,6 +48,19 @@ func TestUnconfirmedAlertCanBeAcknowledged(t *testing.T) {
 	testkit.ErrorIs(t, "with no open alert", r.acknowledgeCondition("alert-unconfirmed", false), admin.ErrNotFound)
 }
 
+// With nothing active, an acknowledgement does not find its condition, and any other ID is refused.
+func TestAcknowledgeAcceptsTheDeclaredConditions(t *testing.T) {
+	t.Parallel()
+	r := newRestartableRig(t)
+	for _, k := range health.Kinds() {
+		want := admin.ErrRefused
+		if k.Acknowledge != "" {
+			want = admin.ErrNotFound
+		}
+		testkit.ErrorIs(t, k.ID, r.acknowledgeCondition(k.ID, true), want)
+	}
+}
+
 func TestBucketAlertWaitsForTheBucket(t *testing.T) {
 	t.Parallel()
 	r := newRestartableRig(t)

@@ -115,7 +115,7 @@ func (s *survey) checkRelay(ctx context.Context) (err error) {
 	}
 	s.add(health.Overloaded.If(s.l.o.Relay.Overloaded()))
 	for _, f := range s.l.o.Relay.Findings(s.Status.Status) {
-		c := health.Lookup(f.ID).When(f.Text)
+		c := health.FromFinding(f)
 		switch c.Kind {
 		case health.HeartbeatStale:
 			stopped, err := s.l.hasStoppedCleanly(ctx)
@@ -166,6 +166,18 @@ func (s *survey) checkShare() {
 	}
 }
 
+// storeCheck adds the conditions that it finds in the store to a survey.
+type storeCheck func(*survey, store.Reader) error
+
+// storeChecks run in this order, which is also that of their conditions in the status.
+var storeChecks = []storeCheck{
+	(*survey).checkOrigin, (*survey).checkRecovery, (*survey).checkRecoverable, (*survey).checkAuthority, (*survey).checkDeliveries,
+	(*survey).checkReplicas, (*survey).checkQueues, (*survey).checkSweep, (*survey).checkNotices, (*survey).checkTokens,
+}
+
+// registerStoreCheck adds a check that may run last. Call it from an init function in the check's file.
+func registerStoreCheck(check storeCheck) { storeChecks = append(storeChecks, check) }
+
 // checkStore reads counters and a bounded number of rows.
 func (s *survey) checkStore(r store.Reader) error {
 	in, err := r.Info()
@@ -181,11 +193,8 @@ func (s *survey) checkStore(r store.Reader) error {
 			return err
 		}
 	}
-	for _, check := range []func(store.Reader) error{
-		s.checkOrigin, s.checkRecovery, s.checkRecoverable, s.checkAuthority, s.checkDeliveries, s.checkReplicas, s.checkQueues, s.checkSweep, s.checkNotices,
-		s.checkTokens, s.checkBackupRhythm, s.checkDownloadRhythm,
-	} {
-		if err := check(r); err != nil {
+	for _, check := range storeChecks {
+		if err := check(s, r); err != nil {
 			return err
 		}
 	}

@@ -29,6 +29,11 @@ const (
 	shortestRhythm = 30 * time.Minute
 )
 
+func init() {
+	registerStoreCheck((*survey).checkBackupRhythm)
+	registerAcknowledgement(health.BackupsStopped, (*Local).dismissStoppedBackups)
+}
+
 // checkBackupRhythm finds that backups have stopped on a relay without a schedule.
 func (s *survey) checkBackupRhythm(r store.Reader) error {
 	j := s.Job(admin.JobBackup)
@@ -128,24 +133,4 @@ func (l *Local) dismissStoppedBackups(ctx context.Context, a admin.AcknowledgeAc
 		}
 		return c, store.SetStateJSON(tx, state.BackupsStopped, last)
 	})
-}
-
-// dismiss logs an acknowledgement in one transaction with end, which ends a condition and returns
-// it as it was.
-func (l *Local) dismiss(ctx context.Context, a admin.AcknowledgeAction, end func(store.Tx) (health.Condition, error)) (admin.AcknowledgeResult, error) {
-	result := admin.AcknowledgeResult{DryRun: a.DryRun}
-	err := l.applyLogged(ctx, opAcknowledge, a.Action, a.DryRun, func(tx store.Tx, _ time.Time, h logHeader) (any, error) {
-		c, err := end(tx)
-		if err != nil {
-			return nil, err
-		}
-		result.Condition = l.exportCondition(c)
-		epochs, err := acknowledgedEpochs(tx) // repeated, because only the latest entries are read
-		return acknowledgeLogEntry{h, a.ID, epochs}, err
-	})
-	if err != nil {
-		return admin.AcknowledgeResult{}, err
-	}
-	l.monitor.Wake()
-	return result, nil
 }

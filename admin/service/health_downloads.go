@@ -74,6 +74,11 @@ func (h downloadHistory) longestPause() (time.Duration, bool) {
 	return 0, false
 }
 
+func init() {
+	registerStoreCheck((*survey).checkDownloadRhythm)
+	registerAcknowledgement(health.DownloadsStopped, (*Local).dismissStoppedDownloads)
+}
+
 func (s *survey) checkDownloadRhythm(r store.Reader) error {
 	if !s.thorough {
 		return nil

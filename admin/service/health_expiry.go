@@ -178,6 +178,8 @@ func describeExpiringMail(hosts []store.ExpiringHost) health.Condition {
 	return health.MailExpiring.Because("", fmt.Sprintf("it waits for %s, and the first message is due to expire at %s", list, display.Time(hosts[0].ExpiresAt)))
 }
 
+func init() { registerAcknowledgement(health.MailExpiring, (*Local).acknowledgeExpiry) }
+
 // acknowledgeExpiry ends the condition MailExpiring. It stores only a time. That covers each
 // reported host for as long as it has a message that was urgent by then, and no host whose mail
 // becomes urgent later.

@@ -44,9 +44,7 @@ func (l *Local) checkRehearsal() health.Condition {
 
 // checkIdentity reads the identity's file only in a thorough survey of a serving relay.
 func (s *survey) checkIdentity() {
-	mixed := health.BackupMixedAgeKeys.If(s.l.o.MixedAgeKeys)
-	mixed.NoAlert = true
-	s.add(mixed)
+	s.add(health.BackupMixedAgeKeys.If(s.l.o.MixedAgeKeys))
 	if s.thorough {
 		s.add(s.l.backups.CheckIdentity(s.l.serving.Load()))
 	} else {
@@ -71,6 +69,8 @@ func (l *Local) readBucketUse(r store.Reader) (string, error) {
 	}
 	return digest, nil
 }
+
+func init() { registerAcknowledgement(health.BucketUnset, (*Local).dismissBucket) }
 
 // dismissBucket ends the condition BucketUnset.
 func (l *Local) dismissBucket(ctx context.Context, a admin.AcknowledgeAction) (admin.AcknowledgeResult, error) {

@@ -222,6 +222,8 @@ func replacedStore(r store.Reader) (health.Condition, storeOrigin, error) {
 	return o.condition(), o, err
 }
 
+func init() { registerAcknowledgement(health.StoreReplaced, (*Local).acceptStore) }
+
 // acceptStore ends the condition StoreReplaced.
 func (l *Local) acceptStore(ctx context.Context, a admin.AcknowledgeAction) (admin.AcknowledgeResult, error) {
 	result := admin.AcknowledgeResult{DryRun: a.DryRun}

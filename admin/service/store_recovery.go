@@ -1,10 +1,14 @@
 package service
 
 import (
+	"context"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -46,6 +50,26 @@ func degradedRecovery(r store.Reader) (c health.Condition, epochs []string, err 
 		}
 	}
 	return c, epochs, err
+}
+
+func init() { registerAcknowledgement(health.RecoveryDegraded, (*Local).acknowledgeRecovery) }
+
+// acknowledgeRecovery ends the condition RecoveryDegraded.
+func (l *Local) acknowledgeRecovery(ctx context.Context, a admin.AcknowledgeAction) (admin.AcknowledgeResult, error) {
+	result := admin.AcknowledgeResult{DryRun: a.DryRun}
+	err := l.applyLogged(ctx, opAcknowledge, a.Action, a.DryRun, func(tx store.Tx, _ time.Time, h logHeader) (any, error) {
+		c, epochs, err := degradedRecovery(tx)
+		if err == nil && !c.Active() {
+			err = fmt.Errorf("%w: no degraded recovery is waiting to be acknowledged", admin.ErrNotFound)
+		}
+		result.Condition = l.exportCondition(c)
+		return acknowledgeLogEntry{h, a.ID, epochs}, err
+	})
+	if err != nil {
+		return admin.AcknowledgeResult{}, err
+	}
+	l.monitor.Wake()
+	return result, nil
 }
 
 // acknowledgedEpochs returns the epochs of the restores that the latest acknowledgements cover.

@@ -226,7 +226,7 @@ func TestFullListenerBecomesAProblem(t *testing.T) {
 		r.Clock.Advance(30 * time.Second)
 		r.dial() // it stays silent, so the next client must wait for it to be closed
 		r.call(nil, "GET", "/healthz", nil).wantStatus(200)
-		reported := slices.ContainsFunc(r.Relay.Findings(relay.Status{}), func(f relay.Finding) bool { return f.ID == "memory-short" })
+		reported := slices.ContainsFunc(r.Relay.Findings(relay.Status{}), func(f relay.Finding) bool { return f.Kind == relay.FindingMemoryShort })
 		testkit.Equal(t, fmt.Sprintf("memory-short after %d s", 30*i), reported, i == 4)
 	}
 }

@@ -42,24 +42,12 @@ func newCondition(c admin.Condition) kit.Screen {
 
 func acknowledgeAction() kit.Action[admin.Condition] {
 	return kit.Action[admin.Condition]{Key: keyAcknowledge,
-		Applies: func(c admin.Condition) bool { return acknowledgeWarnings[c.ID] != "" },
+		Applies: func(c admin.Condition) bool { return health.Lookup(c.ID).Acknowledge != "" },
 		Dialog:  func(e kit.Env, rows []admin.Condition) kit.Dialog { return acknowledgeDialog(e, rows[0].ID) }}
 }
 
-// acknowledgeWarnings has the conditions that can be acknowledged, by ID.
-var acknowledgeWarnings = map[string]string{
-	"recovery-degraded": "This ends the condition. First check the revocations and blocks in Hosts (3).",
-	"store-replaced":    "This keeps the new store. Hosts that the earlier one had revoked can enrol again.",
-	"alert-unconfirmed": "This resolves the alerts without a success. The next failure alerts again.",
-	"backups-stopped":   "This ends the notice until backups resume and stop again. The relay takes none by itself.",
-	"downloads-stopped": "This ends the notice until downloads become regular again and then stop.",
-	"mail-expiring":     "This ends the notice for these hosts until the reported mail has gone. That mail still expires.",
-	"bucket-mail-kept":  "This ends the notice without merging that mail. It stays in the bucket until it has expired.",
-	"bucket-unset":      "This keeps the relay without a bucket. Losing its volume then loses its revocations and backups.",
-}
-
 func acknowledgeDialog(e kit.Env, id string) kit.Dialog {
-	return kit.Dialog{Title: "Acknowledge " + id + "?", Reason: kit.OptionalReason, Lines: []string{acknowledgeWarnings[id]},
+	return kit.Dialog{Title: "Acknowledge " + id + "?", Reason: kit.OptionalReason, Lines: []string{health.Lookup(id).Acknowledge},
 		Apply: func(ctx context.Context, a admin.Action, _ kit.Form) (kit.Result, error) {
 			_, err := e.Service.Acknowledge(ctx, admin.AcknowledgeAction{Action: a, ID: id})
 			return kit.Result{Text: "acknowledged " + id}, err

@@ -1,6 +1,7 @@
 package screens
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/alert"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -32,50 +34,51 @@ func hasTarget(c admin.Condition) bool {
 }
 
 func targetOf(e kit.Env, c admin.Condition) (_ kit.Effect, ok bool) {
-	open := func(s kit.Screen, hint string) (kit.Effect, bool) {
+	kind := health.Lookup(c.ID)
+	open := func(s kit.Screen) (kit.Effect, bool) {
+		hint := cmp.Or(kind.Hint, c.Next)
 		if e.ReadOnly { // the hints name keys that write
 			hint = ""
 		}
 		return kit.Effect{Open: s, Named: true, Hint: hint}, true
 	}
-	switch c.ID {
-	case "queue-full":
-		return openFullQueue(e), true
-	case "mail-expiring":
+	switch kind.Screen {
+	case health.ScreenAccounts:
+		return open(newAccounts(""))
+	case health.ScreenAlerts:
+		return open(newAlerts(c.Subject))
+	case health.ScreenBackupRuns:
+		return open(newRuns(admin.JobBackup))
+	case health.ScreenBackups:
+		return open(newBackups())
+	case health.ScreenDrillRuns:
+		return open(newRuns(admin.JobDrill))
+	case health.ScreenJobRuns:
+		return open(newRuns(c.Subject))
+	case health.ScreenMaintenance:
+		return open(newMaintenance(""))
+	case health.ScreenPendingHosts:
+		return open(kit.NewList(pendingSpec(relay.StatePending), ""))
+	case health.ScreenPoisonEvents:
+		return open(newQuarantine(kindEvent))
+	case health.ScreenQuarantine:
+		return open(newQuarantine(""))
+	case health.ScreenReplicas:
+		return open(newReplicas(""))
+	case health.ScreenSweepRuns:
+		return open(newRuns(admin.JobSweep))
+	case health.ScreenTokens:
+		return open(newTokens(""))
+	case health.ScreenUnresolvedAlerts:
+		return open(newQuarantine(kindAlert))
+	case health.ScreenUnreviewedHosts:
+		return open(kit.NewList(pendingSpec(relay.StateUnreviewed), ""))
+	case health.ScreenExpiringMail:
 		return openExpiringMail(e, c), true
-	case "store-damaged":
+	case health.ScreenFullQueue:
+		return openFullQueue(e), true
+	case health.ScreenRestore:
 		return openLatestRestore(e), true
-	case "backup-failed", "backup-incomplete", "drill-failed", "sweep-failed", "sweep-held":
-		job, _, _ := strings.Cut(c.ID, "-")
-		return open(newRuns(job), "enter shows a run; fix the cause, then n runs the "+job+" again")
-	case "job-failing":
-		return open(newRuns(c.Subject), "enter shows a run; fix the cause, then n runs the job again")
-	case "backup-overdue", "backups-stopped", "backup-missing", "backup-recipient-changed", "bucket-backup-missing":
-		return open(newBackups(), "b takes a backup now")
-	case "backup-bad", "bucket-backup-damaged":
-		return open(newBackups(), "v verifies a backup again; b takes another")
-	case "drill-overdue":
-		return open(newBackups(), "d runs a drill now")
-	case "admin-token-expiring":
-		return open(newTokens(""), "create a new token for its holder, then revoke this one")
-	case "maintenance":
-		return open(newMaintenance(""), "m turns maintenance mode off")
-	case "enrolment-pending":
-		return open(kit.NewList(pendingSpec(relay.StatePending), ""), "a approves a host; x rejects it")
-	case "enrolment-review":
-		return open(kit.NewList(pendingSpec(relay.StateUnreviewed), ""), "a approves a host; to revoke it, use Hosts (3)")
-	case "alert-channel-failing":
-		return open(newAlerts(c.Subject), "repair the channel, then t tests it")
-	case "alerts-unresolved", "alerts-to-review":
-		return open(newQuarantine(kindAlert), "a marks an alert as delivered; s resends it")
-	case "evidence-poison":
-		return open(newQuarantine(kindEvent), "fix the cause, then s resends an event")
-	case "quarantine-growing":
-		return open(newQuarantine(""), "A marks all; l releases and x discards held items")
-	case "purge-stuck":
-		return open(newAccounts(""), c.Next)
-	case "no-leader", "replica-mismatch", "replica-not-reporting", "clock-skew", "clock-wrong":
-		return open(newReplicas(""), c.Next)
 	}
 	return kit.Effect{}, false
 }

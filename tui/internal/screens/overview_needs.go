@@ -38,11 +38,11 @@ func (m overview) needs() (list []need) {
 		add(c, true)
 	}
 	if v.Pending > 0 { // its condition begins only at the relay's next check
-		add(admin.Condition{ID: "enrolment-pending", Text: pendingText(v.Pending)}, false)
+		add(admin.Condition{ID: health.EnrolmentPending.ID, Text: pendingText(v.Pending)}, false)
 	}
 	for _, c := range v.Conditions {
-		repeatsAlarm := c.ID == "alerts-to-review" && slices.ContainsFunc(v.Conditions, func(c admin.Condition) bool { return c.ID == "alerts-unresolved" })
-		if c.Severity == health.Notice && c.ID != "enrolment-pending" && !repeatsAlarm {
+		repeatsAlarm := c.ID == health.AlertsToReview.ID && slices.ContainsFunc(v.Conditions, func(c admin.Condition) bool { return c.ID == health.AlertsUnresolved.ID })
+		if c.Severity == health.Notice && c.ID != health.EnrolmentPending.ID && !repeatsAlarm {
 			add(c, false)
 		}
 	}

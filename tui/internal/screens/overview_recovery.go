@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -84,26 +85,15 @@ func (m overview) backupsText(cells int) (marks string) {
 	if cells -= widget.Width(marks); newest == nil {
 		return marks + m.Theme.Warn(widget.Truncate("none yet", cells))
 	}
-	text, tone := m.flagged(m.Ago(newest.Receipt.At), backupFaults)
+	text, tone := m.flagged(m.Ago(newest.Receipt.At), health.AreaBackups)
 	return marks + m.Theme.Paint(tone, widget.Truncate(text, cells))
 }
 
-// These describe the conditions that make a row's last success count for less, by ID.
-var (
-	backupFaults  = map[string]string{"backup-bad": "one is damaged", "backup-overdue": "overdue", "backups-stopped": "stopped", "backup-missing": "missing"}
-	drillFaults   = map[string]string{"drill-overdue": "overdue"}
-	offsiteFaults = map[string]string{
-		"bucket-backup-damaged": "one is damaged", "bucket-backup-missing": "the latest is missing", "bucket-backup-unreadable": "one is unreadable",
-		"bucket-conflict": "in conflict", "bucket-identity": "wrong identity", "bucket-lag": "revocations lag",
-		"bucket-mail-failing": "mail not copied",
-	}
-)
-
-// flagged puts an active fault before the text of a row.
-func (m overview) flagged(text string, faults map[string]string) (string, widget.Tone) {
+// flagged puts the label of an active condition before the text of its area's row.
+func (m overview) flagged(text string, area health.Area) (string, widget.Tone) {
 	for _, c := range m.data.Conditions {
-		if fault := faults[c.ID]; fault != "" {
-			return fault + "; " + text, widget.Alarm
+		if kind := health.Lookup(c.ID); kind.Area == area {
+			return kind.Label + "; " + text, widget.Alarm
 		}
 	}
 	return text, widget.Plain
@@ -124,7 +114,7 @@ func (m overview) offsiteState() (string, widget.Tone) {
 	case o.Backup == nil:
 		return "no backup yet", widget.Warn
 	default:
-		return m.flagged(m.Ago(o.Backup.Receipt.At)+", "+display.Plural(o.Backups, "backup"), offsiteFaults)
+		return m.flagged(m.Ago(o.Backup.Receipt.At)+", "+display.Plural(o.Backups, "backup"), health.AreaOffsite)
 	}
 }
 
@@ -147,7 +137,7 @@ func (m overview) drillState() (string, widget.Tone) {
 	case d.Source == drill.FromOffsiteHash:
 		return "hash only, " + m.Ago(d.At), widget.Warn
 	}
-	return m.flagged(fmt.Sprintf("passed %s in %s", m.Ago(d.At), drill.FormatSeconds(d.RTO)), drillFaults)
+	return m.flagged(fmt.Sprintf("passed %s in %s", m.Ago(d.At), drill.FormatSeconds(d.RTO)), health.AreaDrill)
 }
 
 // diskText draws how full the store's volume is.

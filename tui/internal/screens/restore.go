@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/restore"
@@ -57,7 +58,7 @@ func backupTitle(b backup.Entry) string {
 }
 
 func isStoreDamaged(st admin.Status) bool {
-	return slices.ContainsFunc(st.Conditions, func(c admin.Condition) bool { return c.ID == "store-damaged" })
+	return slices.ContainsFunc(st.Conditions, func(c admin.Condition) bool { return c.ID == health.StoreDamaged.ID })
 }
 
 const identityFileLabel, identityKeyLabel = "identity file", "or paste the key"

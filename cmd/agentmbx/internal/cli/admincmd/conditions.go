@@ -2,10 +2,12 @@ package admincmd
 
 import (
 	"context"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
@@ -40,26 +42,26 @@ func printConditions(e cmdutil.Streams, list []admin.Condition) error {
 	return cmdutil.PrintFields(e.Out, fields...)
 }
 
+// acknowledgeableIDs returns the IDs of the conditions that can be acknowledged, sorted.
+func acknowledgeableIDs() (ids []string) {
+	for _, k := range health.Kinds() {
+		if k.Acknowledge != "" {
+			ids = append(ids, k.ID)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
 func newAcknowledge(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "acknowledge ID",
-		Short: "End a condition that only you can judge",
-		Long: `End the condition recovery-degraded, once you have checked what the restore may have
-lost. End store-replaced to keep the new store, without the earlier one's revocations,
-approvals and queued mail. End bucket-unset to stay without a bucket, and backups-stopped or
-downloads-stopped if you have stopped them on purpose. End mail-expiring to let the reported
-mail expire; other hosts' mail raises it again. End bucket-mail-kept to go on without the
-waiting mail that only the bucket has. Other conditions end when their cause is repaired, and
-cannot be acknowledged while they are active.
-
-An alert stays open until what failed has succeeded, even after a restart. If that will not
-happen, give the ID of its condition to resolve it, or alert-unconfirmed to resolve all that
-this notice lists.`,
-		Example: `  agentmbx relay admin conditions acknowledge recovery-degraded --reason "revocations checked" --yes`,
+		Use:     "acknowledge ID",
+		Short:   "End a condition that only you can judge",
+		Long:    health.AcknowledgeHelp,
+		Example: `  agentmbx relay admin conditions acknowledge ` + health.RecoveryDegraded.ID + ` --reason "revocations checked" --yes`,
 		Args:    cmdutil.NArgs(1, 1, "the ID of a condition"),
 	}
-	cmdutil.Takes(cmd, cmdutil.Suggest("alert-unconfirmed", "backups-stopped", "bucket-mail-kept", "bucket-unset", "downloads-stopped",
-		"mail-expiring", "recovery-degraded", "store-replaced"))
+	cmdutil.Takes(cmd, cmdutil.Suggest(acknowledgeableIDs()...))
 	f := cmdutil.BindAction(cmd, false)
 	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		a := admin.AcknowledgeAction{Action: f.Action(), ID: args[0], DryRun: true}
