@@ -49,8 +49,8 @@ func (d *drill) restoreBackup(ctx context.Context) (err error) {
 	if d.lock, err = sqlite.AcquireLock(ctx, dir, 0, nil); err != nil {
 		return err
 	}
-	d.restored, err = restore.Restore(ctx, restore.Options{
-		File: d.File, Source: d.Name, Verified: &d.report, StoreDir: dir, Key: d.Key.Public(), Lock: d.lock, Identities: d.Identities, Actor: "drill",
+	d.restored, err = restore.File(ctx, d.File, restore.Options{
+		CopyOf: d.Name, Verified: &d.report, StoreDir: dir, Key: d.Key.Public(), Lock: d.lock, Identities: d.Identities, Actor: "drill",
 		Version: d.Version, Log: slog.New(slog.DiscardHandler), // a "store restored" log line would alarm the operator
 		Now: d.Now, Progress: d.Progress, Free: d.Free,
 	})

@@ -42,9 +42,9 @@ func TestRestoreMergesAccessRecords(t *testing.T) {
 	record, _ := restoredStore(t, lost)
 	for _, junk := range []bool{false, true} {
 		dir, calls := t.TempDir(), 0
-		options := func(o *Options) {
-			o.Source, o.Consume = url, true
-			o.Warnings = func() []string { return []string{skipped} }
+		options := func(o *testOptions) {
+			o.CopyOf, o.Consume = url, url
+			o.warnings.addAdvice(skipped)
 			o.Access = func(_ context.Context, in store.Info) ([]revocation.Record, error) {
 				calls++
 				if !in.CreatedAt.Equal(record.StoreCreated) {
@@ -60,7 +60,7 @@ func TestRestoreMergesAccessRecords(t *testing.T) {
 			}
 			calls = 0
 		}
-		r, err := restoreInto(t, dir, file, func(o *Options) { options(o); o.Force = junk })
+		r, err := restoreInto(t, dir, file, func(o *testOptions) { options(o); o.Force = junk })
 		if err != nil || calls != 1 || r.Source != url || r.Carried.Revocations != 1 {
 			t.Fatalf("got %+v, %v after %d calls; want the revocation merged after one", r, err, calls)
 		}
@@ -81,7 +81,7 @@ func TestRestoreStopsWithoutItsAccessRecords(t *testing.T) {
 	dir, file := storeWithNewerChanges(t)
 	was, unreachable := readState(t, dir), errors.New("unreachable")
 	for _, fail := range []error{unreachable, nil} { // nil: a malformed record
-		_, err := restoreInto(t, dir, file, func(o *Options) {
+		_, err := restoreInto(t, dir, file, func(o *testOptions) {
 			o.Force = true
 			o.Access = func(context.Context, store.Info) ([]revocation.Record, error) { return []revocation.Record{{}}, fail }
 		})
@@ -92,7 +92,7 @@ func TestRestoreStopsWithoutItsAccessRecords(t *testing.T) {
 	if err := os.Truncate(file, 100); err != nil {
 		t.Fatal(err)
 	}
-	_, err := restoreInto(t, dir, file, func(o *Options) { o.Source = "s3://b/k" })
+	_, err := restoreInto(t, dir, file, func(o *testOptions) { o.CopyOf = "s3://b/k" })
 	if !errors.Is(err, backup.ErrBad) || !strings.HasPrefix(err.Error(), "s3://b/k: ") {
 		t.Errorf("got %v; want the bad backup named by its source", err)
 	}

@@ -33,7 +33,7 @@ func restoreChild(args []string) error {
 func stagedRestoreChild(args []string) error {
 	ctx, kill := context.Background(), backuptest.KillAt(args[2], 1)
 	s := testkit.Must(sqlite.Open(ctx, sqlite.Options{Dir: args[0]}))
-	o := Options{File: args[1], StoreDir: args[0], Key: backuptest.RelayKey, Serving: s, Now: testkit.NewClock(day2).Now}
+	o := testOptions{File: args[1], StoreDir: args[0], Key: backuptest.RelayKey, Serving: s, Now: testkit.NewClock(day2).Now}
 	o.onStep = func(name string, done bool) error {
 		kill(fmt.Sprint(name, " ", done))
 		return nil
@@ -41,11 +41,11 @@ func stagedRestoreChild(args []string) error {
 	if args[3] != "true" {
 		o.link = noLinks
 	}
-	prepared, err := new(Restorer).Prepare(ctx, o)
+	prepared, err := o.prepare(ctx)
 	if err := errors.Join(err, s.Close()); err != nil {
 		return err
 	}
-	_, err = prepared.Finish(ctx, testkit.Must(sqlite.AcquireLock(ctx, o.StoreDir, 0, nil)))
+	_, err = prepared.finish(ctx, testkit.Must(sqlite.AcquireLock(ctx, o.StoreDir, 0, nil)))
 	return fmt.Errorf("the restore ended: %w", err)
 }
 
@@ -54,12 +54,12 @@ func childRestores(dir, file string, links, force bool, step func(name string, d
 	if err != nil {
 		return err
 	}
-	o := Options{File: file, StoreDir: dir, Key: backuptest.RelayKey, Lock: lock, HadLock: true, Force: force, Actor: "child", Version: "test",
+	o := testOptions{File: file, StoreDir: dir, Key: backuptest.RelayKey, Lock: lock, HadLock: true, Force: force, Actor: "child", Version: "test",
 		Now: testkit.NewClock(day2).Now, onStep: step}
 	if !links {
 		o.link = noLinks
 	}
-	_, err = Restore(context.Background(), o)
+	_, err = runRestore(context.Background(), o)
 	return errors.Join(err, lock.Release())
 }
 

@@ -128,7 +128,7 @@ func (j *job) handleCurrentError(ctx context.Context, err error, path string) er
 // salvageCurrent reads what it can of the damaged current store.
 func (j *job) salvageCurrent(ctx context.Context, path string) (err error) {
 	j.Progress("salvage the current store", 0, 0)
-	j.current.salvage, err = sqlite.OpenSalvage(ctx, path, j.startedAt, j.checked.CheckRecord)
+	j.current.salvage, err = sqlite.OpenSalvage(ctx, path, j.startedAt, j.Checked.CheckRecord)
 	if errors.Is(err, sqlite.ErrNotAStore) {
 		return nil
 	}
@@ -142,8 +142,8 @@ func (j *job) salvageCurrent(ctx context.Context, path string) (err error) {
 
 // forceHint returns the instruction for overriding a refusal, introduced by what.
 func (j *job) forceHint(what string) string {
-	if j.Consume && j.ForceHint == "" {
-		return what + ", unset MBX_RELAY_RESTORE_FROM and run: " + backup.RestoreCommand(j.Source, j.StoreDir, j.report.Encrypted) + " --force"
+	if j.Consume != "" && j.ForceHint == "" {
+		return what + ", unset MBX_RELAY_RESTORE_FROM and run: " + backup.RestoreCommand(j.source, j.StoreDir, j.report.Encrypted) + " --force"
 	}
 	return what + ", " + cmp.Or(j.ForceHint, "use --force")
 }
@@ -159,10 +159,10 @@ func (j *job) attributeToStore(err error, path string) error {
 // checkpointCurrent merges the current store's WAL into its database file and returns that
 // file's path. It works on a copy in a dry run, and if the store cannot be written.
 func (j *job) checkpointCurrent(ctx context.Context) (string, error) {
-	if j.dryRun && j.hasNoSidecars() {
+	if j.DryRun && j.hasNoSidecars() {
 		return j.dbPath, nil
 	}
-	if !j.dryRun {
+	if !j.DryRun {
 		err := j.runStep("fold", func() error { return sqlite.Checkpoint(j.dbPath) })
 		if err == nil || !sqlite.Unwritable(err) {
 			return j.dbPath, err
@@ -225,7 +225,7 @@ func (j *job) checkCurrent(ctx context.Context, path string) (err error) {
 		return err
 	}
 	j.current.path = path
-	if !j.dryRun {
+	if !j.DryRun {
 		j.current.hash = sync.OnceValues(func() (*fileio.Digest, error) {
 			return fileio.HashFile(ctx, path, io.Discard, func(done, total int64) { j.Progress("merge", done, total) })
 		})
@@ -237,7 +237,7 @@ func (j *job) checkCurrent(ctx context.Context, path string) (err error) {
 	verified := true
 	var signedErr error
 	if err := check(ctx, func(ctx context.Context) {
-		signedErr = f.Signed(ctx, func(s sqlite.Signed) error { verified = verified && j.checked.CheckRecord(s) == nil; return nil })
+		signedErr = f.Signed(ctx, func(s sqlite.Signed) error { verified = verified && j.Checked.CheckRecord(s) == nil; return nil })
 	}); err != nil {
 		return err
 	}

@@ -22,10 +22,10 @@ func (c Cutoff) describe() string {
 
 // findCutoff returns nil unless the bucket was the only source of changes after the backup.
 func (j *job) findCutoff(c sqlite.MergeResult) *Cutoff {
-	if j.Cutoff == nil || j.current.isIntact() || j.current.salvage != nil {
+	if j.bucket == nil || j.current.isIntact() || j.current.salvage != nil {
 		return nil
 	}
-	inBucket := j.Cutoff()
+	inBucket := j.bucket.cutoff()
 	if inBucket.Revocations.IsZero() {
 		return nil
 	}

@@ -29,7 +29,7 @@ func TestRecoveryReportsUpToWhenItIsComplete(t *testing.T) {
 		"over an intact store":  {dir: source, inBucket: Cutoff{later, latest}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := testkit.Must(restoreInto(t, c.dir, file, func(o *Options) {
+			r := testkit.Must(restoreInto(t, c.dir, file, func(o *testOptions) {
 				o.Cutoff = func() Cutoff { return c.inBucket }
 				o.Mail = func(context.Context, store.Info, map[string]int64, func([]store.Item) error) ([]string, error) {
 					return c.mailLosses, nil

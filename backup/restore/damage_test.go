@@ -81,7 +81,7 @@ func (r refusals) restore(t *testing.T, db []byte) (receipt Receipt, got revocat
 	t.Helper()
 	dir = t.TempDir()
 	backuptest.WriteFile(t, filepath.Join(dir, sqlite.FileName), db)
-	receipt, err := restoreInto(t, dir, r.backup, func(o *Options) { o.Force = true })
+	receipt, err := restoreInto(t, dir, r.backup, func(o *testOptions) { o.Force = true })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -170,7 +170,7 @@ func TestRestoreNamesWhatItCouldNotRead(t *testing.T) {
 		if _, err := restoreInto(t, dir, r.backup, nil); !errors.Is(err, backup.ErrRefused) {
 			t.Errorf("without --force: got %v; want a refusal", err)
 		}
-		preview, err := withLock(t, dir, r.backup, previewRestore, func(o *Options) { o.Force = true })
+		preview, err := withLock(t, dir, r.backup, previewRestore, func(o *testOptions) { o.Force = true })
 		receipt, got, _ := r.restore(t, without("items"))
 		want := fmt.Sprintf("table items of the replaced store could not be read in full (page %d)", backuptest.RootPage(t, path, "items"))
 		for _, w := range [][]string{preview.Warnings, receipt.Warnings} {

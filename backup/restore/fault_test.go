@@ -42,7 +42,7 @@ func TestRestoreFaults(t *testing.T) {
 				t.Run(fmt.Sprintf("%s done %v %v", s.name, done, fault), func(t *testing.T) {
 					storetest.SkipUnlessQuick(t, s.name == "swap" || s.name == "renew" && done || s.name == "keep" && !done)
 					dir := copyDir(t, base)
-					r, err := restoreInto(t, dir, file, func(o *Options) {
+					r, err := restoreInto(t, dir, file, func(o *testOptions) {
 						o.onStep = func(name string, d bool) error {
 							if name == s.name && d == done {
 								return fault

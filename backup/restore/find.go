@@ -3,6 +3,7 @@ package restore
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
@@ -12,9 +13,9 @@ import (
 
 // Find returns the entry that has name as its path, URL or file name. It prefers a
 // verified one, and then a local one. A folder and the bucket number their backups separately,
-// so a file name also finds the bucket's only backup of that second. The error is ErrNotFound.
+// so a file name also finds the bucket's only backup of that second. The error is errkind.ErrNotFound.
 //
-// Unless a backup has that name, [LatestBackup] finds the newest one. That has another error
+// Unless a backup has that name, [Latest] finds the newest one. That has another error
 // if the list is incomplete, or the newest backup cannot be read from here.
 func Find(list []backup.Entry, name string) (found backup.Entry, err error) {
 	var copies []backup.Entry
@@ -52,3 +53,17 @@ func isPreferred(e, found backup.Entry) bool {
 }
 
 var backupNumber = lazyregexp.New(`-\d+\.db`)
+
+// FindAny is like [Find], but a full name also finds another relay's or key's backup in the
+// bucket, as its URL would.
+func FindAny(list []backup.Entry, name string) (backup.Entry, error) {
+	e, err := Find(list, name)
+	if IsLatest(name) || filepath.Base(e.Path) == name {
+		return e, err
+	}
+	named := slices.DeleteFunc(slices.Clone(list), func(e backup.Entry) bool { return !offsite.IsURL(e.Path) || filepath.Base(e.Path) != name })
+	if len(named) == 1 {
+		return named[0], nil
+	}
+	return e, err
+}

@@ -30,7 +30,7 @@ func (r Receipt) MissingLog() (LogGap, bool) {
 	return LogGap{r.TakenAt, r.At}, replacedNothing && r.TakenAt.Before(r.At)
 }
 
-// logGap returns the value of RestoreReceipt.LogGap.
+// logGap returns the value of Receipt.LogGap.
 func (j *job) logGap(c sqlite.MergeResult) *LogGap {
 	gap := LogGap{From: j.receipt.TakenAt.UTC(), Until: c.LogResumes.UTC()}
 	if j.report.Receipt == nil && !j.report.Info.Heartbeat.After(j.report.Info.CreatedAt) {

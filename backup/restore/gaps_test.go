@@ -44,7 +44,7 @@ func TestRecoveryNamesApprovedHostsThatTheBackupLacks(t *testing.T) {
 	record := testkit.Must(s.RevocationRecord(t.Context()))
 
 	dir := t.TempDir()
-	r := testkit.Must(restoreInto(t, dir, file, func(o *Options) {
+	r := testkit.Must(restoreInto(t, dir, file, func(o *testOptions) {
 		o.Access = func(context.Context, store.Info) ([]revocation.Record, error) {
 			return []revocation.Record{record}, nil
 		}

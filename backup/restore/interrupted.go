@@ -17,7 +17,7 @@ import (
 )
 
 // CheckInterrupted returns [sqlite.ErrInterrupted] if storeDir has an interrupted restore and no
-// store. Call it with the store's lock held, before [SweepRestore] removes the
+// store. Call it with the store's lock held, before [Sweep] removes the
 // restore's files.
 func CheckInterrupted(storeDir string) error {
 	exists, err := sqlite.Exists(storeDir)
@@ -80,7 +80,7 @@ func oldStoreInPlace(work, db string) bool {
 }
 
 // discardWork undoes an unfinished restore. It moves the old store's side files back first.
-// The new database is removed last, because SweepRestore concludes from its presence that the swap
+// The new database is removed last, because Sweep concludes from its presence that the swap
 // never happened.
 func (j *job) discardWork() error {
 	for _, name := range []string{asideFolder, rollback.FolderName} {
@@ -148,7 +148,7 @@ func finishRestore(work, storeDir string) error {
 	return safefile.Sync(storeDir)
 }
 
-// CheckNotStarted returns [ErrRefused] if a restore of the SQLite store in storeDir is running or
+// CheckNotStarted returns [backup.ErrRefused] if a restore of the SQLite store in storeDir is running or
 // was interrupted. Call it before the store is opened, which removes the traces.
 func CheckNotStarted(storeDir string) error {
 	_, err := os.Lstat(filepath.Join(storeDir, workFolder))

@@ -46,9 +46,9 @@ func changesOnly(full revocation.Record, policies ...revocation.Policy) revocati
 
 // recoverInvites restores into dir, and requires a preview to give the same warnings. It returns
 // each invite's state and uses, the warnings and the alert.
-func recoverInvites(t *testing.T, dir, file string, records []revocation.Record, change func(*Options)) (states map[string]string, warnings, alert string) {
+func recoverInvites(t *testing.T, dir, file string, records []revocation.Record, change func(*testOptions)) (states map[string]string, warnings, alert string) {
 	t.Helper()
-	options := func(o *Options) {
+	options := func(o *testOptions) {
 		o.Access = func(context.Context, store.Info) ([]revocation.Record, error) { return records, nil }
 		if change != nil {
 			change(o)
@@ -118,18 +118,18 @@ func TestDoubtfulRecoveryClosesInvites(t *testing.T) {
 	file, full := backupWithInvites(t, standing, other)
 	withoutOther := full
 	withoutOther.Policies = slices.DeleteFunc(slices.Clone(full.Policies), func(p revocation.Policy) bool { return p.Subject == other.Subject })
-	warn := func() []string { return []string{"a warning"} }
+	const warning = "a warning"
 	for name, c := range map[string]struct {
 		records []revocation.Record
-		change  func(*Options)
+		change  func(*testOptions)
 		want    string
 	}{
-		"only advice":                {[]revocation.Record{full}, func(o *Options) { o.Warnings = warn }, "open 0"},
-		"forced":                     {[]revocation.Record{full}, func(o *Options) { o.Force = true }, "open 0"},
-		"a loss":                     {[]revocation.Record{full}, func(o *Options) { o.Warnings, o.Losses = warn, warn }, "closed 0"},
+		"only advice":                {[]revocation.Record{full}, func(o *testOptions) { o.warnings.addAdvice(warning) }, "open 0"},
+		"forced":                     {[]revocation.Record{full}, func(o *testOptions) { o.Force = true }, "open 0"},
+		"a loss":                     {[]revocation.Record{full}, func(o *testOptions) { o.warnings.addLosses(warning) }, "closed 0"},
 		"no record":                  {nil, nil, "closed 0"},
 		"a record before the backup": {[]revocation.Record{withoutOther}, nil, "closed 0"},
-		"an unreadable store": {[]revocation.Record{full}, func(o *Options) {
+		"an unreadable store": {[]revocation.Record{full}, func(o *testOptions) {
 			backuptest.WriteFile(t, filepath.Join(o.StoreDir, sqlite.FileName), []byte(strings.Repeat("junk", 4000)))
 			o.Force = true
 		}, "closed 0"},
@@ -168,9 +168,9 @@ func TestRecoveryOfADatabaseKeepsInvites(t *testing.T) {
 	t.Parallel()
 	file, full := backupWithInvites(t, inviteAt(0, "ci", store.Invite{MaxUses: 9}))
 	loaded := t.TempDir()
-	_, err := restoreInto(t, t.TempDir(), file, func(o *Options) {
+	_, err := restoreInto(t, t.TempDir(), file, func(o *testOptions) {
 		o.Access = func(context.Context, store.Info) ([]revocation.Record, error) { return []revocation.Record{full}, nil }
-		o.Remote = &Remote{Dir: testkit.Must(os.MkdirTemp(o.StoreDir, "")), Load: func(_ context.Context, path string) error {
+		o.Database = emptyDatabase{dir: testkit.Must(os.MkdirTemp(o.StoreDir, "")), load: func(_ context.Context, path string) error {
 			return os.WriteFile(filepath.Join(loaded, sqlite.FileName), backuptest.ReadFile(t, path), 0o600)
 		}}
 	})
@@ -178,4 +178,17 @@ func TestRecoveryOfADatabaseKeepsInvites(t *testing.T) {
 	_, alert := restoredStore(t, loaded)
 	testkit.Contains(t, "alert", alert, "; the database was empty; ")
 	testkit.Contains(t, "alert", alert, "; kept 1 open invite (ci), ")
+}
+
+// emptyDatabase is a Database without a store.
+type emptyDatabase struct {
+	Database
+	dir  string
+	load func(ctx context.Context, path string) error
+}
+
+func (db emptyDatabase) Folder() string { return db.dir }
+
+func (db emptyDatabase) ReplaceStore(ctx context.Context, path string, _ func(string, int64, int64)) error {
+	return db.load(ctx, path)
 }

@@ -27,7 +27,7 @@ func (j *job) checkKey(ctx context.Context) error {
 		return err
 	case !former:
 		return fmt.Errorf("%s: %w: the backup's key is %s, this relay's key is %s, and the store in %s has no rekey that links them: restore the backup with its own key",
-			j.Source, sqlite.ErrOtherKey, key.Fingerprint(), j.Key.Fingerprint(), j.StoreDir)
+			j.source, sqlite.ErrOtherKey, key.Fingerprint(), j.Key.Fingerprint(), j.StoreDir)
 	case j.PrivateKey.IsZero():
 		return j.keyRequiredError(j.Key)
 	}
@@ -76,5 +76,5 @@ func (j *job) formerKeys(ctx context.Context, key wire.PublicKey) ([]string, err
 
 func (j *job) keyRequiredError(key wire.PublicKey) error {
 	return fmt.Errorf("%w: %w: %s predates a rekey and must be bound to the current key: put the relay.key whose fingerprint is %s into %s, or set MBX_RELAY_KEY to it",
-		backup.ErrRefused, backup.ErrNoKey, j.Source, key.Fingerprint(), j.StoreDir)
+		backup.ErrRefused, backup.ErrNoKey, j.source, key.Fingerprint(), j.StoreDir)
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func withKey(key wire.PrivateKey) func(*Options) {
-	return func(o *Options) { o.Key, o.PrivateKey = key.Public(), key }
+func withKey(key wire.PrivateKey) func(*testOptions) {
+	return func(o *testOptions) { o.Key, o.PrivateKey = key.Public(), key }
 }
 
 // rekeyedTwice returns a stopped store and its backup from before both rekeys. Since
@@ -67,19 +67,19 @@ func TestRestoreFromBeforeARekey(t *testing.T) {
 	backuptest.Flip(t, filepath.Join(damaged, sqlite.FileName), 0, 200)
 	for _, tt := range []struct {
 		name, dir string
-		change    func(*Options)
+		change    func(*testOptions)
 		queued    int
 	}{
-		{"in place", copyDir(t, base), func(*Options) {}, 1},
-		{"over a damaged store", damaged, func(o *Options) { o.Force = true }, 1},
-		{"with an access record alone", t.TempDir(), func(o *Options) {
+		{"in place", copyDir(t, base), func(*testOptions) {}, 1},
+		{"over a damaged store", damaged, func(o *testOptions) { o.Force = true }, 1},
+		{"with an access record alone", t.TempDir(), func(o *testOptions) {
 			o.Access = func(context.Context, store.Info) ([]revocation.Record, error) {
 				return []revocation.Record{record}, nil
 			}
 		}, 2},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			r, err := restoreInto(t, tt.dir, file, func(o *Options) { withKey(key)(o); tt.change(o) })
+			r, err := restoreInto(t, tt.dir, file, func(o *testOptions) { withKey(key)(o); tt.change(o) })
 			if err != nil || r.Carried.Revocations != 1 || r.After.Items != 22 {
 				t.Fatalf("got %+v, %v; want the revocation merged and each notice once", r, err)
 			}
@@ -127,7 +127,7 @@ func TestRekeyAdmitsNoOtherBackup(t *testing.T) {
 		{"another relay's key", dir, file, backuptest.Key("another relay"), sqlite.ErrOtherKey},
 		{"no key", dir, file, wire.PrivateKey{}, backup.ErrNoKey},
 	} {
-		if _, err := restoreInto(t, tt.dir, tt.file, func(o *Options) { withKey(tt.key)(o); o.Force = true }); !errors.Is(err, tt.want) {
+		if _, err := restoreInto(t, tt.dir, tt.file, func(o *testOptions) { withKey(tt.key)(o); o.Force = true }); !errors.Is(err, tt.want) {
 			t.Errorf("%s: got %v; want %v", tt.name, err, tt.want)
 		}
 	}
@@ -147,7 +147,7 @@ func TestRekeyAdmitsNoOtherBackup(t *testing.T) {
 func TestRestoreByTheCurrentKey(t *testing.T) {
 	t.Parallel()
 	dir, file := storeWithNewerChanges(t)
-	noKey := func(o *Options) { o.Key = wire.PublicKey{} }
+	noKey := func(o *testOptions) { o.Key = wire.PublicKey{} }
 	if r, err := restoreInto(t, dir, file, noKey); err != nil || r.Carried.Revocations != 1 {
 		t.Errorf("got %+v, %v; want it restored", r.Carried, err)
 	}

@@ -16,10 +16,10 @@ import (
 // folder or the bucket. It is never a redacted backup, or one of another relay or key.
 const Latest = "latest"
 
-// IsLatest reports whether name is [LatestBackup], ignoring case.
+// IsLatest reports whether name is [Latest], ignoring case.
 func IsLatest(name string) bool { return strings.EqualFold(name, Latest) }
 
-// findLatest returns the entry that LatestBackup means, and prefers its local copy.
+// findLatest returns the entry that Latest means, and prefers its local copy.
 // It fails if a newer backup may be out of reach.
 func findLatest(list []backup.Entry) (backup.Entry, error) {
 	const next = "name a backup from agentmbx relay backups instead"
@@ -120,9 +120,9 @@ func timeInName(e backup.Entry) time.Time {
 	return at
 }
 
-// Skipped returns the damaged backups in list that are newer than latest, which
-// [FindBackup] returned for [LatestBackup]. It returns one copy of each.
-func Skipped(list []backup.Entry, latest backup.Entry) (skipped []backup.Entry) {
+// skippedBackups returns the damaged backups in list that are newer than latest, which
+// [Find] returned for [Latest]. It returns one copy of each.
+func skippedBackups(list []backup.Entry, latest backup.Entry) (skipped []backup.Entry) {
 	seen := append(OtherCopies(list, latest), latest)
 	for _, e := range list {
 		isForeign := !e.Ours && e.Receipt.SHA256 != ""
@@ -148,4 +148,22 @@ func wasTakenAfter(list []backup.Entry, e, b backup.Entry) bool {
 		}
 	}
 	return isNewer(list, e, b)
+}
+
+// MeansLatest reports whether name, which resolved to source, asks for the newest good backup
+// rather than for a file that is called "latest".
+func MeansLatest(name, source string) bool {
+	return IsLatest(name) && filepath.Base(source) != name
+}
+
+// SkipWarnings names the damaged backups that are newer than found, which [Find] returned for name.
+// There are none unless name means the latest.
+func SkipWarnings(list []backup.Entry, name string, found backup.Entry) (warnings []string) {
+	if !MeansLatest(name, found.Path) {
+		return nil
+	}
+	for _, e := range skippedBackups(list, found) {
+		warnings = append(warnings, describeSkipped(e.Path))
+	}
+	return warnings
 }

@@ -1,4 +1,4 @@
-package restore_test
+package restore
 
 import (
 	"fmt"
@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/backup/restore"
 )
 
 func TestLatestBackup(t *testing.T) {
@@ -47,7 +46,7 @@ func TestLatestBackup(t *testing.T) {
 		{"unreadable manifest", list{entry("s3://b/b", 2, 2, foreign, unreadable), entry("s3://b/a", 1, 1)}, "", "unreadable"},
 		{"bucket down", list{entry("/a", 1, 1), {Path: "s3://b", Ours: true, Problem: "down"}}, "", "down"},
 	} {
-		got, err := restore.Find(c.list, restore.Latest)
+		got, err := Find(c.list, Latest)
 		if got.Path != c.want || (err == nil) != (c.wantErr == "") || !strings.Contains(fmt.Sprint(err), c.wantErr) {
 			t.Errorf("%s: got %q, %v; want %q, %q", c.name, got.Path, err, c.want, c.wantErr)
 		}
@@ -85,8 +84,8 @@ func TestSkippedBackups(t *testing.T) {
 		{"damaged manifest", list{noManifest, good(bucket, 7, 1)}, 1},
 		{"damaged manifest, good copy", list{noManifest, good(bucket, 7, 2)}, 0},
 	} {
-		latest, err := restore.Find(c.list, restore.Latest)
-		if got := restore.Skipped(c.list, latest); err != nil || len(got) != c.want {
+		latest, err := Find(c.list, Latest)
+		if got := skippedBackups(c.list, latest); err != nil || len(got) != c.want {
 			t.Errorf("%s: got %v, %v; want %d", c.name, got, err, c.want)
 		}
 	}

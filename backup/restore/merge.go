@@ -1,7 +1,6 @@
 package restore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,7 +30,7 @@ func (j *job) merge(ctx context.Context) error {
 	if err := j.runStep("renew", func() error { return j.mergeIntoCopy(ctx) }); err != nil {
 		return err
 	}
-	if err := j.askCaller(); err != nil {
+	if err := j.checkAccepted(); err != nil {
 		return err
 	}
 	return errors.Join(j.current.close(), j.copy.awaitSync(), safefile.Sync(j.workDir))
@@ -78,16 +77,13 @@ func (j *job) mergeIntoCopy(ctx context.Context) error {
 
 func (j *job) mergeOptions(ctx context.Context) (o sqlite.RestoreOptions, err error) {
 	o = sqlite.RestoreOptions{Epoch: j.receipt.To, At: j.startedAt, Now: j.Now, Access: j.accessRecords, Salvage: j.current.salvage, Key: j.PrivateKey,
-		Finish: j.finishReceipt, Alert: j.restoreAlert, EvidenceIfOn: j.EvidenceIfOn, Disposable: true, WithoutMail: j.withoutMail,
-		VerifiedSchema: j.report.Info.Schema}
+		Finish: j.finishReceipt, Alert: j.restoreAlert, EvidenceIfOn: !j.RecordsEvidence, Disposable: true, WithoutMail: j.withoutMail,
+		VerifiedSchema: j.report.Info.Schema, Consume: j.Consume}
 	o.KeepsInvites = j.keepsInvites
-	if j.Evidence != nil {
+	if !j.restorer.fileOnly {
 		o.Evidence = func(key wire.PublicKey, _ sqlite.MergeResult) (store.Evidence, error) {
-			return j.Evidence(key, j.receipt)
+			return newEvent(key, j.receipt)
 		}
-	}
-	if j.Consume {
-		o.Consume = cmp.Or(j.ConsumeAs, j.Source)
 	}
 	o.OffsiteMail = j.offsiteMailReader(ctx)
 	if j.current.exists || o.OffsiteMail != nil {
@@ -96,9 +92,9 @@ func (j *job) mergeOptions(ctx context.Context) (o sqlite.RestoreOptions, err er
 	return o, err
 }
 
-// askCaller calls RestoreOptions.Accept.
-func (j *job) askCaller() error {
-	if j.Accept == nil {
+// checkAccepted lets a [Plan] refuse the new store.
+func (j *job) checkAccepted() error {
+	if j.restorer.accept == nil {
 		return nil
 	}
 	f, err := sqlite.OpenFile(j.newPath)
@@ -106,6 +102,6 @@ func (j *job) askCaller() error {
 		return err
 	}
 	var refusal error // View would add the temporary file's name to it
-	err = f.View(func(r store.Reader) error { refusal = j.Accept(j.receipt, r); return nil })
+	err = f.View(func(r store.Reader) error { refusal = j.restorer.accept(j.receipt, r); return nil })
 	return errors.Join(refusal, err, f.Close())
 }

@@ -53,8 +53,8 @@ func TestRestoreKeepsMailOnlyIfItFits(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := copyDir(t, base)
 			var r Receipt
-			for _, do := range []func(context.Context, Options) (Receipt, error){previewRestore, Restore} {
-				r = testkit.Must(withLock(t, dir, file, do, func(o *Options) {
+			for _, do := range []func(context.Context, testOptions) (Receipt, error){previewRestore, runRestore} {
+				r = testkit.Must(withLock(t, dir, file, do, func(o *testOptions) {
 					o.Free = func(string) (int64, error) { return tt.free, nil }
 				}))
 				wantKeptMail(t, r, tt.kept)
@@ -72,7 +72,7 @@ func TestRestoreLeavesMailOutIfTheDiskFills(t *testing.T) {
 	base, dir := t.TempDir(), testkit.SmallVolume(t, 16)
 	file := storeWithLargeMail(t, base)
 	backuptest.WriteFile(t, filepath.Join(dir, "relay.db"), testkit.Must(os.ReadFile(filepath.Join(base, "relay.db"))))
-	r, err := restoreInto(t, dir, file, func(o *Options) {
+	r, err := restoreInto(t, dir, file, func(o *testOptions) {
 		o.Free = func(string) (int64, error) { return 1 << 30, nil }
 	})
 	testkit.NoError(t, err)
@@ -84,7 +84,7 @@ func TestRestoreKeepsMailAfterAPassingShortage(t *testing.T) {
 	t.Parallel()
 	dir, file := storeWithNewerChanges(t)
 	failed := false
-	r, err := restoreInto(t, dir, file, func(o *Options) {
+	r, err := restoreInto(t, dir, file, func(o *testOptions) {
 		o.onStep = func(name string, _ bool) error {
 			if name != "renewing" || failed {
 				return nil

@@ -32,7 +32,10 @@ func (j *job) offsiteMailReader(ctx context.Context) func(map[string]int64, func
 	m := &j.offsiteMail
 	m.added = false
 	intact := j.current.isIntact()
-	if skip := intact && (!j.MailAlways || j.withoutMail || m.failure != nil); skip || j.Mail == nil {
+	relayCanMerge := !j.OtherIdentity && j.Database == nil
+	skipIfIntact := relayCanMerge || j.withoutMail || m.failure != nil
+	skip := intact && skipIfIntact
+	if skip || j.bucket == nil {
 		return nil
 	}
 	return func(has map[string]int64, add func([]store.Item) error) ([]string, error) {
@@ -44,7 +47,7 @@ func (j *job) offsiteMailReader(ctx context.Context) func(map[string]int64, func
 		}
 		in := j.report.Info
 		in.Heartbeat = j.report.TakenAt()
-		losses, err := j.Mail(ctx, in, has, func(items []store.Item) error {
+		losses, err := j.bucket.readMail(ctx, in, has, func(items []store.Item) error {
 			m.added = true
 			j.Progress("merge the waiting mail", 0, 0)
 			return add(items)

@@ -22,8 +22,8 @@ func offsiteItem(to, id string, size int) store.Item {
 }
 
 // withOffsiteMail makes a restore find items in the first segment of the generation "g".
-func withOffsiteMail(items ...store.Item) func(*Options) {
-	return func(o *Options) {
+func withOffsiteMail(items ...store.Item) func(*testOptions) {
+	return func(o *testOptions) {
 		o.Mail = func(_ context.Context, _ store.Info, has map[string]int64, add func([]store.Item) error) ([]string, error) {
 			err := add(items)
 			if err == nil {
@@ -104,7 +104,7 @@ func TestRecoveryLeavesOffsiteMailOutIfTheDiskFills(t *testing.T) {
 		items = append(items, offsiteItem("beta", fmt.Sprint("large", i), 1<<20))
 	}
 	dir := testkit.SmallVolume(t, 16)
-	r, err := restoreInto(t, dir, file, func(o *Options) {
+	r, err := restoreInto(t, dir, file, func(o *testOptions) {
 		withOffsiteMail(items...)(o)
 		o.Free = func(string) (int64, error) { return 1 << 30, nil }
 	})
@@ -124,7 +124,7 @@ func TestRestoreClaimsTheReplacedStoresSegmentsOnlyWithItsMail(t *testing.T) {
 	testkit.NoError(t, s.Close())
 	for free, want := range map[int64]string{1 << 30: `{"g":7}`, 5 << 20: ""} {
 		dir := copyDir(t, base)
-		r := testkit.Must(restoreInto(t, dir, file, func(o *Options) {
+		r := testkit.Must(restoreInto(t, dir, file, func(o *testOptions) {
 			withOffsiteMail(offsiteItem("beta", "new", 0))(o)
 			o.Free = func(string) (int64, error) { return free, nil }
 		}))

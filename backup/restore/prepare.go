@@ -28,17 +28,17 @@ func (j *job) prepare(ctx context.Context) error {
 	return j.prepareFiles(ctx)
 }
 
-// checkAccess asks the caller for revocation records and warnings, and checks the backup's key,
+// checkAccess reads the revocation records, notes the warnings so far, and checks the backup's key,
 // which those records may list as a former one.
 func (j *job) checkAccess(ctx context.Context) (err error) {
-	if j.report.Good && j.Access != nil {
-		if j.accessRecords, err = j.Access(ctx, j.report.Info); err != nil {
+	if j.report.Good && j.bucket != nil {
+		if j.accessRecords, err = j.bucket.readRevocations(ctx, j.report.Info); err != nil {
 			return fmt.Errorf("read the revocation records: %w", err)
 		}
 	}
-	if j.report.Good && j.Warnings != nil {
-		j.callerWarnings = j.Warnings()
-		j.receipt.Warnings = slices.Concat(j.callerWarnings, j.receipt.Warnings)
+	if j.report.Good {
+		j.searchWarnings = j.restorer.warnings.texts()
+		j.receipt.Warnings = slices.Concat(j.searchWarnings, j.receipt.Warnings)
 	}
 	return j.checkKey(ctx)
 }
@@ -52,7 +52,7 @@ func (j *job) acceptReport() error {
 	}
 	in := j.report.Info
 	if y := in.Heartbeat.Year(); y < 0 || y > 9999 { // JSON cannot encode such a time
-		return fmt.Errorf("%s: %w: its last heartbeat is dated in the year %d; %s", j.Source, backup.ErrBad, y, tryAnotherHint)
+		return fmt.Errorf("%s: %w: its last heartbeat is dated in the year %d; %s", j.source, backup.ErrBad, y, tryAnotherHint)
 	}
 	j.receipt.SHA256, j.receipt.BackupEpoch, j.receipt.TakenAt = j.report.SHA256, in.Epoch, j.report.TakenAt()
 	if ahead := in.Heartbeat.Sub(j.startedAt); ahead > wire.MaxAhead {

@@ -1,18 +1,15 @@
 package restore
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup/internal/rollback"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/display"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Receipt describes what a restore did, or would do. It is stored in the relay
@@ -25,7 +22,7 @@ type Receipt struct {
 	Version       string             `json:"version"` // agentmbx version
 	Source        string             `json:"source"`  // the backup's path or URL
 	SHA256        string             `json:"sha256"`
-	TakenAt       time.Time          `json:"taken_at"` // see Report.TakenAt
+	TakenAt       time.Time          `json:"taken_at"` // see backup.Report.TakenAt
 	AgeSeconds    int64              `json:"age_seconds"`
 	From          string             `json:"from"`         // the epoch of the store that was replaced; "" if there was none
 	BackupEpoch   string             `json:"backup_epoch"` // the backup's epoch
@@ -55,8 +52,10 @@ type Receipt struct {
 	LostHosts     *int64   `json:"lost_hosts,omitempty"`
 	LostHostNames []string `json:"lost_host_names,omitempty"`
 	// LogGap is set if the replaced store could not supply all log entries since the backup. Relays
-	// up to 0.12.0 do not set it; see [RestoreReceipt.MissingLog].
+	// up to 0.12.0 do not set it; see [Receipt.MissingLog].
 	LogGap *LogGap `json:"log_gap,omitempty"`
+	// ConfigRestored says that a restored configuration file now applies, so the settings must be read again.
+	ConfigRestored bool `json:"-"`
 }
 
 // maxLostHostNames bounds the size of a receipt in the relay log.
@@ -89,7 +88,7 @@ func (j *job) finishReceipt(c sqlite.MergeResult) ([]byte, error) {
 	case j.current.previewErr != nil:
 		j.addWarning("the current store is damaged (%s): the restore merges its readable rows, but these figures omit them, because it could not be copied: %s",
 			display.FirstLine(j.current.damage), display.FirstLine(j.current.previewErr))
-	case j.current.salvage != nil && j.current.damage != nil && j.dryRun:
+	case j.current.salvage != nil && j.current.damage != nil && j.DryRun:
 		j.addWarning("the current store is damaged (%s): the restore merges its readable rows", display.FirstLine(j.current.damage))
 	case j.current.salvage != nil && j.current.damage != nil:
 		j.addWarning("the replaced store is damaged (%s): its readable rows were merged", display.FirstLine(j.current.damage))
@@ -136,10 +135,7 @@ func (j *job) whyNoCurrentStore() string {
 
 // listLosses returns the warnings that make the restore degraded.
 func (j *job) listLosses(c sqlite.MergeResult) []string {
-	losses := slices.Clone(c.Losses)
-	if j.Losses != nil {
-		losses = slices.Concat(j.Losses(), c.Losses)
-	}
+	losses := slices.Concat(j.restorer.warnings.losses(), c.Losses)
 	if j.current.damage != nil && j.current.salvage == nil && j.current.previewErr == nil {
 		losses = append(losses, j.whyNoCurrentStore())
 	}
@@ -156,7 +152,7 @@ func (j *job) keepsInvites(c sqlite.MergeResult) bool {
 func (j *job) mailWarnings(c sqlite.MergeResult) (warnings []string) {
 	next := "senders must resend that mail"
 	switch hasBucket := len(j.accessRecords) > 0; {
-	case hasBucket && j.Remote == nil && j.current.isIntact():
+	case hasBucket && j.Database == nil && j.current.isIntact():
 		next = "the running relay merges that mail from the bucket if there is a copy, and otherwise senders must resend it"
 	case hasBucket || c.OffsiteMail > 0:
 		next += " unless the bucket has a copy"
@@ -166,7 +162,7 @@ func (j *job) mailWarnings(c sqlite.MergeResult) (warnings []string) {
 	}
 	if n := c.NewerMail - c.DamagedMail; n > 0 {
 		text := fmt.Sprintf("there is too little disk space to keep %s of the replaced store: %s", display.Plural(n, "queued item"), next)
-		if j.dryRun {
+		if j.DryRun {
 			text += "; to keep it, free up space first" + j.Reclaimer.Advice()
 		} else if j.receipt.Undo != "" {
 			text += "; to get it back, keep the replaced store, free up other space, and undo the restore"
@@ -174,51 +170,4 @@ func (j *job) mailWarnings(c sqlite.MergeResult) (warnings []string) {
 		warnings = append(warnings, text)
 	}
 	return warnings
-}
-
-// alertRestored is the kind of alert that a restore causes.
-const alertRestored = "restored"
-
-// restoreAlert reports the restore to the operator.
-func (j *job) restoreAlert(c sqlite.MergeResult) store.Alert {
-	var sources []string
-	switch {
-	case j.current.isIntact() || j.current.salvage != nil:
-		from := "the replaced store"
-		if j.current.salvage != nil {
-			from = "the readable rows of the damaged store"
-		}
-		if len(j.accessRecords) > 0 {
-			from += " and the revocation record"
-		}
-		sources = append(sources, fmt.Sprintf("merged from %s: %s, %s, %s, %s and %s",
-			from, display.Plural(c.Revocations, "revocation"), display.Plural(c.Denials, "denial"), display.Plural(c.Held, "held item"), display.Plural(c.Alerts, "alert"), display.PluralOf(c.Deliveries, "alert delivery", "alert deliveries")))
-	case len(j.accessRecords) > 0:
-		sources = append(sources, fmt.Sprintf("merged from the revocation record: %s, %s and %s", display.Plural(c.Revocations, "revocation"), display.Plural(c.Denials, "denial"), display.Plural(c.Rotations, "rotation")))
-	}
-	if c.OffsiteMail > 0 {
-		sources = append(sources, display.Plural(c.OffsiteMail, "waiting item")+" came from the bucket")
-	}
-	merged := cmp.Or(strings.Join(sources, "; "), "nothing was merged")
-	switch {
-	case j.current.exists:
-	case j.Remote != nil:
-		merged = "the database was empty; " + merged
-	default:
-		merged = "the volume was empty; " + merged
-	}
-	text := fmt.Sprintf("restored from a backup of %s, %s old; the new epoch is %s; %s",
-		wire.FormatTime(j.receipt.TakenAt), max(time.Duration(j.receipt.AgeSeconds)*time.Second, 0), j.receipt.To, merged)
-	parts := slices.Concat([]string{text}, j.callerWarnings, j.mailWarnings(c))
-	if cutoff := j.findCutoff(c); cutoff != nil {
-		parts = append(parts, cutoff.describe())
-	}
-	if c.Holds != "" {
-		parts = append(parts, c.Holds)
-	}
-	if c.Invites != "" {
-		parts = append(parts, c.Invites)
-	}
-	parts = append(parts, lostHostWarnings(c)...)
-	return store.Alert{At: j.startedAt, Kind: alertRestored, Text: strings.Join(parts, "; ")}
 }

@@ -120,7 +120,7 @@ func TestRestoreRefuses(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name, file string
-		change     func(o *Options)
+		change     func(o *testOptions)
 		want       error
 		text       string
 	}{
@@ -134,11 +134,11 @@ func TestRestoreRefuses(t *testing.T) {
 		{"a newer schema", newer, nil, backup.ErrBad, "newer"},
 		{"the store itself", filepath.Join(dir, "relay.db"), nil, backup.ErrRefused, "the store itself"},
 		{"encrypted, no identity", sealed, nil, backup.ErrEncrypted, "identity"},
-		{"encrypted, another identity", sealed, func(o *Options) { o.Identities = []age.Identity{backuptest.NewIdentity(t)} }, backup.ErrBad, "with these identities"},
-		{"no lock", file, func(o *Options) { o.Lock = nil }, backup.ErrRefused, "lock"},
-		{"no room", file, func(o *Options) { o.Free = func(string) (int64, error) { return 1 << 20, nil } }, backup.ErrNoSpace, "free up space"},
-		{"another relay's key", file, func(o *Options) { o.Key = backuptest.Key("another relay").Public() }, sqlite.ErrOtherKey, backuptest.RelayKey.Fingerprint()},
-		{"ended early", file, func(o *Options) {
+		{"encrypted, another identity", sealed, func(o *testOptions) { o.Identities = []age.Identity{backuptest.NewIdentity(t)} }, backup.ErrBad, "with these identities"},
+		{"no lock", file, func(o *testOptions) { o.Lock = nil }, backup.ErrRefused, "lock"},
+		{"no room", file, func(o *testOptions) { o.Free = func(string) (int64, error) { return 1 << 20, nil } }, backup.ErrNoSpace, "free up space"},
+		{"another relay's key", file, func(o *testOptions) { o.Key = backuptest.Key("another relay").Public() }, sqlite.ErrOtherKey, backuptest.RelayKey.Fingerprint()},
+		{"ended early", file, func(o *testOptions) {
 			o.Progress = func(string, int64, int64) {}
 			o.onStep = func(name string, done bool) error {
 				if name == "copying" {
@@ -150,7 +150,7 @@ func TestRestoreRefuses(t *testing.T) {
 		{"no date", undated, nil, backup.ErrBad, "times: "},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			for mode, do := range map[string]func(context.Context, Options) (Receipt, error){"restore": Restore, "preview": previewRestore} {
+			for mode, do := range map[string]func(context.Context, testOptions) (Receipt, error){"restore": runRestore, "preview": previewRestore} {
 				was, stood := snapshot(t, dir), readState(t, dir)
 				_, err := withLock(t, dir, c.file, do, c.change)
 				if !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.text) {
@@ -169,7 +169,7 @@ func TestRestoreRefuses(t *testing.T) {
 			}
 		})
 	}
-	if r, err := restoreInto(t, copyDir(t, dir), sealed, func(o *Options) { o.Identities = []age.Identity{id} }); err != nil || r.After.Items != 22 {
+	if r, err := restoreInto(t, copyDir(t, dir), sealed, func(o *testOptions) { o.Identities = []age.Identity{id} }); err != nil || r.After.Items != 22 {
 		t.Errorf("with its identity: got %+v, %v; want it restored", r.After, err)
 	}
 }
@@ -181,7 +181,7 @@ func TestRestoreRefuses(t *testing.T) {
 func TestRestoreChecksCurrentStore(t *testing.T) {
 	t.Parallel()
 	base, file := storeWithNewerChanges(t)
-	fresh := func(o *Options) {
+	fresh := func(o *testOptions) {
 		o.HadLock, o.Now = false, testkit.NewClock(backuptest.Day0.Add(time.Minute)).Now
 	}
 	junk := func(t *testing.T, dir string) {
@@ -209,7 +209,7 @@ func TestRestoreChecksCurrentStore(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		make    func(t *testing.T, dir string)
-		change  func(o *Options)
+		change  func(o *testOptions)
 		want    error // the error without Force
 		forced  error
 		text    string
@@ -246,13 +246,13 @@ func TestRestoreChecksCurrentStore(t *testing.T) {
 				t.Fatal(err)
 			}
 		}, nil, backup.ErrRefused, backup.ErrRefused, "not a regular file", false},
-		{"no key anywhere", junk, func(o *Options) { o.Key = wire.PublicKey{} }, backup.ErrRefused, backup.ErrRefused, "", false},
+		{"no key anywhere", junk, func(o *testOptions) { o.Key = wire.PublicKey{} }, backup.ErrRefused, backup.ErrRefused, "", false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := copyDir(t, base)
 			c.make(t, dir)
 			was := snapshot(t, dir)
-			for _, do := range []func(context.Context, Options) (Receipt, error){previewRestore, Restore} {
+			for _, do := range []func(context.Context, testOptions) (Receipt, error){previewRestore, runRestore} {
 				_, err := withLock(t, dir, file, do, c.change)
 				if !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.text) || strings.Contains(err.Error(), workFolder) {
 					t.Errorf("got %v; want %v with %q", err, c.want, c.text)
@@ -262,7 +262,7 @@ func TestRestoreChecksCurrentStore(t *testing.T) {
 			if now["relay.db"] != was["relay.db"] && c.name != "a fresh heartbeat, no lock file" { // that store may be checkpointed
 				t.Error("relay.db has changed")
 			}
-			r, err := restoreInto(t, dir, file, func(o *Options) {
+			r, err := restoreInto(t, dir, file, func(o *testOptions) {
 				if c.change != nil {
 					c.change(o)
 				}
@@ -298,7 +298,7 @@ func TestRestoreChecksCurrentStore(t *testing.T) {
 func TestRestoreConsumesItsPath(t *testing.T) {
 	t.Parallel()
 	dir, file := storeWithNewerChanges(t)
-	if _, err := restoreInto(t, dir, file, func(o *Options) { o.Consume = true }); err != nil {
+	if _, err := restoreInto(t, dir, file, func(o *testOptions) { o.Consume = file }); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := restoreInto(t, dir, file, nil); err != nil { // a later restore must preserve the path
@@ -313,7 +313,7 @@ func TestRestoreConsumesItsPath(t *testing.T) {
 func TestRestoreFromTheFuture(t *testing.T) {
 	t.Parallel()
 	dir, file := storeWithNewerChanges(t)
-	r, err := restoreInto(t, dir, file, func(o *Options) { o.Now = testkit.NewClock(backuptest.Day0.Add(-2 * time.Hour)).Now })
+	r, err := restoreInto(t, dir, file, func(o *testOptions) { o.Now = testkit.NewClock(backuptest.Day0.Add(-2 * time.Hour)).Now })
 	if err != nil || !slices.ContainsFunc(r.Warnings, func(w string) bool { return strings.Contains(w, "in the future") }) {
 		t.Errorf("got %v, %v; want a warning and no more", r.Warnings, err)
 	}
@@ -332,7 +332,7 @@ func TestRestoreOfAFileThatChanges(t *testing.T) {
 	for _, afterCopy := range []bool{false, true} {
 		dir, file := storeWithNewerChanges(t)
 		before := readState(t, dir)
-		_, err := restoreInto(t, dir, file, func(o *Options) {
+		_, err := restoreInto(t, dir, file, func(o *testOptions) {
 			o.onStep = func(name string, done bool) error {
 				if name == "copy" && done == afterCopy {
 					backuptest.Flip(t, file, backuptest.Find(t, file, "item-30 item-30 item-30 item-30"), 1)
@@ -358,7 +358,7 @@ func TestRestoreSetsHeartbeatAtItsEnd(t *testing.T) {
 	t.Parallel()
 	dir, file := storeWithNewerChanges(t)
 	clock := testkit.NewClock(day2)
-	r, err := restoreInto(t, dir, file, func(o *Options) {
+	r, err := restoreInto(t, dir, file, func(o *testOptions) {
 		o.Now = clock.Now
 		o.onStep = func(name string, _ bool) error {
 			if name == "renewing" {
@@ -430,8 +430,4 @@ func TestRestoreRaisesAlert(t *testing.T) {
 			})
 		}
 	}
-}
-
-func previewRestore(ctx context.Context, o Options) (Receipt, error) {
-	return new(Restorer).Preview(ctx, o)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -97,13 +98,73 @@ func sortedNames(files map[string]string) (list []string) {
 	return list
 }
 
-// restoreInto runs Restore while it holds the lock of dir.
-func restoreInto(t testing.TB, dir, file string, change func(*Options)) (Receipt, error) {
-	t.Helper()
-	return withLock(t, dir, file, Restore, change)
+// testOptions describe the restore of one file. If any of Access, Mail and Cutoff is set, they take
+// the place of a bucket.
+type testOptions struct {
+	Options
+	File     string
+	warnings warningList
+	Accept   func(Receipt, store.Reader) error
+
+	Access func(ctx context.Context, backup store.Info) ([]revocation.Record, error)
+	Mail   func(ctx context.Context, backup store.Info, has map[string]int64, add func([]store.Item) error) (losses []string, err error)
+	Cutoff func() Cutoff
 }
 
-func withLock(t testing.TB, dir, file string, do func(context.Context, Options) (Receipt, error), change func(*Options)) (Receipt, error) {
+func (o testOptions) readRevocations(ctx context.Context, in store.Info) ([]revocation.Record, error) {
+	if o.Access == nil {
+		return nil, nil
+	}
+	return o.Access(ctx, in)
+}
+
+func (o testOptions) readMail(ctx context.Context, in store.Info, has map[string]int64, add func([]store.Item) error) ([]string, error) {
+	if o.Mail == nil {
+		return nil, nil
+	}
+	return o.Mail(ctx, in, has, add)
+}
+
+func (o testOptions) cutoff() Cutoff {
+	if o.Cutoff == nil {
+		return Cutoff{}
+	}
+	return o.Cutoff()
+}
+
+func (o testOptions) restorer() *restorer {
+	r := newFileRestorer(o.File, o.Options)
+	r.warnings, r.accept = o.warnings, o.Accept
+	return r
+}
+
+func (o testOptions) bucket() bucketReader {
+	if o.Access == nil && o.Mail == nil && o.Cutoff == nil {
+		return nil
+	}
+	return o
+}
+
+func (o testOptions) prepare(ctx context.Context) (*preparedJob, error) {
+	return o.restorer().prepareJob(ctx, o.bucket())
+}
+
+func runRestore(ctx context.Context, o testOptions) (Receipt, error) {
+	return o.restorer().runJob(ctx, o.bucket())
+}
+
+func previewRestore(ctx context.Context, o testOptions) (Receipt, error) {
+	o.DryRun, o.IsPlan = true, true
+	return runRestore(ctx, o)
+}
+
+// restoreInto restores file while it holds the lock of dir.
+func restoreInto(t testing.TB, dir, file string, change func(*testOptions)) (Receipt, error) {
+	t.Helper()
+	return withLock(t, dir, file, runRestore, change)
+}
+
+func withLock(t testing.TB, dir, file string, do func(context.Context, testOptions) (Receipt, error), change func(*testOptions)) (Receipt, error) {
 	t.Helper()
 	lock, err := sqlite.AcquireLock(t.Context(), dir, 0, nil)
 	if err != nil {
@@ -114,7 +175,7 @@ func withLock(t testing.TB, dir, file string, do func(context.Context, Options) 
 			t.Error(err)
 		}
 	}()
-	o := Options{File: file, StoreDir: dir, Key: backuptest.RelayKey, Lock: lock, HadLock: true, Actor: "test", Version: "test", Now: testkit.NewClock(day2).Now}
+	o := testOptions{File: file, StoreDir: dir, Key: backuptest.RelayKey, Lock: lock, HadLock: true, Actor: "test", Version: "test", Now: testkit.NewClock(day2).Now}
 	if change != nil {
 		change(&o)
 	}

@@ -66,7 +66,7 @@ func (j *job) nameRollback() error {
 
 // hashRollback returns the digest for the replaced store's manifest, or nil if it gets none.
 func (j *job) hashRollback() (*fileio.Digest, error) {
-	if j.dryRun || !j.current.isIntact() {
+	if j.DryRun || !j.current.isIntact() {
 		return nil, nil
 	}
 	return j.current.hash()

@@ -16,14 +16,14 @@ func (r Receipt) leftOutMail() int64 { return r.NewerMail - r.Carried.DamagedMai
 
 // clearSourceMark follows the restore of a replaced store, whose mail is now in the new store.
 func (j *job) clearSourceMark() error {
-	path := filepath.Join(j.StoreDir, rollback.FolderName, filepath.Base(j.Source))
-	if !(backup.ReplacedStore{Path: path}).IsAt(j.File) || rollback.ReadMailMark(path) == 0 {
+	path := filepath.Join(j.StoreDir, rollback.FolderName, filepath.Base(j.source))
+	if !(backup.ReplacedStore{Path: path}).IsAt(j.path) || rollback.ReadMailMark(path) == 0 {
 		return nil
 	}
 	return errors.Join(os.Remove(path+rollback.MailMarkSuffix), safefile.Sync(filepath.Dir(path)))
 }
 
-// MarkLeftOutMail updates [ReplacedStore.LeftOutMail] after the restores of an older release, which
+// MarkLeftOutMail updates [backup.ReplacedStore.LeftOutMail] after the restores of an older release, which
 // neither sets nor clears it. receipts are those of the relay log, newest first.
 func MarkLeftOutMail(storeDir string, receipts []Receipt) error {
 	list, err := backup.ListReplaced(storeDir)

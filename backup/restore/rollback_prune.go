@@ -47,7 +47,7 @@ func (j *job) surplusRollbacks() (paths []string, err error) {
 		if len(kept) < keepRollbacks-1 {
 			kept[i] = true
 		}
-		isSource := backup.ReplacedStore{Path: m.File}.IsAt(j.File)
+		isSource := backup.ReplacedStore{Path: m.File}.IsAt(j.path)
 		if !kept[i] && !isSource && !rollback.NeedsMigration(m.Schema) && rollback.ReadMailMark(m.File) == 0 {
 			paths = append(paths, m.File)
 		}

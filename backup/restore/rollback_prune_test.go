@@ -33,7 +33,7 @@ func TestTheStoreBeforeTheFirstAttemptIsKept(t *testing.T) {
 			t.Parallel()
 			dir, file := storeWithNewerChanges(t)
 			now := day2
-			withClock := func(o *Options) { o.Now = testkit.NewClock(now).Now }
+			withClock := func(o *testOptions) { o.Now = testkit.NewClock(now).Now }
 			var made []string
 			for i, pause := range tt.pauses {
 				source := file

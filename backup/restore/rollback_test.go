@@ -107,7 +107,7 @@ func TestRestoreWithoutLinks(t *testing.T) {
 	t.Parallel()
 	dir, file := storeWithNewerChanges(t)
 	was := readState(t, dir)
-	r, err := restoreInto(t, dir, file, func(o *Options) { o.link = noLinks })
+	r, err := restoreInto(t, dir, file, func(o *testOptions) { o.link = noLinks })
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,10 +13,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
-// This file has the steps that differ with RestoreOptions.Serving.
+// This file has the steps that differ with Target.Serving.
 
 // awaitsClose reports whether the job is preparing beside a store that will then be closed.
-func (j *job) awaitsClose() bool { return j.Serving != nil && !j.dryRun }
+func (j *job) awaitsClose() bool { return j.Serving != nil && !j.DryRun }
 
 // pause ends the work beside the open store. It syncs the copy, so that the merge need not.
 func (j *job) pause() (err error) {
@@ -108,7 +108,7 @@ func (j *job) checkServing(ctx context.Context, file fs.FileInfo) error {
 	}
 	j.current.path = j.dbPath
 	if err := j.Serving.Signed(ctx, func(s sqlite.Signed) error {
-		_ = j.checked.CheckRecord(s) // checkCurrent deals with an invalid record
+		_ = j.Checked.CheckRecord(s) // checkCurrent deals with an invalid record
 		return nil
 	}); err != nil {
 		return err

@@ -17,7 +17,7 @@ import (
 )
 
 // besideStore opens the store in dir, and returns the options of a preview beside it.
-func besideStore(t *testing.T, dir, file string) Options {
+func besideStore(t *testing.T, dir, file string) testOptions {
 	s, err := sqlite.Open(t.Context(), sqlite.Options{Dir: dir})
 	testkit.NoError(t, err)
 	t.Cleanup(func() {
@@ -25,7 +25,7 @@ func besideStore(t *testing.T, dir, file string) Options {
 			testkit.NoError(t, err)
 		}
 	})
-	return Options{File: file, StoreDir: dir, Key: backuptest.RelayKey, Serving: s, Now: testkit.NewClock(day2).Now}
+	return testOptions{File: file, StoreDir: dir, Key: backuptest.RelayKey, Serving: s, Now: testkit.NewClock(day2).Now}
 }
 
 // freeBeside returns a Free function that has n bytes, less those in the work folder.
@@ -46,7 +46,7 @@ func TestPreviewOfAnOpenStoreMatchesTheRestore(t *testing.T) {
 	if err != nil || !reflect.DeepEqual(got.Carried, want.Carried) || !reflect.DeepEqual(got.Before, want.Before) {
 		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
-	if _, err := Restore(t.Context(), o); !errors.Is(err, backup.ErrRefused) {
+	if _, err := runRestore(t.Context(), o); !errors.Is(err, backup.ErrRefused) {
 		t.Errorf("Restore: got %v; want a refusal", err)
 	}
 }
@@ -91,7 +91,7 @@ func TestRestoreThatTheCallerRefuses(t *testing.T) {
 	t.Parallel()
 	dir, file := storeWithNewerChanges(t)
 	before := readState(t, dir)
-	_, err := restoreInto(t, dir, file, func(o *Options) {
+	_, err := restoreInto(t, dir, file, func(o *testOptions) {
 		o.Accept = func(Receipt, store.Reader) error { return os.ErrInvalid }
 	})
 	if after := readState(t, dir); !errors.Is(err, os.ErrInvalid) || after != before {

@@ -40,7 +40,7 @@ func (j *job) currentSize() (size int64) {
 
 // warnIfFull adds a warning if the copy of the backup has left too little space for new mail.
 func (j *job) warnIfFull() error {
-	if !j.current.exists || j.Remote != nil {
+	if !j.current.exists || j.Database != nil {
 		return nil
 	}
 	free, reserved, err := j.measureSpace()
@@ -83,7 +83,7 @@ const minSpaceForMail = 1 << 20
 // mustCopyCurrent reports whether the restore needs a copy of the current store, to read it
 // or to keep it for a rollback.
 func (j *job) mustCopyCurrent() bool {
-	if j.dryRun && j.Serving == nil && !j.hasNoSidecars() {
+	if j.DryRun && j.Serving == nil && !j.hasNoSidecars() {
 		return true
 	}
 	return j.current.copied || !j.canLink()
@@ -92,12 +92,12 @@ func (j *job) mustCopyCurrent() bool {
 // journalEstimate covers the pages that a typical merge changes.
 const journalEstimate = 1 << 20
 
-// requireFree returns [ErrNoSpace] unless size more bytes can be written, if necessary after
+// requireFree returns [backup.ErrNoSpace] unless size more bytes can be written, if necessary after
 // local copies of backups have been dropped.
 func (j *job) requireFree(ctx context.Context, size int64) error {
 	var sort int64
 	if !j.copy.written {
-		sort = min(backup.SortBytesOf(j.File), size)
+		sort = min(backup.SortBytesOf(j.path), size)
 	}
 	j.Reclaimer.FreeFor(ctx, j.StoreDir, func(disk int64) space.Need {
 		need := space.Need{Least: size, Goal: space.ForCopy(size+sort, disk).Goal}

@@ -30,7 +30,7 @@ func TestRestoreRequiresOneCopy(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, m := range []backup.Manifest{plain, encrypted} {
-		for _, do := range []func(context.Context, Options) (Receipt, error){previewRestore, Restore} {
+		for _, do := range []func(context.Context, testOptions) (Receipt, error){previewRestore, runRestore} {
 			for free, want := range map[int64]error{m.Bytes - 1: backup.ErrNoSpace, m.Bytes + journalEstimate: nil} {
 				dir := copyDir(t, base)
 				before, err := backuptest.FolderBytes(dir)
@@ -44,7 +44,7 @@ func TestRestoreRequiresOneCopy(t *testing.T) {
 					used = max(used, now-before)
 					return free - (now - before), err
 				}
-				_, err = withLock(t, dir, m.File, do, func(o *Options) {
+				_, err = withLock(t, dir, m.File, do, func(o *testOptions) {
 					o.Identities, o.Free = []age.Identity{id}, left
 					o.Progress = func(stage string, _, _ int64) { stages = append(stages, stage) }
 					o.onStep = func(string, bool) error { _, err := left(dir); return err }
@@ -76,7 +76,7 @@ func TestRestoreRequiresSpaceForTheUpgrade(t *testing.T) {
 	plain := report.Bytes + journalEstimate + 1024 // with the lock file
 	for free, want := range map[int64]error{plain: backup.ErrNoSpace, plain + upgrade: nil} {
 		dir := t.TempDir()
-		_, err := restoreInto(t, dir, file, func(o *Options) {
+		_, err := restoreInto(t, dir, file, func(o *testOptions) {
 			o.Key = report.Info.RelayKey
 			o.Free = func(string) (int64, error) { used, err := backuptest.FolderBytes(dir); return free - used, err }
 		})

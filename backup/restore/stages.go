@@ -9,44 +9,28 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// A Restorer runs the three stages of a restore:
-//
-//   - prepare verifies the backup, copies it and checks the current store. A relay may be serving.
-//   - merge adds the current store's changes to the copy.
-//   - swap puts the copy in the store's place.
-//
-// It remembers its checks, so a restore after a preview verifies the backup again only if the file
-// has changed. The zero value is ready to use. It is not safe for concurrent use.
-type Restorer struct{ checked backup.CheckCache }
-
-// Preview prepares and merges, reports what would happen, and discards the result. It leaves the store unchanged.
-func (r *Restorer) Preview(ctx context.Context, o Options) (Receipt, error) {
-	j, err := newJob(o, &r.checked, true)
-	if err != nil {
-		return Receipt{}, err
-	}
-	return j.runToEnd(ctx, j.prepare, j.merge)
-}
-
-// Restore is like the function [Restore].
-func (r *Restorer) Restore(ctx context.Context, o Options) (Receipt, error) {
-	if o.Serving != nil {
+// runJob restores r.chosen. A dry run prepares and merges, and discards the result.
+func (r *restorer) runJob(ctx context.Context, bucket bucketReader) (Receipt, error) {
+	if r.Serving != nil && !r.DryRun {
 		return Receipt{}, fmt.Errorf("%w: a store must be closed before it is replaced", backup.ErrRefused)
 	}
-	j, err := newJob(o, &r.checked, false)
+	j, err := r.newJob(bucket)
 	if err != nil {
 		return Receipt{}, err
+	}
+	if r.DryRun {
+		return j.runToEnd(ctx, j.prepare, j.merge)
 	}
 	return j.runToEnd(ctx, j.prepare, j.merge, j.swap)
 }
 
-// Prepare runs the first stage beside o.Serving. The caller must then close that store at once
-// and call Finish, or else call Discard.
-func (r *Restorer) Prepare(ctx context.Context, o Options) (prepared *PreparedRestore, err error) {
-	if o.Serving == nil {
+// prepareJob runs the first stage beside r.Serving. The caller must then close that store at once
+// and call finish, or else call discard.
+func (r *restorer) prepareJob(ctx context.Context, bucket bucketReader) (prepared *preparedJob, err error) {
+	if r.Serving == nil {
 		return nil, errors.New("a restore can be prepared only beside an open store")
 	}
-	j, err := newJob(o, &r.checked, false)
+	j, err := r.newJob(bucket)
 	if err != nil {
 		return nil, err
 	}
@@ -61,19 +45,19 @@ func (r *Restorer) Prepare(ctx context.Context, o Options) (prepared *PreparedRe
 	if err := j.pause(); err != nil {
 		return nil, err
 	}
-	return &PreparedRestore{SHA256: j.report.SHA256, job: j}, nil
+	return &preparedJob{sha256: j.report.SHA256, job: j}, nil
 }
 
-// PreparedRestore is a restore that waits for the store to be closed.
-type PreparedRestore struct {
-	SHA256 string // of the backup
+// preparedJob is a restore that waits for the store to be closed.
+type preparedJob struct {
+	sha256 string // of the backup
 
 	job *job // nil once it has ended
 }
 
-// Finish merges and swaps, and returns what [Restore] would. The caller holds lock, and must not
-// call [SweepRestore] first, which would discard the prepared copy.
-func (p *PreparedRestore) Finish(ctx context.Context, lock *sqlite.Lock) (Receipt, error) {
+// finish merges and swaps, and returns what runJob would. The caller holds lock, and must not
+// call [Sweep] first, which would discard the prepared copy.
+func (p *preparedJob) finish(ctx context.Context, lock *sqlite.Lock) (Receipt, error) {
 	j := p.job
 	if j == nil {
 		return Receipt{}, fmt.Errorf("%w: this restore has already ended", backup.ErrRefused)
@@ -82,8 +66,8 @@ func (p *PreparedRestore) Finish(ctx context.Context, lock *sqlite.Lock) (Receip
 	return j.runToEnd(ctx, j.resume, j.merge, j.swap)
 }
 
-// Discard removes the prepared copy. After Finish, it does nothing.
-func (p *PreparedRestore) Discard() error {
+// discard removes the prepared copy. After finish, it does nothing.
+func (p *preparedJob) discard() error {
 	j := p.job
 	if j == nil {
 		return nil

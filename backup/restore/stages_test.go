@@ -22,33 +22,33 @@ import (
 
 // stagedRig is a restore beside an open store, which has been previewed.
 type stagedRig struct {
-	t        *testing.T
-	restorer Restorer
-	o        Options
-	work     []string // the steps and stages of progress since the last call
+	t    *testing.T
+	o    testOptions
+	work []string // the steps and stages of progress since the last call
 }
 
 func previewBeside(t *testing.T, dir, file string) *stagedRig {
 	r := &stagedRig{t: t, o: besideStore(t, dir, file)}
+	r.o.Checked = new(backup.CheckCache)
 	r.o.Progress = func(stage string, _, _ int64) { r.work = append(r.work, stage) }
 	r.o.onStep = func(step string, _ bool) error { r.work = append(r.work, step); return nil }
-	testkit.Must(r.restorer.Preview(t.Context(), r.o))
+	testkit.Must(previewRestore(t.Context(), r.o))
 	return r
 }
 
-func (r *stagedRig) prepare() (*PreparedRestore, error) {
+func (r *stagedRig) prepare() (*preparedJob, error) {
 	r.work = nil
-	return r.restorer.Prepare(r.t.Context(), r.o)
+	return r.o.prepare(r.t.Context())
 }
 
 // finish closes the store, calls meanwhile and finishes p.
-func (r *stagedRig) finish(p *PreparedRestore, meanwhile func()) (Receipt, error) {
+func (r *stagedRig) finish(p *preparedJob, meanwhile func()) (Receipt, error) {
 	r.work = nil
 	testkit.NoError(r.t, r.o.Serving.Close())
 	meanwhile()
 	lock := testkit.Must(sqlite.AcquireLock(r.t.Context(), r.o.StoreDir, 0, nil))
-	defer func() { testkit.NoError(r.t, errors.Join(p.Discard(), lock.Release())) }()
-	return p.Finish(r.t.Context(), lock)
+	defer func() { testkit.NoError(r.t, errors.Join(p.discard(), lock.Release())) }()
+	return p.finish(r.t.Context(), lock)
 }
 
 func (r *stagedRig) did(work string) bool { return slices.Contains(r.work, work) }
@@ -170,9 +170,9 @@ func TestDiscardRemovesOnlyItsOwnWorkFolder(t *testing.T) {
 	r := previewBeside(t, dir, file)
 	first := testkit.Must(r.prepare())
 	second := testkit.Must(r.prepare())
-	testkit.NoError(t, first.Discard())
+	testkit.NoError(t, first.discard())
 	testkit.Equal(t, "the second's folder remains", r.hasWorkFolder(), true)
-	testkit.NoError(t, second.Discard())
+	testkit.NoError(t, second.discard())
 	testkit.Equal(t, "a folder remains", r.hasWorkFolder(), false)
 }
 

@@ -11,21 +11,21 @@ import (
 )
 
 // swap puts the new store in place. The restore is committed once the rename has
-// happened, and SweepRestore completes any later step that fails.
+// happened, and Sweep completes any later step that fails.
 func (j *job) swap(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if j.Config != nil {
-		if err := j.Config(j.copy.config); err != nil {
+	if !j.restorer.fileOnly {
+		if err := j.restorer.writeConfig(j.copy.config); err != nil {
 			return fmt.Errorf("restore the configuration file: %w", err)
 		}
 	}
 	if err := j.runStep("rollback", func() error { return j.saveRollback(ctx) }); err != nil {
 		return fmt.Errorf("save the current store for rollback: %w", err)
 	}
-	if j.Remote != nil {
-		return j.replaceRemote(ctx)
+	if j.Database != nil {
+		return j.replaceDatabase(ctx)
 	}
 	if err := j.runStep("aside", j.moveSidecars); err != nil {
 		return fmt.Errorf("move the replaced store's side files: %w", err)
@@ -44,7 +44,7 @@ func (j *job) swap(ctx context.Context) error {
 	} else {
 		sqlite.ClearDamage(j.StoreDir, j.Log)
 	}
-	j.Log.Info("store restored", "from", j.Source, "epoch", j.receipt.To, "rollback", j.receipt.Rollback)
+	j.Log.Info("store restored", "from", j.source, "epoch", j.receipt.To, "rollback", j.receipt.Rollback)
 	if err := errors.Join(j.runStep("keep", func() error { return finishRestore(j.workDir, j.StoreDir) }), j.runStep("prune", j.pruneRollbacks), j.clearSourceMark()); err != nil {
 		lateErr = errors.Join(lateErr, fmt.Errorf("%w, but the cleanup failed: %w; the relay finishes it at its next start", ErrRestored, err))
 	}
@@ -52,4 +52,15 @@ func (j *job) swap(ctx context.Context) error {
 		lateErr = fmt.Errorf("%w; to go back: %s", lateErr, j.receipt.Undo)
 	}
 	return lateErr
+}
+
+// replaceDatabase loads the new store and moves the copy of the old one to its place.
+func (j *job) replaceDatabase(ctx context.Context) error {
+	if err := j.Database.ReplaceStore(ctx, j.newPath, j.Progress); err != nil {
+		return err
+	}
+	if err := errors.Join(finishRestore(j.workDir, j.StoreDir), j.pruneRollbacks()); err != nil {
+		return fmt.Errorf("save the current store for rollback: %w", err)
+	}
+	return nil
 }

@@ -22,8 +22,8 @@ import (
 
 // failCheckpoint makes the in-place checkpoint of the current store fail with err, as a bad disk
 // or missing permission would. Other steps go to then, which may be nil.
-func failCheckpoint(err error, then func(name string, done bool) error) func(*Options) {
-	return func(o *Options) {
+func failCheckpoint(err error, then func(name string, done bool) error) func(*testOptions) {
+	return func(o *testOptions) {
 		o.onStep = func(name string, done bool) error {
 			if name == "fold" && !done {
 				return err
@@ -50,7 +50,7 @@ func TestRestoreOverAStoreThatCannotBeWritten(t *testing.T) {
 		t.Run(fault.Error(), func(t *testing.T) {
 			t.Parallel()
 			dir := copyDir(t, base)
-			r, err := restoreInto(t, dir, file, func(o *Options) {
+			r, err := restoreInto(t, dir, file, func(o *testOptions) {
 				failCheckpoint(fault, nil)(o)
 				if i%2 == 1 {
 					o.link = noLinks
@@ -96,7 +96,7 @@ func TestRestoreOverUnwritableStoreFaults(t *testing.T) {
 				storetest.SkipUnlessQuick(t, strings.HasPrefix(at, "swap") || at == "aside true")
 				t.Parallel()
 				dir := copyDir(t, base)
-				_, err := restoreInto(t, dir, file, func(o *Options) {
+				_, err := restoreInto(t, dir, file, func(o *testOptions) {
 					failCheckpoint(syscall.EIO, func(name string, done bool) error {
 						if fmt.Sprint(name, " ", done) == at {
 							return errors.New("the device failed")
@@ -152,7 +152,7 @@ func wantOldOrNewStore(t *testing.T, dir string, was map[string]string, isNew bo
 // unwritableRestoreChild is like restoreChild, for a store that cannot be written.
 func unwritableRestoreChild(args []string) error {
 	kill := backuptest.KillAt(args[2], 1)
-	o := Options{}
+	o := testOptions{}
 	failCheckpoint(syscall.EIO, func(name string, done bool) error { kill(fmt.Sprint(name, " ", done)); return nil })(&o)
 	return fmt.Errorf("the restore ended: %w", childRestores(args[0], args[1], args[3] == "true", false, o.onStep))
 }
@@ -192,8 +192,8 @@ func TestForceReplacesOnlyDamagedStores(t *testing.T) {
 			t.Run(at+" "+fault.Error(), func(t *testing.T) {
 				t.Parallel()
 				dir := copyDir(t, base)
-				for _, do := range []func(context.Context, Options) (Receipt, error){previewRestore, Restore} {
-					_, err := withLock(t, dir, file, do, func(o *Options) {
+				for _, do := range []func(context.Context, testOptions) (Receipt, error){previewRestore, runRestore} {
+					_, err := withLock(t, dir, file, do, func(o *testOptions) {
 						failCheckpoint(syscall.EIO, func(name string, done bool) error {
 							if name == at && !done {
 								return fault
@@ -217,7 +217,7 @@ func TestForceReplacesOnlyDamagedStores(t *testing.T) {
 	}
 	backuptest.ExecSQL(t, filepath.Join(dir, "relay.db"), "UPDATE totals SET value = value + 7 WHERE name = 'items'")
 	stood, tries := snapshot(t, dir), 0
-	_, err := restoreInto(t, dir, file, func(o *Options) {
+	_, err := restoreInto(t, dir, file, func(o *testOptions) {
 		o.Force = true
 		o.onStep = func(name string, _ bool) error {
 			if name == "renewing" {
@@ -246,11 +246,11 @@ func TestRestoreOverAnUndecodableState(t *testing.T) {
 		t.Errorf("got %v; want a refusal", err)
 	}
 	// A restore at start-up has no --force flag, so the error gives the full command.
-	_, err := restoreInto(t, dir, file, func(o *Options) { o.Consume = true })
+	_, err := restoreInto(t, dir, file, func(o *testOptions) { o.Consume = file })
 	if want := "agentmbx relay restore " + file + " --store-dir " + dir + " --force"; !errors.Is(err, backup.ErrRefused) || !strings.Contains(err.Error(), want) {
 		t.Errorf("at a start: got %v; want the command that goes on: %s", err, want)
 	}
-	r, err := restoreInto(t, dir, file, func(o *Options) { o.Force = true })
+	r, err := restoreInto(t, dir, file, func(o *testOptions) { o.Force = true })
 	if err != nil || r.Undo != "" || !strings.Contains(r.Rollback, "unread") || string(backuptest.ReadFile(t, r.Rollback)) != was || r.RollbackBytes != int64(len(was)) {
 		t.Errorf("with force: got %+v, %v; want it set aside as it is, and no way back", r, err)
 	}
@@ -263,7 +263,7 @@ func TestRestoreOverAnUndecodableState(t *testing.T) {
 func TestErrorAfterSwapNamesUndoCommand(t *testing.T) {
 	t.Parallel()
 	dir, file := storeWithNewerChanges(t)
-	r, err := restoreInto(t, dir, file, func(o *Options) {
+	r, err := restoreInto(t, dir, file, func(o *testOptions) {
 		o.onStep = func(name string, _ bool) error {
 			if name == "prune" {
 				return syscall.EIO

@@ -18,24 +18,24 @@ import (
 // checkSource refuses a source that is not a regular file or is the store itself. It reads
 // no content.
 func (j *job) checkSource() error {
-	if j.Stream != nil {
+	if j.stream != nil {
 		return nil
 	}
-	st, err := os.Lstat(j.File)
+	st, err := os.Lstat(j.path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("no backup at %s: %w; list the backups with agentmbx relay backups", j.Source, fs.ErrNotExist)
+		return fmt.Errorf("no backup at %s: %w; list the backups with agentmbx relay backups", j.source, fs.ErrNotExist)
 	case err != nil:
 		return err
 	case st.Mode()&fs.ModeSymlink != 0:
-		return fmt.Errorf("%s: %w: it is a symbolic link: use the path of its target", j.Source, backup.ErrBad)
+		return fmt.Errorf("%s: %w: it is a symbolic link: use the path of its target", j.source, backup.ErrBad)
 	case st.IsDir():
-		return fmt.Errorf("%s: %w: it is a folder: use the path of a backup file in it", j.Source, backup.ErrBad)
+		return fmt.Errorf("%s: %w: it is a folder: use the path of a backup file in it", j.source, backup.ErrBad)
 	case !st.Mode().IsRegular():
-		return fmt.Errorf("%s: %w: it is not a regular file", j.Source, backup.ErrBad)
+		return fmt.Errorf("%s: %w: it is not a regular file", j.source, backup.ErrBad)
 	}
 	if live, err := os.Lstat(j.dbPath); err == nil && os.SameFile(live, st) {
-		return fmt.Errorf("%w: %s is the store itself: choose a backup from agentmbx relay backups", backup.ErrRefused, j.Source)
+		return fmt.Errorf("%w: %s is the store itself: choose a backup from agentmbx relay backups", backup.ErrRefused, j.source)
 	}
 	return nil
 }
@@ -45,10 +45,10 @@ func (j *job) checkSource() error {
 func (j *job) verifySource(ctx context.Context) (err error) {
 	if j.Verified != nil {
 		j.report = *j.Verified
-		j.report.File = j.Source
+		j.report.File = j.source
 		return nil
 	}
-	copying := backup.Copying{Stream: j.Stream, Cache: j.checked}
+	copying := backup.Copying{Stream: j.stream, Cache: j.Checked}
 	copying.DecryptTo = func(r backup.Report, plain io.Writer) (string, error) {
 		if err := j.requireFree(ctx, r.Bytes); err != nil {
 			return "", err
@@ -67,20 +67,20 @@ func (j *job) verifySource(ctx context.Context) (err error) {
 		j.beganWriting = err != nil
 		return j.newPath, err
 	}
-	o := backup.VerifyOptions{Name: j.Source, Identities: j.Identities, Scratch: j.workDir, Progress: j.Progress, Now: j.Now}
-	j.report, err = backup.VerifyCopy(ctx, j.File, o, copying)
-	j.report.File = j.Source
+	o := backup.VerifyOptions{Name: j.source, Identities: j.Identities, Scratch: j.workDir, Progress: j.Progress, Now: j.Now}
+	j.report, err = backup.VerifyCopy(ctx, j.path, o, copying)
+	j.report.File = j.source
 	// Package sqlite puts the path of the file that it checked into its messages.
-	showSource := strings.NewReplacer(j.newPath, j.Source, j.File, j.Source)
+	showSource := strings.NewReplacer(j.newPath, j.source, j.path, j.source)
 	for i, c := range j.report.Checks {
 		j.report.Checks[i].Text = showSource.Replace(c.Text)
 	}
 	for i, c := range j.report.Inconclusive { // Report.Damage compares the two lists
 		j.report.Inconclusive[i].Text = showSource.Replace(c.Text)
 	}
-	j.checked.Remember(j.report)
-	if j.Record != nil {
-		j.Record(j.report, err)
+	j.Checked.Remember(j.report)
+	if !j.restorer.fileOnly {
+		j.restorer.recordCheck(ctx, j.report, err)
 	}
 	return err
 }
@@ -102,29 +102,29 @@ func (j *job) readSource(ctx context.Context, r backup.Report, out io.Writer) er
 	from := &fileio.ErrorReader{Reader: tee}
 	if r.Encrypted {
 		if from.Reader, err = age.Decrypt(tee, j.Identities...); err != nil {
-			return fmt.Errorf("%s: %w", j.Source, tee.ClassifyError(err))
+			return fmt.Errorf("%s: %w", j.source, tee.ClassifyError(err))
 		}
 	}
 	if _, err := fileio.CopyStream(ctx, out, from, func(n int64) { j.Progress("copy", n, size) }); r.Encrypted && from.Err != nil {
-		return fmt.Errorf("%s: %w", j.Source, tee.ClassifyError(from.Err))
+		return fmt.Errorf("%s: %w", j.source, tee.ClassifyError(from.Err))
 	} else if err != nil {
-		return fmt.Errorf("copy %s: %w", j.Source, err)
+		return fmt.Errorf("copy %s: %w", j.source, err)
 	}
 	if _, err := fileio.CopyStream(ctx, io.Discard, tee, nil); err != nil { // hash any bytes after the end of the age payload
 		return err
 	}
 	if read.Hex() != r.SHA256 {
-		return fmt.Errorf("%s: %w: the file changed during the restore", j.Source, backup.ErrBad)
+		return fmt.Errorf("%s: %w: the file changed during the restore", j.source, backup.ErrBad)
 	}
 	return nil
 }
 
 // openSource opens the backup to restore, and returns its size.
 func (j *job) openSource(ctx context.Context) (io.ReadCloser, int64, error) {
-	if j.Stream != nil {
-		return j.Stream.Open(ctx), j.Stream.Manifest.Bytes, nil
+	if j.stream != nil {
+		return j.stream.Open(ctx), j.stream.Manifest.Bytes, nil
 	}
-	file, info, err := fileio.OpenRegular(j.File)
+	file, info, err := fileio.OpenRegular(j.path)
 	if err != nil {
 		return nil, 0, err
 	}

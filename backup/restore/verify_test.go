@@ -26,7 +26,7 @@ func TestRestoreOfAVerifiedBackup(t *testing.T) {
 	}
 	var stages []string
 	restore := func(report *backup.Report) error {
-		_, err := restoreInto(t, t.TempDir(), file, func(o *Options) {
+		_, err := restoreInto(t, t.TempDir(), file, func(o *testOptions) {
 			o.Verified, o.Progress = report, func(stage string, _, _ int64) { stages = append(stages, stage) }
 		})
 		return err
@@ -65,7 +65,7 @@ func TestRestoreRefusesEachBadFile(t *testing.T) {
 			}
 			for _, free := range []int64{0, 1 << 30} {
 				dir := t.TempDir()
-				_, err := restoreInto(t, dir, path, func(o *Options) { o.Free = func(string) (int64, error) { return free, nil } })
+				_, err := restoreInto(t, dir, path, func(o *testOptions) { o.Free = func(string) (int64, error) { return free, nil } })
 				if !errors.Is(err, backup.ErrBad) || !strings.Contains(err.Error(), report.Fault()) || len(snapshot(t, dir)) != 1 {
 					t.Errorf("with %d bytes free: got %v and %q; want %q and only the lock file", free, err, backuptest.NamesIn(t, dir), report.Fault())
 				}
@@ -82,7 +82,7 @@ func TestRestoreRetriesFromAFreshCopy(t *testing.T) {
 	for _, force := range []bool{false, true} {
 		dir := copyDir(t, base)
 		before := readState(t, dir)
-		_, err := restoreInto(t, dir, file, func(o *Options) {
+		_, err := restoreInto(t, dir, file, func(o *testOptions) {
 			o.Force, o.onStep = force, func(name string, done bool) error {
 				if name == "renew" && !done {
 					backuptest.ExecSQL(t, filepath.Join(dir, workFolder, "relay.db"), "UPDATE shares SET bytes = bytes + 1")

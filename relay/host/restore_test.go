@@ -42,8 +42,8 @@ func (r *testRelay) backup(file string) backup.Manifest {
 func (r *testRelay) restoreFile(file string) restore.Receipt {
 	r.w.t.Helper()
 	lock := testkit.Must(sqlite.AcquireLock(context.Background(), r.Dir, 0, nil))
-	receipt, err := restore.Restore(context.Background(), restore.Options{
-		File: file, StoreDir: r.Dir, Key: r.Key.Public(), Lock: lock, HadLock: true, Actor: "test", Version: "test", Now: r.w.clock.Now,
+	receipt, err := restore.File(context.Background(), file, restore.Options{
+		StoreDir: r.Dir, Key: r.Key.Public(), Lock: lock, HadLock: true, Actor: "test", Version: "test", Now: r.w.clock.Now,
 	})
 	testkit.NoError(r.w.t, err)
 	testkit.NoError(r.w.t, lock.Release())

@@ -35,6 +35,7 @@ func Flip(t testing.TB, path string, at int64, n int) {
 	}
 }
 
+// OtherStore returns an empty store of key.
 func OtherStore(t testing.TB, key wire.PublicKey) *sqlite.Store {
 	t.Helper()
 	return OpenStore(t, t.TempDir(), key, nil)
@@ -60,6 +61,7 @@ func ExecSQL(t testing.TB, path string, statements ...string) {
 	}
 }
 
+// TruncateFile shortens a file, and ends the test if that fails.
 func TruncateFile(t testing.TB, path string, size int64) {
 	t.Helper()
 	if err := os.Truncate(path, size); err != nil {
@@ -117,6 +119,7 @@ type BadFile struct {
 	Says          string
 }
 
+// BadFiles are the ways to damage a backup of [FilledStore].
 var BadFiles = []BadFile{
 	{"a zero-byte file", func(t *testing.T, p string) { TruncateFile(t, p, 0) }, "file", "file", "it is empty"},
 	{"a header and no more", func(t *testing.T, p string) { TruncateFile(t, p, 100) }, "sha256, store", "store", "it is truncated"},

@@ -15,11 +15,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
+// RelayKey is the key of the test stores.
 var RelayKey = Key("relay").Public()
 
+// Day0 is when they are filled.
 var Day0 = time.Date(2026, 11, 30, 3, 17, 0, 0, time.UTC)
 
-// OpenFixedStore opens or creates the store in dir, with a clock that is fixed at day0.
+// OpenFixedStore opens or creates the store in dir, with a clock that is fixed at [Day0].
 func OpenFixedStore(t testing.TB, dir string) *sqlite.Store {
 	t.Helper()
 	return OpenStore(t, dir, RelayKey, testkit.NewClock(Day0).Now)
@@ -106,6 +108,7 @@ func AddAlerts(t testing.TB, s *sqlite.Store) {
 	})
 }
 
+// NewIdentity generates an age identity.
 func NewIdentity(t testing.TB) *age.X25519Identity {
 	t.Helper()
 	id := testkit.AgeIdentity()

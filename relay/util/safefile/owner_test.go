@@ -173,6 +173,6 @@ func TestStoresAreWrittenByOwner(t *testing.T) {
 		}
 	}
 	if seen < 50 {
-		t.Errorf("got %d files; want those of relay, sqlite, backup and drill", seen)
+		t.Errorf("got %d files; want those of relay, sqlite, backup, restore and drill", seen)
 	}
 }

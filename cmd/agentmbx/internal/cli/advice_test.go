@@ -14,8 +14,8 @@ var serverAdvice = regexp.MustCompile(`(?i)\bstop (it|all|every|one|that|this|th
 // notOnRailway lists the files and folders whose messages may give such a step, with the reason.
 var notOnRailway = []string{
 	"relay/host/", "cli/hostcmd/", "relay/authority/devissuer/", // not about a relay
-	"relay/evidence/sink/jsonl.go", "backup/restore_rollback.go", // about another program
-	"sqlite/internal/tsimport/", "backup/restore_current_store.go", // about a TypeScript relay
+	"relay/evidence/sink/jsonl.go", "backup/restore/rollback.go", // about another program
+	"sqlite/internal/tsimport/", "backup/restore/current_store.go", // about a TypeScript relay
 	"config/service.go", "relaycmd/init", "connect/select.go", "cmdutil/streams.go", // only with the systemd service or sudo
 	"internal/suggest/",                                      // it reads messages, and prints none
 	"relay/store/sqlite/lock.go", "railway/check_service.go", // they compare the two deployments

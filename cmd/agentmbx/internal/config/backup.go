@@ -14,12 +14,12 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/input"
 	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // bucketURL is an s3:// URL in its normal form.
@@ -186,19 +186,9 @@ func (s Settings) ageKeyWarnings() []string {
 		"keep a copy of both kinds, and set MBX_BACKUP_AGE_RECIPIENT to choose one"}
 }
 
-// Bucket returns the location in BackupURL, and false if there is none.
-func (s Settings) Bucket() (offsite.Location, bool) {
-	at, err := offsite.ParseURL(s.BackupURL)
-	return at, err == nil
-}
-
-// Offsite returns a relay's folder in the bucket, or nil if there is no bucket.
-func (s Settings) Offsite(key wire.PublicKey) *offsite.Folder {
-	at, ok := s.Bucket()
-	if !ok {
-		return nil
-	}
-	return offsite.NewClient(s.S3).Folder(at, key)
+// Catalog returns the places of the store and its backups.
+func (s Settings) Catalog() restore.Catalog {
+	return restore.Catalog{StoreDir: s.StoreDir, BackupDir: s.BackupDir, BackupURL: s.BackupURL, S3: s.S3}
 }
 
 // RestoresAtStart reports whether a relay may restore a backup before it opens its store.

@@ -74,7 +74,7 @@ func newLocal(s config.Settings, st service.Store, r *relay.Control, pub wire.Pu
 		}
 	}
 	o.IsCopy = s.S3.ReadOnly
-	if bucket := s.Offsite(pub); bucket != nil && s.S3.ReadOnly {
+	if bucket := s.Catalog().Offsite(pub); bucket != nil && s.S3.ReadOnly {
 		o.ReadOnlyBucket = bucket.URL()
 	} else if bucket != nil {
 		o.Offsite = &service.Offsite{Folder: bucket, Init: s.Platform.Init, WrongIdentity: s.CheckIdentity() != nil, CopyMail: s.CopiesMail()}

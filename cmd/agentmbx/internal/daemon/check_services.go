@@ -41,7 +41,7 @@ func ProbeServices(ctx context.Context, s config.Settings) (probes []ServiceProb
 	add := func(service string, run func(context.Context) error) {
 		probes = append(probes, ServiceProbe{Service: service, run: run})
 	}
-	if at, ok := s.Bucket(); ok {
+	if at, ok := s.Catalog().Bucket(); ok {
 		add("bucket", func(ctx context.Context) error {
 			client := offsite.NewClient(s.S3)
 			if !s.S3.ReadOnly {

@@ -16,7 +16,7 @@ import (
 // mergeBucket calls [service.MergeBucket] if there is a bucket. It must precede every read of the
 // store's policies. began is a time before the store was opened.
 func (s *starter) mergeBucket(ctx context.Context, st service.Store, key wire.PrivateKey, began time.Time, keySource string, log *slog.Logger) error {
-	bucket := s.settings.Offsite(key.Public())
+	bucket := s.settings.Catalog().Offsite(key.Public())
 	if bucket == nil {
 		return nil
 	}

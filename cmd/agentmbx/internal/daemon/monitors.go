@@ -38,7 +38,7 @@ func (lr *liveRelay) applyMonitors(ctx context.Context, s config.Settings, alert
 }
 
 func (lr *liveRelay) isStagingCopy(ctx context.Context, s config.Settings, marks []string) bool {
-	bucket := s.Offsite(lr.info.Key)
+	bucket := s.Catalog().Offsite(lr.info.Key)
 	if bucket == nil {
 		return false
 	}

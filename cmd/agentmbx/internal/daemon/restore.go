@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,11 +22,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
-// restorePlan implements service.RestorePlan. The relay that follows it keeps the settings and
-// ports of the one that made it, so that a restore never applies a half-edited file.
+// restorePlan adds the checks and the restart of the relay to a plan, and so implements
+// service.RestorePlan. The relay that follows it keeps the settings and ports of the one that made
+// it, so that a restore never applies a half-edited file.
 type restorePlan struct {
-	relay   *liveRelay
-	restore *storage.PlannedRestore
+	*restore.Plan
+	relay    *liveRelay
+	storeDir string
 
 	actor string                       // who confirmed it
 	done  func(restore.Receipt, error) // nil until then
@@ -38,12 +41,28 @@ func (lr *liveRelay) PlanRestore(ctx context.Context, id string, a admin.Restore
 	if err := lr.checkRestart(); err != nil {
 		return nil, toAdminError(err)
 	}
-	restore, err := storage.PlanRestore(ctx, storage.PlanOptions{RestoreAction: a, Settings: lr.restartSettings(), Store: lr.store.(*sqlite.Store),
-		Key: lr.key, Epoch: id, CanServe: lr.canServe, Reclaimer: lr.admin.Reclaimer(a.Actor), Progress: progress, Log: lr.log})
+	s := lr.restartSettings()
+	if a.Identity != "" {
+		s.AgeIdentity, s.AgeIdentityFile = a.Identity, ""
+	}
+	identities, identityErr := s.Identities("")
+	o := restore.Options{
+		Serving: lr.store.(*sqlite.Store), IsLatest: restore.MeansLatest(a.Name, a.File), CopyOf: a.CopyOf,
+		Identities: identities, OtherIdentity: a.Identity != "", DryRun: a.DryRun, Force: a.Force, Epoch: id, Actor: a.Actor, Progress: progress,
+	}
+	storage.ConfigureRestore(&o, s, lr.key, lr.log)
+	o.Reclaimer = cmp.Or(lr.admin.Reclaimer(a.Actor), o.Reclaimer) // it takes turns with the relay's backups
+	plan, err := restore.NewPlan(o, lr.canServe)
 	if err != nil {
 		return nil, toAdminError(err)
 	}
-	return &restorePlan{relay: lr, restore: restore}, nil
+	if err := plan.Make(ctx, a.File); err != nil {
+		if errors.Is(err, backup.ErrEncrypted) {
+			err = cmp.Or(identityErr, err)
+		}
+		return nil, toAdminError(errors.Join(storage.ExplainRestore(err), plan.Discard()))
+	}
+	return &restorePlan{Plan: plan, relay: lr, storeDir: s.StoreDir}, nil
 }
 
 // toAdminError keeps an error's kind, and so the command's exit code, across the admin API.
@@ -97,15 +116,13 @@ func (lr *liveRelay) canServe(restored store.Reader) error {
 	return nil
 }
 
-func (p *restorePlan) Preview() restore.Receipt { return p.restore.Preview }
-
 func (p *restorePlan) Check(ctx context.Context) error {
-	return toAdminError(errors.Join(p.restore.Check(ctx), p.relay.checkRestart()))
+	return toAdminError(errors.Join(p.Plan.Check(ctx), p.relay.checkRestart()))
 }
 
 func (p *restorePlan) Prepare(ctx context.Context, actor string) error {
-	if err := p.restore.Prepare(ctx, actor); err != nil {
-		return toAdminError(err)
+	if err := p.Plan.Prepare(ctx, actor); err != nil {
+		return toAdminError(storage.ExplainRestore(err))
 	}
 	return toAdminError(p.relay.checkRestart()) // the preparation may have taken minutes
 }
@@ -117,7 +134,7 @@ func (p *restorePlan) Restart(actor string, done func(restore.Receipt, error)) {
 }
 
 func (p *restorePlan) Discard() {
-	if err := p.restore.Discard(); err != nil {
+	if err := p.Plan.Discard(); err != nil {
 		p.relay.log.Warn("cannot remove the temporary files of a restore; the next start tries again", "err", err)
 	}
 }
@@ -152,7 +169,7 @@ func (s *starter) restoreAsPlanned(ctx context.Context) error {
 	}
 	defer p.Discard()
 	s.reportProgress("a backup is being restored")
-	receipt, err := p.restore.Finish(ctx)
+	receipt, err := storage.FinishRestore(ctx, p.storeDir, p.Plan, p.relay.log)
 	if err != nil && !errors.Is(err, restore.ErrRestored) {
 		s.log.Error("the requested restore failed; keeping the old store", "actor", p.actor, "err", display.OneLine(err))
 		p.done(receipt, toAdminError(err))

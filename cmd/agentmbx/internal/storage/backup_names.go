@@ -2,14 +2,12 @@ package storage
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
@@ -22,7 +20,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/state"
-	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
@@ -64,7 +61,7 @@ func ResolveBackup(ctx context.Context, warnings io.Writer, s config.Settings, n
 		lineage := states[offsite.StateName]
 		hasOtherPlaces := location.Shared() || len(lineage) > 0
 		if restore.IsLatest(name) && hasOtherPlaces && s.BackupURL == "" {
-			if err := checkFolderHasLast(ctx, s, key, states[state.BackupWarnings]); err != nil {
+			if err := s.Catalog().CheckFolderHasLast(ctx, key, states[state.BackupWarnings]); err != nil {
 				return "", err
 			}
 		}
@@ -85,43 +82,13 @@ func hasNoRelay(s config.Settings) bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// MeansLatest reports whether name, which resolved to source, asks for the newest good backup
-// rather than for a file that is called "latest".
-func MeansLatest(name, source string) bool {
-	return restore.IsLatest(name) && filepath.Base(source) != name
-}
-
-// checkFolderHasLast fails if the backup folder lacks the last backup that the store has a record
-// of. That is then with another replica, or in a bucket that the settings do not name.
-func checkFolderHasLast(ctx context.Context, s config.Settings, key wire.PublicKey, record []byte) error {
-	var last struct {
-		TakenAt time.Time `json:"taken_at"`
-	}
-	if json.Unmarshal(record, &last) != nil || last.TakenAt.IsZero() { // there is none
-		return nil
-	}
-	list, err := listFolder(ctx, s, key)
-	if err != nil || slices.ContainsFunc(list, func(e backup.Entry) bool { return !e.Receipt.At.Before(last.TakenAt) }) {
-		return err
-	}
-	return errkind.NotFound(fmt.Errorf("the latest backup, taken at %s, is not in %s: set MBX_BACKUP_URL and the bucket's credentials, run this command where that backup was taken, or name another",
-		display.Time(last.TakenAt), s.BackupDir))
-}
-
 // resolveBackupAs is ResolveBackup for the relay with this key and offsite.StateName. Either
 // may be zero if it is unknown. It uses neither the store nor the admin socket.
 func resolveBackupAs(ctx context.Context, warnings io.Writer, s config.Settings, name string, key wire.PublicKey, lineage []byte) (string, error) {
 	return resolveName(s, name, func() (string, error) {
-		if !restore.IsLatest(name) {
-			list, err := ListBackups(ctx, s, key)
-			if err != nil {
-				return "", err
-			}
-			return findListed(warnings, list, name)
-		}
-		list, err := listOwnBackups(ctx, s, key, lineage)
+		list, err := s.Catalog().ListFor(ctx, name, key, lineage)
 		if err != nil {
-			return "", fmt.Errorf("cannot tell which backup is the latest: %w; name a backup from agentmbx relay backups instead", err)
+			return "", err
 		}
 		return findListed(warnings, list, name)
 	})
@@ -138,21 +105,15 @@ func resolveName(s config.Settings, name string, search func() (string, error)) 
 			return "", cmdutil.BadValue("FILE", name, err)
 		}
 		return at.String(), nil
-	case name != filepath.Base(name), isFileEntry(name):
+	case name != filepath.Base(name), restore.IsFile(name):
 		return filepath.Abs(name)
-	case isFileEntry(inFolder):
+	case restore.IsFile(inFolder):
 		return filepath.Abs(inFolder)
 	case restore.IsLatest(name), bucketName().MatchString(name):
 		path, err := search()
 		return path, classify.Admin(err)
 	}
 	return filepath.Abs(name)
-}
-
-// isFileEntry reports whether path exists and is not a folder.
-func isFileEntry(path string) bool {
-	info, err := safefile.Within(folderTimeout, func() (fs.FileInfo, error) { return os.Lstat(path) })
-	return err == nil && !info.IsDir()
 }
 
 func findInRelay(ctx context.Context, warnings io.Writer, s config.Settings, svc admin.API, name string) (string, error) {
@@ -165,7 +126,7 @@ func findInRelay(ctx context.Context, warnings io.Writer, s config.Settings, svc
 		return path, err
 	}
 	// A relay in a container has another path for the same folder.
-	if here := filepath.Join(s.BackupDir, filepath.Base(path)); !isFileEntry(path) && isFileEntry(here) {
+	if here := filepath.Join(s.BackupDir, filepath.Base(path)); !restore.IsFile(path) && restore.IsFile(here) {
 		return filepath.Abs(here)
 	}
 	return path, nil
@@ -175,97 +136,25 @@ func findInRelay(ctx context.Context, warnings io.Writer, s config.Settings, svc
 // discards these warnings, because its receipt has them.
 func FindBackup(warnings io.Writer, list []backup.Entry, name string) (backup.Entry, error) {
 	e, err := restore.Find(list, name)
-	if err != nil || !MeansLatest(name, e.Path) {
-		return e, err
+	if err == nil {
+		printWarnings(warnings, restore.SkipWarnings(list, name, e))
 	}
-	for _, skipped := range restore.Skipped(list, e) {
-		cmdutil.WarnEvenIfQuiet(cmdutil.Streams{Err: warnings}, describeSkipped(skipped.Path))
-	}
-	return e, nil
+	return e, err
 }
 
-// findListed is like FindBackup, but a full name also finds another relay's or key's
-// backup in the bucket, as its URL would.
+// findListed is like FindBackup, for restore.FindAny.
 func findListed(warnings io.Writer, list []backup.Entry, name string) (string, error) {
-	e, err := FindBackup(warnings, list, name)
-	if restore.IsLatest(name) || filepath.Base(e.Path) == name {
-		return e.Path, err
-	}
-	named := slices.DeleteFunc(list, func(e backup.Entry) bool { return !offsite.IsURL(e.Path) || filepath.Base(e.Path) != name })
-	if len(named) == 1 {
-		return named[0].Path, nil
+	e, err := restore.FindAny(list, name)
+	if err == nil {
+		printWarnings(warnings, restore.SkipWarnings(list, name, e))
 	}
 	return e.Path, err
 }
 
-func listFolder(ctx context.Context, s config.Settings, key wire.PublicKey) ([]backup.Entry, error) {
-	folder := &backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir, Key: key}
-	list, err := safefile.Within(folderTimeout, func() ([]backup.Entry, error) { return folder.List(ctx) })
-	if errors.Is(err, safefile.ErrNotResponding) {
-		err = fmt.Errorf("the backup folder %s %w", s.BackupDir, err)
+func printWarnings(w io.Writer, warnings []string) {
+	for _, warning := range warnings {
+		cmdutil.WarnEvenIfQuiet(cmdutil.Streams{Err: w}, warning)
 	}
-	return list, err
-}
-
-// ListBackups lists the backups that are left when the store is gone: those in the backup
-// folder, and those of every relay in the bucket. Without a key, the local ones are foreign.
-func ListBackups(ctx context.Context, s config.Settings, key wire.PublicKey) ([]backup.Entry, error) {
-	list, err := listFolder(ctx, s, key)
-	at, ok := s.Bucket()
-	if err != nil || !ok {
-		return list, err
-	}
-	folders, err := offsite.NewClient(s.S3).Folders(ctx, at)
-	if err != nil {
-		return nil, err
-	}
-	for _, f := range folders {
-		remote, err := f.ListAll(ctx)
-		if err != nil {
-			return nil, err
-		}
-		for _, e := range offsite.Entries(remote, time.Now()) {
-			if !key.IsZero() && f.Fingerprint() != key.Fingerprint() {
-				e.Ours, e.Verified, e.Problem = false, false, "it belongs to another relay, "+f.Fingerprint()
-			}
-			list = append(list, e)
-		}
-	}
-	return list, nil
-}
-
-// listOwnBackups lists the backups as the running relay would.
-func listOwnBackups(ctx context.Context, s config.Settings, key wire.PublicKey, lineage []byte) (list []backup.Entry, err error) {
-	if key.IsZero() {
-		if key, err = onlyBackupKey(ctx, s); err != nil || key.IsZero() {
-			return nil, err
-		}
-	}
-	list, err = listFolder(ctx, s, key)
-	bucket := s.Offsite(key)
-	if err != nil || bucket == nil {
-		return list, err
-	}
-	bucket.ReadAs(lineage)
-	remote, err := bucket.List(ctx)
-	return append(list, offsite.Entries(remote, time.Now())...), err
-}
-
-// onlyBackupKey returns the relay key that all backups have, or zero if there is no backup.
-func onlyBackupKey(ctx context.Context, s config.Settings) (key wire.PublicKey, err error) {
-	list, err := ListBackups(ctx, s, key)
-	if err != nil {
-		return key, err
-	}
-	list = slices.DeleteFunc(list, func(e backup.Entry) bool { return e.Receipt.RelayKey == "" })
-	if len(list) == 0 {
-		return key, nil
-	}
-	first := list[0].Receipt.RelayKey
-	if slices.ContainsFunc(list, func(e backup.Entry) bool { return e.Receipt.RelayKey != first }) {
-		return key, errkind.Refused(errors.New("there are backups of several relay keys, and MBX_RELAY_KEY is not set"))
-	}
-	return wire.ParsePublicKey(first)
 }
 
 func (l folderLocation) peekStates(ctx context.Context, names ...string) (key wire.PublicKey, states map[string][]byte, err error) {

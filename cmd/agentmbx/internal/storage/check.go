@@ -95,7 +95,7 @@ func (l databaseLocation) checkStore(ctx context.Context) error {
 // CheckRestoreFrom reports a missing file in MBX_RELAY_RESTORE_FROM. It does not ask the bucket.
 func CheckRestoreFrom(s config.Settings) error {
 	name := s.RestoreSource()
-	if name == "" || restore.IsLatest(name) || needsBucket(s) || isFileEntry(filepath.Join(s.BackupDir, name)) {
+	if name == "" || restore.IsLatest(name) || needsBucket(s) || restore.IsFile(filepath.Join(s.BackupDir, name)) {
 		return nil
 	}
 	_, err := os.Stat(name)

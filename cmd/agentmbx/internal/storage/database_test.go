@@ -18,7 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func (r *fixtureRelay) restore(file string, o RestoreOptions) (receipt restore.Receipt, err error) {
+func (r *fixtureRelay) restore(file string, o restore.Options) (receipt restore.Receipt, err error) {
 	err = Restore(r.t.Context(), silent, r.s, file, o, func(got restore.Receipt) error { receipt = got; return nil })
 	return receipt, err
 }
@@ -39,17 +39,17 @@ func TestRestoreIntoDatabase(t *testing.T) {
 	before, files := r.info(), r.files()
 
 	r.setReplica(time.Hour)
-	_, err := r.restore(r.backup(), RestoreOptions{Force: true})
+	_, err := r.restore(r.backup(), restore.Options{Force: true})
 	r.wantError(err, cmdutil.CodeRefused, "RELAY_RUNNING")
 	r.setReplica(-time.Hour)
-	_, err = r.restore(r.path("agentmbx.yaml"), RestoreOptions{})
+	_, err = r.restore(r.path("agentmbx.yaml"), restore.Options{})
 	r.wantError(err, cmdutil.CodeUnhealthy, "not a good backup")
-	preview, err := r.restore(r.backup(), RestoreOptions{DryRun: true})
+	preview, err := r.restore(r.backup(), restore.Options{DryRun: true})
 	if err != nil || preview.Carried.Revocations != 1 || r.info() != before || !maps.Equal(r.files(), files) {
 		t.Errorf("dry run: got %+v, %v; want one revocation and no change", preview, err)
 	}
 
-	receipt, err := r.restore(r.backup(), RestoreOptions{})
+	receipt, err := r.restore(r.backup(), restore.Options{})
 	testkit.NoError(r.t, err)
 	if epoch := r.info().Epoch; epoch != receipt.To || epoch == before.Epoch || receipt.From != before.Epoch {
 		t.Errorf("got epoch %s and %+v; want a new one after %s", epoch, receipt, before.Epoch)
@@ -64,7 +64,7 @@ func TestRestoreIntoDatabase(t *testing.T) {
 	if filepath.Dir(receipt.Rollback) != r.path("rollback") || strings.Contains(receipt.Undo, scratchFolder) {
 		t.Errorf("got rollback copy %s and command %q", receipt.Rollback, receipt.Undo)
 	}
-	if undone, err := r.restore(receipt.Rollback, RestoreOptions{}); err != nil || undone.BackupEpoch != before.Epoch {
+	if undone, err := r.restore(receipt.Rollback, restore.Options{}); err != nil || undone.BackupEpoch != before.Epoch {
 		t.Errorf("restore the rollback copy: got %+v, %v", undone, err)
 	}
 }
@@ -81,7 +81,7 @@ func TestRestoreIntoDatabaseKeepsNewerMail(t *testing.T) {
 			return err
 		})
 	}
-	for _, o := range []RestoreOptions{{DryRun: true}, {}} {
+	for _, o := range []restore.Options{{DryRun: true}, {}} {
 		receipt, err := r.restore(r.backup(), o)
 		testkit.NoError(t, err)
 		testkit.Equal(t, "kept", receipt.Carried.Mail, 3)
@@ -175,7 +175,7 @@ func TestRekeyDatabase(t *testing.T) {
 	_, err = rekey()
 	r.wantError(err, cmdutil.CodeRefused, "RELAY_RUNNING")
 	r.setReplica(-time.Hour)
-	_, err = r.restore(r.backup(), RestoreOptions{})
+	_, err = r.restore(r.backup(), restore.Options{})
 	r.wantError(err, cmdutil.CodeRefused, "another relay key")
 
 	result, err := rekey()
@@ -189,7 +189,7 @@ func TestRekeyDatabase(t *testing.T) {
 	if _, err := os.Stat(r.path(scratchFolder)); !isMissing(err) {
 		t.Errorf("the scratch folder: got %v; want it removed", err)
 	}
-	if _, err := r.restore(r.backup(), RestoreOptions{}); err != nil || r.info().RelayKey != next.Public() {
+	if _, err := r.restore(r.backup(), restore.Options{}); err != nil || r.info().RelayKey != next.Public() {
 		t.Errorf("restore a backup from before the rekey: got %v and %+v", err, r.info())
 	}
 }
@@ -215,18 +215,18 @@ func TestRestoreRefusesTheUnusedBackend(t *testing.T) {
 	withoutURL.s.DatabaseURL = ""
 	refused := func(r *fixtureRelay, text string) {
 		t.Helper()
-		_, err := r.restore(r.backup(), RestoreOptions{})
+		_, err := r.restore(r.backup(), restore.Options{})
 		r.wantError(err, cmdutil.CodeRefused, text)
-		_, err = r.restore(r.backup(), RestoreOptions{Force: true, DryRun: true})
+		_, err = r.restore(r.backup(), restore.Options{Force: true, DryRun: true})
 		testkit.NoError(r.t, err)
 	}
 	refused(r, "migrate --to postgres")
 	r.migrate(ToPostgres)
 	refused(&withoutURL, "was migrated to PostgreSQL")
 	r.migrate(ToSQLite)
-	_, err := withoutURL.restore(r.backup(), RestoreOptions{DryRun: true})
+	_, err := withoutURL.restore(r.backup(), restore.Options{DryRun: true})
 	testkit.NoError(r.t, err)
 	elsewhere := r.s
 	elsewhere.StoreDir, elsewhere.Key = t.TempDir(), r.key.Seed()
-	r.wantError(Restore(t.Context(), silent, elsewhere, r.backup(), RestoreOptions{}, func(restore.Receipt) error { return nil }), cmdutil.CodeRefused, "was migrated to SQLite")
+	r.wantError(Restore(t.Context(), silent, elsewhere, r.backup(), restore.Options{}, func(restore.Receipt) error { return nil }), cmdutil.CodeRefused, "was migrated to SQLite")
 }

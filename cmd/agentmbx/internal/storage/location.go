@@ -1,4 +1,5 @@
-// Package storage locks, recovers, restores, rekeys, imports and opens a relay's store.
+// Package storage locates, locks, opens, rekeys, imports and migrates a relay's store. It also locks
+// the store for package restore, and decides which restore the variables ask for at a start.
 //
 // The store is an SQLite file in a folder, or a PostgreSQL database. [Locate] chooses between
 // them, and the [Location] that it returns has every operation that differs. Each file has one
@@ -98,23 +99,11 @@ func (databaseLocation) describe() string { return "the PostgreSQL database" }
 // lockedStore is a Location while this process has exclusive access to it, as a restore requires.
 // It is a lockedFolder or a lockedDatabase.
 type lockedStore interface {
-	hasStore() (bool, error)
+	// target returns what a restore needs to replace the store.
+	target() restore.Target
 	// checkOtherBackend refuses a location without a store if the relay's store is in the other
 	// kind of location.
 	checkOtherBackend(ctx context.Context) error
 	// restoredPaths returns when each MBX_RELAY_RESTORE_FROM was restored.
 	restoredPaths(ctx context.Context) (map[string]time.Time, error)
-	// readState returns a named value of an existing store, or store.ErrNotFound.
-	readState(ctx context.Context, name string) ([]byte, error)
-
-	// workFolder returns the folder for the temporary files of a restore.
-	workFolder() string
-	// prepareRestore makes o replace this store.
-	prepareRestore(ctx context.Context, o *restore.Options) error
-	// rollbackWarning returns advice about the file that keeps the replaced store, or "".
-	// reclaimable returns the bytes that will be freed for the next backup.
-	rollbackWarning(path string, reclaimable func() int64) string
-	// ownsConfigFile reports whether the settings file in the store's folder configures every
-	// process that serves the store.
-	ownsConfigFile() bool
 }

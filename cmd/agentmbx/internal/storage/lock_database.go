@@ -16,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // scratchFolder, in the store's folder, holds temporary SQLite copies of the store.
@@ -105,17 +106,20 @@ func (db *lockedDatabase) editCopy(ctx context.Context, fn func(*sqlite.Store) e
 	return sqlite.Checkpoint(db.copyPath())
 }
 
-// replaceStore loads a store that has a new epoch, which the next start must keep.
-func (db *lockedDatabase) replaceStore(ctx context.Context, path string, show progressFunc) error {
-	if err := db.Load(ctx, path, show.forStage("load")); err != nil {
+// ReplaceStore loads a store that has a new epoch, which the next start must keep.
+func (db *lockedDatabase) ReplaceStore(ctx context.Context, path string, show func(string, int64, int64)) error {
+	if err := db.Load(ctx, path, progressFunc(show).forStage("load")); err != nil {
 		return err
 	}
 	return db.Beat(ctx)
 }
 
-func (db *lockedDatabase) hasStore() (bool, error) { return db.Exists(), nil }
-func (db *lockedDatabase) workFolder() string      { return db.scratch }
-func (db *lockedDatabase) ownsConfigFile() bool    { return false }
+func (db *lockedDatabase) target() restore.Target {
+	return restore.Target{Lock: db.lock, HadLock: true, Database: db}
+}
+
+// Folder implements restore.Database.
+func (db *lockedDatabase) Folder() string { return db.scratch }
 
 func (db *lockedDatabase) restoredPaths(ctx context.Context) (map[string]time.Time, error) {
 	if !db.Exists() {
@@ -124,33 +128,19 @@ func (db *lockedDatabase) restoredPaths(ctx context.Context) (map[string]time.Ti
 	return db.RestoredPaths(ctx)
 }
 
-func (db *lockedDatabase) readState(ctx context.Context, name string) ([]byte, error) {
-	return db.State(ctx, name)
-}
-
-func (db *lockedDatabase) rollbackWarning(path string, _ func() int64) string {
-	return "the replaced store is kept only on this machine's disk: if that is temporary, copy " + path + " elsewhere"
-}
-
-// prepareRestore exports the current store, so that the restore can merge from it.
-func (db *lockedDatabase) prepareRestore(ctx context.Context, o *restore.Options) error {
-	if db.Exists() {
-		in, err := db.Info(ctx)
-		if err == nil && !o.Key.IsZero() {
-			err = checkKey(in.RelayKey, o.Key)
-		}
-		if err == nil {
-			err = db.exportCopy(ctx, o.Progress)
-		}
-		if sqlite.Damaged(err) {
-			return errkind.Refused(fmt.Errorf("the store in PostgreSQL cannot be read, so nothing was restored: %w; to restore without merging from it, set MBX_RELAY_DATABASE_URL to a new, empty database", err))
-		} else if err != nil {
-			return err
-		}
+// ExportStore implements restore.Database.
+func (db *lockedDatabase) ExportStore(ctx context.Context, key wire.PublicKey, show func(string, int64, int64)) error {
+	in, err := db.Info(ctx)
+	if err == nil && !key.IsZero() {
+		err = checkKey(in.RelayKey, key)
 	}
-	o.Lock, o.HadLock = db.lock, true
-	o.Remote = &restore.Remote{Dir: db.scratch, Load: func(ctx context.Context, path string) error { return db.replaceStore(ctx, path, o.Progress) }}
-	return nil
+	if err == nil {
+		err = db.exportCopy(ctx, show)
+	}
+	if sqlite.Damaged(err) {
+		return errkind.Refused(fmt.Errorf("the store in PostgreSQL cannot be read, so nothing was restored: %w; to restore without merging from it, set MBX_RELAY_DATABASE_URL to a new, empty database", err))
+	}
+	return err
 }
 
 // progressFunc updates a progress bar.

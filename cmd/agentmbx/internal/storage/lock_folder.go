@@ -12,11 +12,9 @@ import (
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
-	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // lockedFolder is exclusive access to the store in a folder.
@@ -25,36 +23,12 @@ type lockedFolder struct {
 	lock *sqlite.Lock
 }
 
-func (f lockedFolder) hasStore() (bool, error) { return sqlite.Exists(f.s.StoreDir) }
-func (f lockedFolder) workFolder() string      { return f.s.StoreDir }
-func (f lockedFolder) ownsConfigFile() bool    { return true }
+func (f lockedFolder) target() restore.Target {
+	return restore.Target{Lock: f.lock, HadLock: !f.lock.CreatedFile()}
+}
 
 func (f lockedFolder) restoredPaths(context.Context) (map[string]time.Time, error) {
 	return sqlite.RestoredPaths(f.s.StoreDir)
-}
-
-func (f lockedFolder) readState(_ context.Context, name string) ([]byte, error) {
-	return sqlite.StateAtRest(f.s.StoreDir, name)
-}
-
-func (f lockedFolder) prepareRestore(_ context.Context, o *restore.Options) error {
-	o.Lock, o.HadLock = f.lock, !f.lock.CreatedFile()
-	return nil
-}
-
-func (f lockedFolder) rollbackWarning(_ string, reclaimable func() int64) string {
-	if f.backupFits(0) || f.backupFits(reclaimable()) {
-		return ""
-	}
-	return "there is not enough disk space for the next backup: keep the replaced store until you no longer need to go back; agentmbx relay status will say how to make space"
-}
-
-// backupFits reports whether the default backup folder has space for a copy of the store, once it has
-// gained some bytes.
-func (f lockedFolder) backupFits(gained int64) bool {
-	info, err := os.Stat(filepath.Join(f.s.StoreDir, sqlite.FileName))
-	free, disk, spaceErr := safefile.Space(f.s.StoreDir)
-	return err != nil || spaceErr != nil || filepath.Dir(f.s.BackupDir) != f.s.StoreDir || free+gained >= info.Size()+store.LeastFree(disk)
 }
 
 // lockStore locks the store in o.Dir and cleans up after a crashed restore. If an
@@ -76,7 +50,7 @@ func lockStore(ctx context.Context, o sqlite.Options, willRestore bool) (_ *sqli
 	if err == nil {
 		// Without a store, keep the interrupted restore's files until a restore succeeds.
 		if err = restore.CheckInterrupted(o.Dir); err == nil {
-			err = errors.Join(restore.Sweep(o.Dir), os.RemoveAll(filepath.Join(o.Dir, downloadFolder)))
+			err = errors.Join(restore.Sweep(o.Dir), os.RemoveAll(filepath.Join(o.Dir, restore.DownloadFolder)))
 		} else if willRestore && errors.Is(err, sqlite.ErrInterrupted) {
 			err = nil
 		}

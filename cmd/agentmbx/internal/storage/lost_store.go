@@ -14,10 +14,10 @@ import (
 	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
-	"github.com/agentmbx/agentmbx/relay/util/input"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -49,7 +49,7 @@ func keyLostHint(s config.Settings, source, fingerprint string) string {
 	if usesVariables(s) {
 		return "if that key is lost, check its fingerprint against the one that your hosts have pinned, " + rekeyStep(fingerprint)
 	}
-	return "if that key is lost, run agentmbx relay restore " + input.ShellQuote(source) + " --key-lost, then agentmbx relay rekey"
+	return restore.KeyLostHint(source)
 }
 
 // noKeyError is backup.ErrNoKey with a complete message.
@@ -163,7 +163,7 @@ func readTraces(dir string, key wire.PublicKey) ([]service.StoreTrace, error) {
 // checkBucket refuses to create a store if the bucket has the backups or revocations of
 // one. A failing bucket does not hold up the start; the relay reports them later.
 func checkBucket(ctx context.Context, s config.Settings, key wire.PublicKey, log *slog.Logger) error {
-	at, ok := s.Bucket()
+	at, ok := s.Catalog().Bucket()
 	if !ok || s.Platform.Init {
 		return nil
 	}

@@ -79,7 +79,7 @@ func (l databaseLocation) prepare(ctx context.Context, o OpenOptions, key wire.P
 				return err
 			}
 		}
-		_, err = startup{OpenOptions: o, settings: l.s, key: key, target: db}.prepareStore(ctx, db.Exists())
+		_, err = startup{OpenOptions: o, settings: l.s, key: key, locked: db}.prepareStore(ctx, db.Exists())
 		create = !db.Exists()
 		if create && err == nil {
 			return db.CheckFinished(ctx)

@@ -123,7 +123,7 @@ func (l folderLocation) prepare(ctx context.Context, o OpenOptions, lock *sqlite
 	if err != nil {
 		return false, classify.Store(err)
 	}
-	restored, err := startup{OpenOptions: o, settings: l.s, key: key, oldKey: oldKey, target: lockedFolder{l.s, lock}}.prepareStore(ctx, exists)
+	restored, err := startup{OpenOptions: o, settings: l.s, key: key, oldKey: oldKey, locked: lockedFolder{l.s, lock}}.prepareStore(ctx, exists)
 	return exists || restored, err
 }
 

@@ -70,7 +70,7 @@ func CheckUnwritableFolder(ctx context.Context, s config.Settings) error {
 }
 
 func (f lockedFolder) checkOtherBackend(context.Context) error {
-	if exists, err := f.hasStore(); exists || err != nil {
+	if exists, err := sqlite.Exists(f.s.StoreDir); exists || err != nil {
 		return nil // the caller reports a store that cannot be examined
 	}
 	return checkMigrated(f.s.StoreDir)

@@ -13,7 +13,7 @@ import (
 // NewReclaimer returns a reclaimer for a relay that is not running. log may be nil.
 func NewReclaimer(s config.Settings, key wire.PublicKey, log *slog.Logger) *backup.Reclaimer {
 	r := &backup.Reclaimer{Folder: &backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir, Key: key, Keep: s.BackupKeep, KeepDaily: s.BackupKeepDaily, Log: log}}
-	if bucket := s.Offsite(key); bucket != nil && !key.IsZero() {
+	if bucket := s.Catalog().Offsite(key); bucket != nil && !key.IsZero() {
 		r.InBucket = bucket.VerifiedCopies
 	}
 	return r

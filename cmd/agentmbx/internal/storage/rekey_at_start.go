@@ -76,7 +76,7 @@ func alreadyReplacedError(s config.Settings, successor string) error {
 
 // backupKeys returns the relay keys in the manifests of all known backups, by fingerprint.
 func backupKeys(ctx context.Context, s config.Settings) (map[string]wire.PublicKey, error) {
-	list, err := ListBackups(ctx, s, wire.PublicKey{})
+	list, err := s.Catalog().List(ctx, wire.PublicKey{})
 	if m, err := backup.ReadManifest(s.RestoreSource()); err == nil { // only a path has one
 		list = append(list, backup.Entry{Receipt: m})
 	}
@@ -92,7 +92,7 @@ func backupKeys(ctx context.Context, s config.Settings) (map[string]wire.PublicK
 // findSuccessors returns the keys whose revocation records say that they replaced the one in
 // MBX_RELAY_REKEY_FROM.
 func findSuccessors(ctx context.Context, s config.Settings) (fingerprints []string, err error) {
-	at, ok := s.Bucket()
+	at, ok := s.Catalog().Bucket()
 	if !ok {
 		return nil, nil
 	}
@@ -154,7 +154,7 @@ func (l folderLocation) mergeBeforeRekey(ctx context.Context, st *sqlite.Store, 
 	if err != nil {
 		return fmt.Errorf("cannot read the store's revocations, so the key was not changed: %w", err)
 	}
-	folder := l.s.Offsite(old)
+	folder := l.s.Catalog().Offsite(old)
 	if folder == nil {
 		return nil
 	}

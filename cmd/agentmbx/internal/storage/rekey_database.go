@@ -63,7 +63,7 @@ func (l databaseLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyO
 		}); err != nil || o.DryRun {
 			return err
 		}
-		return db.replaceStore(ctx, db.copyPath(), show)
+		return db.ReplaceStore(ctx, db.copyPath(), show)
 	})
 	if err == nil {
 		result.Confirm = confirmCommand(l.s, result.To)

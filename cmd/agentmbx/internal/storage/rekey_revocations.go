@@ -31,7 +31,7 @@ func unreadableStore(err error) error {
 // will no longer read, into a store that lacks them, as a copy put in place by hand does. It
 // merges nothing else, because the key that signed the record may be stolen. It returns warnings.
 func mergeOldRecord(ctx context.Context, s config.Settings, old wire.PublicKey, st service.Store, have offsite.Access) []string {
-	folder := s.Offsite(old)
+	folder := s.Catalog().Offsite(old)
 	if folder == nil {
 		return nil
 	}

@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,58 +8,58 @@ import (
 	"os/signal"
 	"syscall"
 
-	"filippo.io/age"
-
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/relay/evidence"
-	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
-	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// RestoreOptions configures Restore.
-type RestoreOptions struct {
-	DryRun, Force bool
-	IsPlan        bool   // with DryRun: a restore is to follow, so local copies of backups may be dropped
-	KeyLost       bool   // ignore the configured relay key; a rekey must follow
-	IsLatest      bool   // see MeansLatest
-	Identity      string // file of age identities; "" uses the configured one
-	// Identities are the result of Settings.Identities for Identity. A dry run and its restore share
-	// them, because a pipe can be read only once.
-	Identities []age.Identity
-	// Restorer, if set, lets a restore reuse the checks of its dry run.
-	Restorer *restore.Restorer
+// ConfigureRestore sets the options that follow from the settings and the relay's key, which may be zero.
+func ConfigureRestore(o *restore.Options, s config.Settings, key wire.PrivateKey, log *slog.Logger) {
+	o.Catalog, o.Key, o.PrivateKey = s.Catalog(), key.Public(), key
+	o.Config, o.FitsStore, o.RecordsEvidence = s.File, config.FitsStore, s.Evidence.On
+	o.Version, o.Log, o.Reclaimer = cmdutil.Version, log, NewReclaimer(s, key.Public(), log)
+	if usesVariables(s) {
+		o.KeyLostHint = keyLostHint(s, "", "FINGERPRINT")
+	}
 }
 
-// Restore replaces a stopped relay's store with source, an absolute path or an s3:// URL,
+// Restore locks a stopped relay's store, replaces it with source, an absolute path or an s3:// URL,
 // and passes the result to report. If report fails, the error says that the restore took place.
-func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source string, o RestoreOptions, report func(restore.Receipt) error) (err error) {
+// o has the command's flags. With o.KeyLost, the configured relay key is ignored.
+func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source string, o restore.Options, report func(restore.Receipt) error) (err error) {
 	var key wire.PrivateKey
 	if !o.KeyLost {
 		if key, err = OptionalKey(s); err != nil {
 			return err
 		}
 	}
-	r := newRestorer(s, key, o.Identities, cmdutil.Actor(), slog.New(slog.DiscardHandler))
-	r.o.MailAlways = r.o.MailAlways || o.Identity != ""
-	r.dryRun, r.o.Force, r.o.KeyLost = o.DryRun, o.Force, o.KeyLost
-	r.o.Reclaimer.DryRun = o.DryRun && !o.IsPlan
-	r.isLatest, r.stages = o.IsLatest, cmp.Or(o.Restorer, r.stages)
+	ConfigureRestore(&o, s, key, slog.New(slog.DiscardHandler))
 	removeFolder, err := makeFolder(s.StoreDir)
 	if err != nil {
 		return err
 	}
 	show, hideProgress := cmdutil.ProgressBar(e, "restore")
 	defer hideProgress()
-	r.o.Progress = show
-	return Locate(s).restore(ctx, &restoreCommand{
-		RestoreOptions: o, restorer: r, source: source, report: report, hideProgress: hideProgress, removeFolder: removeFolder,
-	})
+	o.Actor, o.Progress = cmdutil.Actor(), show
+	return Locate(s).restore(ctx, &restoreCommand{Options: o, source: source, report: report, hideProgress: hideProgress, removeFolder: removeFolder})
+}
+
+// FinishRestore locks the store in dir, which the relay has just closed, and finishes plan.
+func FinishRestore(ctx context.Context, dir string, plan *restore.Plan, log *slog.Logger) (restore.Receipt, error) {
+	lock, err := sqlite.AcquireLock(ctx, dir, lockWait, nil)
+	if err != nil {
+		return restore.Receipt{}, classify.Store(err)
+	}
+	receipt, err := plan.Finish(ctx, lock)
+	if err := lock.Release(); err != nil { // not the restore's outcome
+		log.Error("cannot release the store's lock", "err", err)
+	}
+	return receipt, ExplainRestore(err)
 }
 
 func (l folderLocation) restore(ctx context.Context, c *restoreCommand) error {
@@ -87,8 +86,7 @@ func (l databaseLocation) restore(ctx context.Context, c *restoreCommand) error 
 
 // restoreCommand is one run of Restore.
 type restoreCommand struct {
-	RestoreOptions
-	restorer     *restorer
+	restore.Options
 	source       string
 	report       func(restore.Receipt) error
 	hideProgress func()
@@ -97,17 +95,17 @@ type restoreCommand struct {
 	receipt restore.Receipt // set by run
 }
 
-// run restores the backup into target.
-func (c *restoreCommand) run(ctx context.Context, target lockedStore) (err error) {
+// run restores the backup into the locked store.
+func (c *restoreCommand) run(ctx context.Context, locked lockedStore) (err error) {
 	if !c.Force {
-		if err := target.checkOtherBackend(ctx); errkind.Of(err) == errkind.KindRefused {
+		if err := locked.checkOtherBackend(ctx); errkind.Of(err) == errkind.KindRefused {
 			return fmt.Errorf("%w; --force restores here without that store's revocations", err)
 		} else if err != nil {
 			return err
 		}
 	}
-	c.restorer.target = target
-	c.receipt, err = c.restorer.restoreSource(ctx, c.source)
+	c.Target = locked.target()
+	c.receipt, err = restore.Run(ctx, c.source, c.Options)
 	return err
 }
 
@@ -116,7 +114,7 @@ func (c *restoreCommand) finish(err error, unlock func() error) error {
 	c.hideProgress()
 	if err != nil || c.DryRun {
 		unlockErr := unlock()
-		if err := errors.Join(explainRestoreError(err, "--identity FILE"), unlockErr, c.removeFolder()); err != nil {
+		if err := errors.Join(ExplainRestore(err), unlockErr, c.removeFolder()); err != nil {
 			return err
 		}
 		return c.report(c.receipt)
@@ -147,6 +145,9 @@ func restoredError(r restore.Receipt, err error) error {
 	return err
 }
 
+// ExplainRestore classifies the error of a restore that a command asked for.
+func ExplainRestore(err error) error { return explainRestoreError(err, "--identity FILE") }
+
 // explainRestoreError classifies a restore's error. identity names the flag or variable that
 // supplies an age identity.
 func explainRestoreError(err error, identity string) error {
@@ -154,11 +155,4 @@ func explainRestoreError(err error, identity string) error {
 		err = fmt.Errorf("%w with %s", err, identity)
 	}
 	return classify.Restore(err)
-}
-
-// restoreEvent returns the evidence event of a restore.
-func restoreEvent(key wire.PublicKey, r restore.Receipt) (store.Evidence, error) {
-	return embedded.NewRelayEvent(key, evidence.RelayRestored, r.At, map[string]any{
-		"actor": r.Actor, "sha256": r.SHA256, "taken_at": wire.FormatTime(r.TakenAt), "from_epoch": r.From, "epoch": r.To, "items": r.After.Items, "enrolments": r.After.Enrolments,
-	})
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
@@ -40,7 +41,7 @@ type startup struct {
 	settings config.Settings
 	key      wire.PrivateKey // zero if there is none yet
 	oldKey   wire.PublicKey  // the key that this start will replace; zero without a rekey
-	target   lockedStore
+	locked   lockedStore
 
 	ownStore bool // this start restored the store, so no other relay serves it
 }
@@ -61,7 +62,7 @@ func (s startup) prepareStore(ctx context.Context, exists bool) (restored bool, 
 	case s.settings.RestoreFrom != "":
 		// Only the newest backup knows whether the setting is left over from an earlier restore.
 		if !exists && s.settings.RestoreIfEmpty {
-			restored, err = s.runRestore(ctx, "MBX_RELAY_RESTORE_IF_EMPTY", (*restorer).restoreIfEmpty)
+			restored, err = s.runRestore(ctx, "MBX_RELAY_RESTORE_IF_EMPTY", (*startRestore).restoreIfEmpty)
 			interrupted := ctx.Err()
 			mustRetry := errors.Is(err, ErrConfigRestored) || errors.Is(err, offsite.ErrUnavailable) || errors.Is(err, backup.ErrUnchecked)
 			if mustRetry || interrupted != nil {
@@ -81,7 +82,7 @@ func (s startup) prepareStore(ctx context.Context, exists bool) (restored bool, 
 		}
 		return false, cmp.Or(checkBucket(ctx, s.settings, s.storeKey(), s.Log), checkNewStore(s.settings))
 	}
-	if restored, err := s.runRestore(ctx, "MBX_RELAY_RESTORE_IF_EMPTY", (*restorer).restoreIfEmpty); restored || err != nil {
+	if restored, err := s.runRestore(ctx, "MBX_RELAY_RESTORE_IF_EMPTY", (*startRestore).restoreIfEmpty); restored || err != nil {
 		return restored, err
 	}
 	if err := restore.CheckInterrupted(s.settings.StoreDir); err != nil {
@@ -98,16 +99,51 @@ func (s startup) prepareStore(ctx context.Context, exists bool) (restored bool, 
 	return false, nil
 }
 
+// startRestore is one restore that a variable asks for.
+type startRestore struct {
+	s        config.Settings
+	o        restore.Options
+	hadStore bool
+	lineage  []byte // see restore.ReadLineage
+}
+
+// restoreIfEmpty restores the bucket's newest good backup. It returns false only if
+// the bucket provably has nothing to restore.
+func (r *startRestore) restoreIfEmpty(ctx context.Context) (receipt restore.Receipt, restored bool, err error) {
+	receipt, restored, err = restore.Recover(ctx, r.o, func() error { return checkLostStore(ctx, r.s, r.o.Key) })
+	if restored || err != nil {
+		return receipt, restored, err
+	}
+	at, _ := r.o.Bucket()
+	client := offsite.NewClient(r.s.S3)
+	others, err := client.Folders(ctx, at)
+	if err != nil {
+		return receipt, false, err
+	}
+	others = slices.DeleteFunc(others, func(f *offsite.Folder) bool { return f.Fingerprint() == r.o.Key.Fingerprint() })
+	if len(others) > 0 && !r.s.Platform.Init {
+		return receipt, false, refuseOtherKeys(r.s, at, r.o.Key, others)
+	}
+	switch {
+	case !r.s.S3.ReadOnly:
+		err = client.Probe(ctx, at)
+	case !r.s.Platform.Init: // without a write, an empty listing proves nothing
+		err = refuseEmpty(r.s, "the read-only bucket "+at.String()+" lists nothing to restore", "check MBX_BACKUP_URL and AWS_ENDPOINT_URL")
+	}
+	return receipt, false, err
+}
+
 // runRestore runs the restore that the named setting asks for, and logs the result.
-func (s startup) runRestore(ctx context.Context, setting string, do func(*restorer, context.Context) (restore.Receipt, bool, error)) (bool, error) {
+func (s startup) runRestore(ctx context.Context, setting string, do func(*startRestore, context.Context) (restore.Receipt, bool, error)) (bool, error) {
 	began := time.Now()
 	s.Progress("a backup is being restored")
 	identities, identityErr := s.settings.Identities("")
-	r := newRestorer(s.settings, s.key, identities, setting, s.Log)
 	show, finish := cmdutil.ProgressBar(s.Streams, "restore")
-	r.target, r.ownStore, r.o.Progress = s.target, s.ownStore, show
-	r.recordsTimeout = firstRecordsTimeout(s.settings)
-	r.o.ForceHint = forcedRestoreStep(s.settings)
+	r := &startRestore{s: s.settings, o: restore.Options{
+		Target: s.locked.target(), AtStart: true, Identities: identities, ForceHint: forcedRestoreStep(s.settings), Actor: setting, Progress: show,
+	}}
+	ConfigureRestore(&r.o, s.settings, s.key, s.Log)
+	r.o.HadLock = r.o.HadLock || s.ownStore
 	if !s.oldKey.IsZero() {
 		r.o.Key, r.o.PrivateKey = s.oldKey, wire.PrivateKey{}
 	}
@@ -129,14 +165,14 @@ func (s startup) runRestore(ctx context.Context, setting string, do func(*restor
 	}
 	s.Log.Info("restored "+setting, "file", receipt.Source, "taken_at", wire.FormatTime(receipt.TakenAt), "epoch", receipt.To,
 		"items", receipt.After.Items, "rollback", receipt.Rollback, "undo", receipt.Undo)
-	if r.configActive {
+	if receipt.ConfigRestored {
 		return true, ErrConfigRestored
 	}
 	return true, nil
 }
 
 // withFallbackHint adds how to start without the restore, if err may be beyond repair.
-func (r *restorer) withFallbackHint(err error) error {
+func (r *startRestore) withFallbackHint(err error) error {
 	var when string
 	switch {
 	case errors.Is(err, ErrIdentity), errors.Is(err, backup.ErrEncrypted), errors.Is(err, backup.ErrOtherIdentity):

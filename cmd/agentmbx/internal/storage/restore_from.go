@@ -98,7 +98,7 @@ func isWrongValue(err error) bool {
 // canServeInstead reports whether the current store is intact and is this relay's real store. One
 // that was created only to receive the upload of a backup would admit revoked hosts.
 func (f *restoreFrom) canServeInstead(ctx context.Context) (_ bool, err error) {
-	if exists, err := f.target.hasStore(); !exists {
+	if exists, err := sqlite.Exists(f.settings.StoreDir); !exists {
 		return false, err
 	}
 	path := filepath.Join(f.settings.StoreDir, sqlite.FileName)
@@ -118,15 +118,15 @@ func (f *restoreFrom) canServeInstead(ctx context.Context) (_ bool, err error) {
 	if totals.Enrolments > 0 {
 		return true, nil
 	}
-	backups, err := listFolder(ctx, f.settings, key)
+	backups, err := f.settings.Catalog().ListFolder(ctx, key)
 	if f.settings.Platform.Init || len(backups) == 0 {
 		return false, errors.Join(err, errors.New("the current store is new and would admit revoked hosts, so it is not served until you correct or unset MBX_RELAY_RESTORE_FROM"))
 	}
 	return true, nil
 }
 
-func (f *restoreFrom) restoreOnce(r *restorer, ctx context.Context) (receipt restore.Receipt, restored bool, err error) {
-	if r.hadStore, err = r.target.hasStore(); err != nil {
+func (f *restoreFrom) restoreOnce(r *startRestore, ctx context.Context) (receipt restore.Receipt, restored bool, err error) {
+	if r.hadStore, err = r.o.HasStore(); err != nil {
 		return receipt, false, err
 	}
 	used, err := f.wasUsed(ctx, r)
@@ -138,15 +138,15 @@ func (f *restoreFrom) restoreOnce(r *restorer, ctx context.Context) (receipt res
 	case f.ownStore && restore.IsLatest(r.s.RestoreSource()): // this start has just restored it
 		return receipt, false, f.history.markUsed(r.s)
 	}
-	r.o.Consume, r.o.ConsumeAs = true, r.s.RestoreFrom
+	r.o.Consume = r.s.RestoreFrom
 	r.o.Force, r.o.ForceHint = f.history.allowsForce(r.s), "set "+f.history.forceSetting()
 	if r.s.BackupURL == "" { // otherwise the old key's revocations in the bucket would be left out
 		r.o.FormerKey = r.s.RekeyFrom
 	}
 	source, err := r.resolveSetting(ctx)
 	if err == nil {
-		r.isLatest = MeansLatest(r.s.RestoreSource(), source)
-		receipt, err = r.restoreSource(ctx, source)
+		r.o.IsLatest = restore.MeansLatest(r.s.RestoreSource(), source)
+		receipt, err = restore.Run(ctx, source, r.o)
 	}
 	if err != nil {
 		return receipt, false, r.withBackupNames(ctx, err)
@@ -157,7 +157,7 @@ func (f *restoreFrom) restoreOnce(r *restorer, ctx context.Context) (receipt res
 
 // wasUsed looks for the value in the history, the store and the bucket. It adds what it finds
 // to the history.
-func (f *restoreFrom) wasUsed(ctx context.Context, r *restorer) (bool, error) {
+func (f *restoreFrom) wasUsed(ctx context.Context, r *startRestore) (bool, error) {
 	value := r.s.RestoreFrom
 	// On a server, deleting relay.db is a way to restore the same backup again.
 	if r.hadStore || usesVariables(r.s) {
@@ -165,7 +165,7 @@ func (f *restoreFrom) wasUsed(ctx context.Context, r *restorer) (bool, error) {
 			return true, nil
 		}
 	}
-	inStore, storeErr := r.target.restoredPaths(ctx)
+	inStore, storeErr := f.locked.restoredPaths(ctx)
 	if storeErr != nil && !sqlite.Damaged(storeErr) {
 		return false, storeErr
 	}
@@ -174,10 +174,9 @@ func (f *restoreFrom) wasUsed(ctx context.Context, r *restorer) (bool, error) {
 		f.warnIfUnsaved(f.history.markUsed(r.s))
 		return true, nil
 	}
-	r.readLineage(ctx)
-	r.warnings = nil // the restore reads it again
-	if f.ownStore {
-		return false, nil
+	var err error
+	if r.lineage, err = restore.ReadLineage(ctx, r.o); err != nil || f.ownStore {
+		return false, err
 	}
 	var knownEpoch string
 	if r.hadStore && storeErr == nil && !Locate(r.s).Shared() {
@@ -188,7 +187,10 @@ func (f *restoreFrom) wasUsed(ctx context.Context, r *restorer) (bool, error) {
 		knownEpoch = in.Epoch
 	}
 	for _, key := range slices.Compact([]wire.PublicKey{f.key.Public(), f.storeKey()}) {
-		inBucket, err := r.usedInBucket(ctx, key, knownEpoch)
+		// The record in the newest backup outlasts a lost volume or a volume snapshot.
+		o := r.o
+		o.Key = key
+		inBucket, err := restore.ReadNewest(ctx, o, r.lineage, knownEpoch, readUsedValues)
 		if errors.Is(err, offsite.ErrUnavailable) && needsBucket(r.s) {
 			return false, err
 		} else if err != nil { // a failing bucket must not block the restore of a local backup
@@ -208,7 +210,7 @@ func needsBucket(s config.Settings) bool {
 }
 
 // skip handles a used value. If the store is lost, it restores the newest backup instead.
-func (f *restoreFrom) skip(ctx context.Context, r *restorer) (receipt restore.Receipt, restored bool, err error) {
+func (f *restoreFrom) skip(ctx context.Context, r *startRestore) (receipt restore.Receipt, restored bool, err error) {
 	if why := f.history.Failures[r.s.RestoreFrom]; why != "" && r.hadStore {
 		logFailedValue(f.Log, why)
 		return receipt, false, nil
@@ -236,7 +238,7 @@ func (h restoreHistory) logSkipped(s config.Settings, log *slog.Logger) {
 var errOwnFile = fmt.Errorf("%w: it is the store itself", backup.ErrRefused)
 
 // resolveSetting returns the path or URL that MBX_RELAY_RESTORE_FROM stands for.
-func (r *restorer) resolveSetting(ctx context.Context) (string, error) {
+func (r *startRestore) resolveSetting(ctx context.Context) (string, error) {
 	name := r.s.RestoreSource()
 	if name == filepath.Join(r.s.StoreDir, sqlite.FileName) && r.hadStore && !Locate(r.s).Shared() {
 		return "", fmt.Errorf("%s: %w", name, errOwnFile)
@@ -264,17 +266,17 @@ func (r *restorer) resolveSetting(ctx context.Context) (string, error) {
 
 // withBackupNames adds the newest backups to an error that calls for another backup, because
 // the operator may have no shell to list them.
-func (r *restorer) withBackupNames(ctx context.Context, err error) error {
+func (r *startRestore) withBackupNames(ctx context.Context, err error) error {
 	needsAnother := errors.Is(err, fs.ErrNotExist) || errors.Is(err, backup.ErrBad) || errors.Is(err, errOwnFile)
 	isUnreachable := errors.Is(err, offsite.ErrUnavailable) || errors.Is(err, offsite.ErrRejected)
 	if !needsAnother && !isUnreachable {
 		return err
 	}
-	list, where := r.localBackups(ctx), "local backups"
+	list, where := r.o.LocalCandidates(ctx, r.o.Key, r.o.Log), "local backups"
 	if !isUnreachable {
 		ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 		defer cancel()
-		if all, listErr := ListBackups(ctx, r.s, r.o.Key); listErr != nil {
+		if all, listErr := r.s.Catalog().List(ctx, r.o.Key); listErr != nil {
 			r.o.Log.Warn("cannot list all backups", "err", listErr)
 		} else {
 			list, where = all, "backups"

@@ -3,7 +3,6 @@ package storage
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -11,13 +10,11 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/service"
-	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // historyFile, in the store's folder, has a restoreHistory.
@@ -173,47 +170,4 @@ func (h restoreHistory) forceSetting() string {
 func RestoreFromProblem(s config.Settings) string {
 	h, _ := loadHistory(s) // Open has logged the error
 	return h.Failures[s.RestoreFrom]
-}
-
-// usedInBucket returns the record in the newest good backup under key, which outlasts a lost
-// volume or a volume snapshot. It reads no backup of knownEpoch, whose record the caller has.
-func (r *restorer) usedInBucket(ctx context.Context, key wire.PublicKey, knownEpoch string) (usedValues, error) {
-	folder := r.s.Offsite(key)
-	if folder == nil || key.IsZero() || r.s.S3.ReadOnly {
-		return nil, nil
-	}
-	if err := r.checkResponds(ctx, folder); err != nil {
-		return nil, err
-	}
-	folder.ReadAs(r.lineage)
-	list, err := folder.List(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for _, b := range list {
-		if knownEpoch != "" && b.Receipt.Epoch == knownEpoch {
-			break
-		}
-		if used, err := r.usedInBackup(ctx, folder, b); !backup.Damaged(err) {
-			return used, err
-		}
-	}
-	return nil, nil
-}
-
-func (r *restorer) usedInBackup(ctx context.Context, folder *offsite.Folder, b offsite.Backup) (used usedValues, err error) {
-	err = r.withDownloadFolder(func(dir string) error {
-		path, err := folder.Fetch(ctx, b, dir, r.o.Progress)
-		if err != nil {
-			return err
-		}
-		var readErr error
-		report, err := backup.Verify(ctx, path, backup.VerifyOptions{Name: b.Path, Identities: r.o.Identities, Scratch: dir,
-			Inspect: func(v store.Reader) { used, readErr = readUsedValues(v) }})
-		if err != nil {
-			return err
-		}
-		return errors.Join(report.Err(), readErr)
-	})
-	return used, err
 }

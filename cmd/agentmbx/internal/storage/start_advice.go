@@ -83,7 +83,7 @@ func ExplainStart(ctx context.Context, s config.Settings, err error) error {
 		step = "to replace it with the newest backup, " + forcedRestoreStep(s)
 	case isRestore && errors.Is(err, fs.ErrNotExist) && restore.IsLatest(s.RestoreSource()) && usesVariables(s):
 		// The backups may all have another key.
-		if key, _ := onlyBackupKey(ctx, s); !key.IsZero() && !hasKey(s, key) {
+		if key, _ := s.Catalog().OnlyKey(ctx); !key.IsZero() && !hasKey(s, key) {
 			step = keyLostHint(s, "", key.Fingerprint())
 		}
 	}
@@ -108,7 +108,7 @@ func (l folderLocation) keyStep(ctx context.Context) string {
 	given, _, _ := ReadKey(l.s, KeyReadOnly)
 	bound, err := FolderKey(ctx, l.s.StoreDir)
 	if err != nil {
-		bound, _ = onlyBackupKey(ctx, l.s)
+		bound, _ = l.s.Catalog().OnlyKey(ctx)
 	}
 	switch {
 	case bound.IsZero():

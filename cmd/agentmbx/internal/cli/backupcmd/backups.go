@@ -68,7 +68,7 @@ func listBackups(ctx context.Context, e cmdutil.Streams, target *connect.Target,
 	if !target.Remote() {
 		if exists, err := storage.Locate(s).Available(ctx); err == nil && !exists {
 			key, _, _ := storage.ReadKey(s, storage.KeyExisting) // without a key, local backups are listed as foreign
-			if list, err = storage.ListBackups(ctx, s, key.Public()); err != nil || len(list) > 0 || s.BackupURL != "" {
+			if list, err = s.Catalog().List(ctx, key.Public()); err != nil || len(list) > 0 || s.BackupURL != "" {
 				return list, classify.Admin(err)
 			}
 		}

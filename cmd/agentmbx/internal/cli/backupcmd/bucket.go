@@ -53,7 +53,7 @@ func findRemote(ctx context.Context, s config.Settings, url string) (b remoteBac
 	if b.key, err = storage.OptionalKey(s); err != nil {
 		return b, err
 	}
-	folder, name, err := storage.ResolveBackupURL(ctx, s, url, b.key.Public())
+	folder, name, err := s.Catalog().ResolveURL(ctx, url, b.key.Public())
 	b.folder = folder
 	if err == nil {
 		b.Backup, err = folder.Find(ctx, name)

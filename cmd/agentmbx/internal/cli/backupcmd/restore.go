@@ -24,7 +24,7 @@ import (
 
 // restoreCommand is one run of "relay restore".
 type restoreCommand struct {
-	storage.RestoreOptions
+	restore.Options
 	e       cmdutil.Streams
 	cmd     *cobra.Command
 	target  *connect.Target
@@ -33,6 +33,7 @@ type restoreCommand struct {
 	details bool
 	upload  bool
 
+	identityFile string         // --identity
 	identityText string         // for a running relay, if there is no --identity
 	label        string         // see relayLabel
 	shownRows    describe.Facts // of the plan, on a terminal
@@ -103,7 +104,7 @@ backup and for a copy of the replaced store.`,
 	cmd.Flags().BoolVar(&c.Force, "force", false, "restore even if the current store is damaged or may be in use")
 	cmd.Flags().BoolVar(&c.KeyLost, "key-lost", false, "restore without the relay key; run agentmbx relay rekey afterwards")
 	bindUpload(cmd, &c.upload)
-	cmdutil.File.FlagVar(cmd, &c.Identity, "identity", "", "age identity `file` to decrypt the backup with")
+	cmdutil.File.FlagVar(cmd, &c.identityFile, "identity", "", "age identity `file` to decrypt the backup with")
 	return c.target.SettingsBuilder(e).Run(func(ctx context.Context, s config.Settings, args []string) error {
 		c.DryRun = c.flags.DryRun
 		c.label = c.relayLabel(s)
@@ -179,8 +180,9 @@ func (c *restoreCommand) onStore(ctx context.Context, s config.Settings, name st
 	if err != nil {
 		return err
 	}
-	c.IsLatest = storage.MeansLatest(name, file)
-	if c.Identities, err = s.Identities(c.Identity); err != nil {
+	c.IsLatest, c.OtherIdentity = restore.MeansLatest(name, file), c.identityFile != ""
+	// A dry run and its restore share the identities, because a pipe can be read only once.
+	if c.Identities, err = s.Identities(c.identityFile); err != nil {
 		return err
 	}
 	if err := c.confirmStopped(ctx, s, file); err != nil {
@@ -190,7 +192,7 @@ func (c *restoreCommand) onStore(ctx context.Context, s config.Settings, name st
 	if c.KeyLost {
 		next = "replace the lost key: agentmbx relay rekey --store-dir " + input.ShellQuote(s.StoreDir)
 	}
-	err = storage.Restore(ctx, c.e, s, file, c.RestoreOptions, func(r restore.Receipt) error { return c.print(r, next) })
+	err = storage.Restore(ctx, c.e, s, file, c.Options, func(r restore.Receipt) error { return c.print(r, next) })
 	return errkind.With(errkind.Of(err), err) // it is classified already
 }
 
@@ -200,8 +202,8 @@ func (c *restoreCommand) confirmStopped(ctx context.Context, s config.Settings, 
 		return nil
 	}
 	cmdutil.SetRelay(c.cmd, s.StoreName())
-	c.Restorer = new(restore.Restorer)
-	preview := c.RestoreOptions
+	c.Checked = new(backup.CheckCache)
+	preview := c.Options
 	preview.DryRun, preview.IsPlan = true, true
 	return storage.Restore(ctx, c.e, s, file, preview, func(plan restore.Receipt) error {
 		return c.confirmPlan(plan, "replace the store in "+s.StoreName()+", where no relay is running")
@@ -222,8 +224,8 @@ func (c *restoreCommand) refuseRunning(why, name, storeDir string) error {
 // restartCommand returns the command that restores a backup into the same running relay.
 func (c *restoreCommand) restartCommand(name, storeDir string) string {
 	command := describe.RestartCommand(name, c.e.Target.Pinned(storeDir))
-	if c.Identity != "" { // a rollback copy needs it too, for the revocations in the bucket
-		command += " --identity " + input.ShellQuote(c.Identity)
+	if c.identityFile != "" { // a rollback copy needs it too, for the revocations in the bucket
+		command += " --identity " + input.ShellQuote(c.identityFile)
 	}
 	return command
 }

@@ -33,7 +33,7 @@ func (c *restoreCommand) viaSocket(ctx context.Context, s config.Settings, relay
 	if err != nil {
 		return err
 	}
-	if storage.MeansLatest(name, file) { // only the name lets the relay go on to an older backup
+	if restore.MeansLatest(name, file) { // only the name lets the relay go on to an older backup
 		return c.viaRelay(ctx, relay, admin.RestoreAction{Name: name})
 	}
 	if offsite.IsURL(file) {
@@ -156,7 +156,7 @@ func (c *restoreCommand) viaRelay(ctx context.Context, relay *api.Client, a admi
 // A file that this process cannot read may be one that only the relay has.
 func (c *restoreCommand) useShellIdentity(s config.Settings) {
 	c.identityText = s.AgeIdentity
-	if c.Identity == "" && s.AgeIdentityFile != "" {
+	if c.identityFile == "" && s.AgeIdentityFile != "" {
 		text, _ := safefile.Read(s.AgeIdentityFile, connect.MaxIdentityFile) // the relay reports its own error
 		c.identityText = backup.IdentityText(text)
 	}
@@ -164,10 +164,10 @@ func (c *restoreCommand) useShellIdentity(s config.Settings) {
 
 // readIdentity returns the content of --identity, which the relay may be unable to read itself.
 func (c *restoreCommand) readIdentity() (string, error) {
-	if c.Identity == "" {
+	if c.identityFile == "" {
 		return c.identityText, nil
 	}
-	return readIdentityFile(c.Identity)
+	return readIdentityFile(c.identityFile)
 }
 
 // readIdentityFile returns the content of a valid age identity file, to send to a relay.

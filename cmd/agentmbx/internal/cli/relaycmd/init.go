@@ -258,7 +258,7 @@ func checkAsService(r *config.Reader, s config.Settings) error {
 
 // refuseUsedBucket refuses the prefix of another relay, whose operator may have meant to recover it.
 func refuseUsedBucket(ctx context.Context, s config.Settings, key wire.PublicKey) error {
-	at, ok := s.Bucket()
+	at, ok := s.Catalog().Bucket()
 	if !ok {
 		return nil
 	}

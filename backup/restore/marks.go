@@ -1,4 +1,4 @@
-package storage
+package restore
 
 import (
 	"context"
@@ -19,7 +19,7 @@ type bucketObject struct {
 func (r *restorer) recordCheck(ctx context.Context, report backup.Report, verifyErr error) {
 	switch source := r.chosen.source; {
 	case source == r.chosen.path:
-		folder := &backup.Folder{Dir: r.s.BackupDir, StoreDir: r.s.StoreDir}
+		folder := &backup.Folder{Dir: r.BackupDir, StoreDir: r.StoreDir}
 		_, err := safefile.Within(folderTimeout, func() (struct{}, error) { return struct{}{}, folder.Record(report, verifyErr) })
 		r.warnIfUnrecorded(source, err)
 	case source == r.object.Path && report.SHA256 == r.object.Receipt.SHA256: // otherwise this disk changed a good download
@@ -29,7 +29,7 @@ func (r *restorer) recordCheck(ctx context.Context, report backup.Report, verify
 
 // fetchObject downloads r.object into dir, and marks it if it is damaged.
 func (r *restorer) fetchObject(ctx context.Context, dir string) (string, error) {
-	path, err := r.object.folder.Fetch(ctx, r.object.Backup, dir, r.o.Progress)
+	path, err := r.object.folder.Fetch(ctx, r.object.Backup, dir, r.Progress)
 	r.markFailedDownload(ctx, err)
 	return path, err
 }
@@ -42,18 +42,18 @@ func (r *restorer) markFailedDownload(ctx context.Context, err error) {
 }
 
 func (r *restorer) markObject(ctx context.Context, report backup.Report, verifyErr error) {
-	if r.s.S3.ReadOnly {
+	if r.S3.ReadOnly {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, recordsRereadTimeout)
 	defer cancel()
-	r.warnIfUnrecorded(r.object.Path, r.object.folder.Mark(ctx, r.o.PrivateKey, r.object.Backup, report, verifyErr))
+	r.warnIfUnrecorded(r.object.Path, r.object.folder.Mark(ctx, r.PrivateKey, r.object.Backup, report, verifyErr))
 }
 
 // warnIfUnrecorded lets the restore go on, because a failing volume may refuse a mark.
 func (r *restorer) warnIfUnrecorded(source string, err error) {
 	if err != nil {
-		r.o.Log.Warn("cannot record the result of the check; the list of backups will not show it", "backup", source, "err", err)
+		r.Log.Warn("cannot record the result of the check; the list of backups will not show it", "backup", source, "err", err)
 		r.warnings.addAdvice("the list of backups will not show the result of checking " + source + ": " + display.OneLine(err))
 	}
 }

@@ -1,4 +1,4 @@
-package storage
+package restore
 
 import (
 	"cmp"
@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 // recordsRereadTimeout is how long a relay that restarts for a restore waits for the revocation
@@ -26,23 +26,24 @@ type bucketRecords struct {
 }
 
 // firstRecordsTimeout allows for the thousands of objects that an append-only bucket may have.
-func firstRecordsTimeout(s config.Settings) time.Duration {
-	if s.S3.AppendOnly {
-		return 4 * recordTimeout
+func (c Catalog) firstRecordsTimeout() time.Duration {
+	const timeout = 30 * time.Second
+	if c.S3.AppendOnly {
+		return 4 * timeout
 	}
-	return recordTimeout
+	return timeout
 }
 
 // readRevocations reads the revocation records. They are required only if no store is being
 // replaced: an outage of the bucket must not block the restore of a local backup.
 func (r *restorer) readRevocations(ctx context.Context, in store.Info) (list []revocation.Record, err error) {
 	folders := slices.Clone(r.folders)
-	key := r.o.Key
+	key := r.Key
 	if key.IsZero() {
 		key = in.RelayKey
 	}
 	if r.own == nil || r.own.Fingerprint() != key.Fingerprint() {
-		r.own = r.s.Offsite(key)
+		r.own = r.Offsite(key)
 	}
 	own := r.own
 	isListed := own != nil && len(folders) > 0 && folders[0].URL() == own.URL()
@@ -50,7 +51,7 @@ func (r *restorer) readRevocations(ctx context.Context, in store.Info) (list []r
 		own.ReadAs(r.lineage)
 		folders = append(folders, own)
 	}
-	required := !r.hadStore && !r.o.Force
+	required := !r.hadStore && !r.Force
 	r.mailFolders = nil
 	for _, f := range folders {
 		read, err := r.readRecords(ctx, f, in)
@@ -60,9 +61,7 @@ func (r *restorer) readRevocations(ctx context.Context, in store.Info) (list []r
 			r.lastRecords[f.URL()], r.mailFolders = read, append(r.mailFolders, f)
 		case required || ctx.Err() != nil:
 			step := "run agentmbx relay restore FILE --force"
-			if _, onPlatform := config.Platform(); onPlatform && r.o.ForceHint != "" {
-				step = r.o.ForceHint
-			}
+			step = display.Advice(step, cmp.Or(r.ForceHint, step))
 			return nil, fmt.Errorf("%w; without them, revoked hosts would be admitted again: to restore anyway, %s", err, step)
 		case wasRead && len(read.records) == 0: // a damaged store may lack the revocations that the plan has shown
 			read = earlier
@@ -88,9 +87,9 @@ func (r *restorer) readRevocations(ctx context.Context, in store.Info) (list []r
 func (r *restorer) readRecords(ctx context.Context, f *offsite.Folder, in store.Info) (read bucketRecords, err error) {
 	began := time.Now()
 	err = r.withRecordsTimeout(ctx, f, func(ctx context.Context) (err error) {
-		read.records, read.warnings, err = f.Records(ctx, in.CreatedAt, r.o.Identities)
+		read.records, read.warnings, err = f.Records(ctx, in.CreatedAt, r.Identities)
 		if err == nil {
-			read.review, err = f.ReviewRestore(ctx, read.records, r.o.Identities)
+			read.review, err = f.ReviewRestore(ctx, read.records, r.Identities)
 		}
 		return err
 	})

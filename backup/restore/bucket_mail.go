@@ -1,4 +1,4 @@
-package storage
+package restore
 
 import (
 	"cmp"
@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
@@ -17,12 +16,12 @@ import (
 // maxMailLosses bounds the size of a receipt in the relay log.
 const maxMailLosses = 5
 
-// readMail implements restore.Options.Mail. It follows readRevocations.
+// readMail implements bucketReader. It follows readRevocations.
 // A bucket that fails makes the restore degraded, and never stops it.
 func (r *restorer) readMail(ctx context.Context, in store.Info, has map[string]int64, add func([]store.Item) error) (losses []string, err error) {
 	usedBucket := len(has) > 0
 	var addErr error
-	reader := offsite.MailReader{Has: has, StoreCreated: in.CreatedAt, Identities: r.o.Identities, Now: time.Now()}
+	reader := offsite.MailReader{Has: has, StoreCreated: in.CreatedAt, Identities: r.Identities, Now: time.Now()}
 	if !r.noBackup {
 		reader.TakenAt = in.Heartbeat
 	} else if r.newest != nil {
@@ -43,7 +42,7 @@ func (r *restorer) readMail(ctx context.Context, in store.Info, has map[string]i
 			return losses, err
 		}
 		if errors.Is(err, offsite.ErrRejected) && !usedBucket { // the relay uploads nothing where it cannot list
-			r.o.Log.Warn("the credentials do not allow a search for waiting mail in the bucket", "err", err)
+			r.Log.Warn("the credentials do not allow a search for waiting mail in the bucket", "err", err)
 		} else if err != nil {
 			lost = append(lost, err)
 		}
@@ -58,12 +57,12 @@ func (r *restorer) readMail(ctx context.Context, in store.Info, has map[string]i
 	return losses, nil
 }
 
-// cutoff implements restore.Options.Cutoff. Without a backup, the recovery is degraded and says what it lacks.
-func (r *restorer) cutoff() restore.Cutoff {
+// cutoff implements bucketReader. Without a backup, the recovery is degraded and says what it lacks.
+func (r *restorer) cutoff() Cutoff {
 	if r.newest == nil || r.noBackup {
-		return restore.Cutoff{}
+		return Cutoff{}
 	}
-	return restore.Cutoff{Mail: r.mailThrough, Revocations: r.newest.At}
+	return Cutoff{Mail: r.mailThrough, Revocations: r.newest.At}
 }
 
 // formerMailFolders returns the folders of former keys that r.mailFolders lacks, if the backup predates

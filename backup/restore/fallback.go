@@ -1,4 +1,4 @@
-package storage
+package restore
 
 import (
 	"cmp"
@@ -11,11 +11,10 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -24,22 +23,22 @@ import (
 // loses nothing. An older backup does, so it makes the recovery degraded, and never replaces a
 // backup that the operator named.
 
-// restoreLatest restores source, which restore.Latest resolved to. It goes on to an older
+// restoreLatest restores source, which Latest resolved to. It goes on to an older
 // backup only if every copy is damaged.
-func (r *restorer) restoreLatest(ctx context.Context, source string) (none restore.Receipt, _ error) {
+func (r *restorer) restoreLatest(ctx context.Context, source string) (none Receipt, _ error) {
 	list, err := r.listWith(ctx, source)
 	if err != nil {
-		return none, fmt.Errorf("cannot tell which backup is the latest: %w; name a backup from agentmbx relay backups instead", err)
+		return none, explainUnlisted(err)
 	}
 	latest, ok := findEntry(list, source)
 	if !ok { // the list has changed, and the restore reports how
 		return r.restoreNamed(ctx, source)
 	}
 	for {
-		for _, e := range restore.Skipped(list, latest) {
+		for _, e := range skippedBackups(list, latest) {
 			r.warnOfSkipped(e.Path, errors.New(e.Problem))
 		}
-		copies := restore.OtherCopies(list, latest)
+		copies := OtherCopies(list, latest)
 		receipt, err := r.restoreCopy(ctx, latest.Path)
 		if isFaultOfCopy(err) {
 			receipt, err = r.restoreOtherCopy(ctx, copies, err)
@@ -47,11 +46,11 @@ func (r *restorer) restoreLatest(ctx context.Context, source string) (none resto
 		if !backup.Damaged(err) {
 			return receipt, err
 		}
-		if len(r.lineage) > 0 && r.s.BackupURL == "" {
+		if len(r.lineage) > 0 && r.BackupURL == "" {
 			return none, fmt.Errorf("%w; the relay's bucket may have a good copy: set MBX_BACKUP_URL and its credentials", err)
 		}
-		if !r.o.Reclaimer.DryRun {
-			list = slices.DeleteFunc(list, func(e backup.Entry) bool { return slices.Contains(r.o.Reclaimer.Dropped(), e.Path) })
+		if !r.Reclaimer.DryRun {
+			list = slices.DeleteFunc(list, func(e backup.Entry) bool { return slices.Contains(r.Reclaimer.Dropped(), e.Path) })
 		}
 		// Do not rely on the marks, which a failing volume may not have stored.
 		for i, e := range list {
@@ -60,7 +59,7 @@ func (r *restorer) restoreLatest(ctx context.Context, source string) (none resto
 			}
 		}
 		var findErr error
-		if latest, findErr = restore.Find(list, restore.Latest); errors.Is(findErr, admin.ErrNotFound) {
+		if latest, findErr = Find(list, Latest); errors.Is(findErr, errkind.ErrNotFound) {
 			return none, fmt.Errorf("%w; no verified backup is left", err)
 		} else if findErr != nil {
 			return none, fmt.Errorf("%w; %v", err, findErr)
@@ -69,7 +68,7 @@ func (r *restorer) restoreLatest(ctx context.Context, source string) (none resto
 }
 
 // restoreNamed restores source or, if that is a listed backup and fails, its other copy.
-func (r *restorer) restoreNamed(ctx context.Context, source string) (restore.Receipt, error) {
+func (r *restorer) restoreNamed(ctx context.Context, source string) (Receipt, error) {
 	receipt, err := r.restoreCopy(ctx, source)
 	if !isFaultOfCopy(err) {
 		return receipt, err
@@ -78,7 +77,7 @@ func (r *restorer) restoreNamed(ctx context.Context, source string) (restore.Rec
 	if listed == "" {
 		return receipt, err
 	}
-	listCtx, cancel := context.WithTimeout(ctx, firstRecordsTimeout(r.s))
+	listCtx, cancel := context.WithTimeout(ctx, r.firstRecordsTimeout())
 	defer cancel()
 	list, listErr := r.listWith(listCtx, listed)
 	if listErr != nil {
@@ -88,8 +87,8 @@ func (r *restorer) restoreNamed(ctx context.Context, source string) (restore.Rec
 	if !ok {
 		return receipt, err
 	}
-	copies := restore.OtherCopies(list, e)
-	if r.copyOf != "" { // the listed file itself has not been checked yet
+	copies := OtherCopies(list, e)
+	if r.CopyOf != "" { // the listed file itself has not been checked yet
 		copies = slices.Insert(copies, 0, e)
 	}
 	return r.restoreOtherCopy(ctx, copies, err)
@@ -97,10 +96,10 @@ func (r *restorer) restoreNamed(ctx context.Context, source string) (restore.Rec
 
 // restoreOtherCopy tries the other copies of a backup whose first copy failed with err. The result
 // is backup.Damaged only if all of them are.
-func (r *restorer) restoreOtherCopy(ctx context.Context, copies []backup.Entry, err error) (restore.Receipt, error) {
+func (r *restorer) restoreOtherCopy(ctx context.Context, copies []backup.Entry, err error) (Receipt, error) {
 	failed := r.attempted
 	for _, e := range copies {
-		exists := offsite.IsURL(e.Path) || isFileEntry(e.Path)
+		exists := offsite.IsURL(e.Path) || IsFile(e.Path)
 		if !e.Ours || !exists {
 			continue
 		}
@@ -108,7 +107,7 @@ func (r *restorer) restoreOtherCopy(ctx context.Context, copies []backup.Entry, 
 		if !backup.Damaged(err) {
 			problem = failed + " cannot be read"
 		}
-		r.o.Log.Warn("trying another copy of the backup", "copy", e.Path, "err", err)
+		r.Log.Warn("trying another copy of the backup", "copy", e.Path, "err", err)
 		warned := len(r.warnings)
 		r.warnings.addAdvice(problem + "; using the same backup's other copy, " + e.Path)
 		receipt, copyErr := r.restoreCopy(ctx, e.Path)
@@ -121,7 +120,7 @@ func (r *restorer) restoreOtherCopy(ctx context.Context, copies []backup.Entry, 
 		r.warnings = slices.Delete(r.warnings, warned, warned+1)
 		err = fmt.Errorf("%w; its other copy failed too: %w", err, copyErr)
 	}
-	return restore.Receipt{}, err
+	return Receipt{}, err
 }
 
 // isFaultOfCopy reports whether another copy of the same backup might not fail with err.
@@ -147,10 +146,10 @@ func describeSkipped(path string) string {
 
 // warnOfSkipped warns once that the restore uses an older backup than the one at path.
 func (r *restorer) warnOfSkipped(path string, why error) {
-	warning := restoreWarning{text: describeSkipped(path), degrades: true}
-	if !slices.Contains(r.warnings, warning) {
-		r.o.Log.Error("skipping a damaged backup", "backup", path, "err", why)
-		r.warnings = append(r.warnings, warning)
+	skipped := warning{text: describeSkipped(path), degrades: true}
+	if !slices.Contains(r.warnings, skipped) {
+		r.Log.Error("skipping a damaged backup", "backup", path, "err", why)
+		r.warnings = append(r.warnings, skipped)
 	}
 }
 
@@ -163,9 +162,9 @@ func (r *restorer) listedPath(source string) string {
 		}
 		return r.object.Path
 	}
-	listed := filepath.Join(r.s.BackupDir, filepath.Base(source))
+	listed := filepath.Join(r.BackupDir, filepath.Base(source))
 	same, err := safefile.Within(folderTimeout, func() (bool, error) {
-		if r.copyOf != "" { // a relay in a container has another path for the same folder
+		if r.CopyOf != "" { // a relay in a container has another path for the same folder
 			a, errSource := backup.ReadManifest(source)
 			b, errListed := backup.ReadManifest(listed)
 			return a.SHA256 == b.SHA256, cmp.Or(errSource, errListed)
@@ -185,7 +184,7 @@ func (r *restorer) listedPath(source string) string {
 func (r *restorer) listWith(ctx context.Context, source string) ([]backup.Entry, error) {
 	var m backup.Manifest
 	if offsite.IsURL(source) {
-		folder, name, err := ResolveBackupURL(ctx, r.s, source, r.o.Key)
+		folder, name, err := r.ResolveURL(ctx, source, r.Key)
 		if err != nil {
 			return nil, err
 		}
@@ -199,9 +198,9 @@ func (r *restorer) listWith(ctx context.Context, source string) ([]backup.Entry,
 	}
 	key, err := wire.ParsePublicKey(m.RelayKey)
 	if err != nil {
-		key = r.o.Key
+		key = r.Key
 	}
-	return listOwnBackups(ctx, r.s, key, r.lineage)
+	return r.listOwn(ctx, key, r.lineage)
 }
 
 func findEntry(list []backup.Entry, path string) (backup.Entry, bool) {
