@@ -1,4 +1,3 @@
-// Package cmdutil provides the streams, exit codes, tables and flags that commands share.
 package cmdutil
 
 import (
