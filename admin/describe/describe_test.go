@@ -65,7 +65,7 @@ func TestStatus(t *testing.T) {
 		{forecast(7, admin.VolumeForecast{Name: admin.VolumeBackups, Needed: 7 << 30, Minimum: 2 << 30, Available: 4 << 30}),
 			Fact{"forecast", "1.0 GiB of data and 7.0 GiB of backups at 200,000 items a day; the backup folder needs 7.0 GiB of 4.0 GiB available, " +
 				"so only the bucket will have the older backups", ""}},
-		{admin.Status{}, Fact{"set-up", "not reported by a stopped or an older relay: see agentmbx relay config show --only-set", ""}},
+		{admin.Status{}, Fact{"set-up", "not reported by a stopped relay: see agentmbx relay config show --only-set", ""}},
 		{issuer(relay.IssuerState{Issuer: "https://a"}), Fact{"issuer", "https://a, no keys yet; new hosts are refused", health.Critical}},
 		{issuer(relay.IssuerState{Issuer: "i", Keys: []string{"a", "b"}, FetchedAt: now.Add(-time.Hour), Usable: true, Trouble: "500"}),
 			Fact{"issuer", "i, 2 keys, fetched 1 hour ago; the last fetch failed: 500", health.Warning}},

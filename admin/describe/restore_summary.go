@@ -93,15 +93,12 @@ func restorePoint(r restore.Receipt) string {
 	return fmt.Sprintf("%s of %s UTC %s (%s)", noun, taken.Format("15:04"), day, Describer{Now: now}.age(taken))
 }
 
-// countLostHosts returns how many hosts must enrol again. An older relay reports only totals.
+// countLostHosts returns how many hosts must enrol again.
 func countLostHosts(r restore.Receipt) int64 {
-	switch {
-	case r.LostHosts != nil:
-		return *r.LostHosts
-	case r.Before != nil:
-		return max(0, r.Before.Enrolments-r.After.Enrolments)
+	if r.LostHosts == nil {
+		return 0
 	}
-	return 0
+	return *r.LostHosts
 }
 
 func mostHostsWarning(r restore.Receipt) string {

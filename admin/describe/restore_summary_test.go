@@ -44,7 +44,7 @@ undo     the present store is kept`)
 	}{
 		{"half of the hosts", func(r *receipt) { *r.LostHosts = 21 }, "build-7 and 20 more", "!"},
 		{"most hosts, and others return", func(r *receipt) { *r.LostHosts = 22 }, "MOST hosts (22 of 42)", "ALL"},
-		{"an older relay", func(r *receipt) { r.LostHosts, r.LostHostNames, r.After.Enrolments = nil, nil, 0 }, "ALL hosts", "MOST"},
+		{"all hosts", func(r *receipt) { *r.LostHosts, r.After.Enrolments = 42, 0 }, "ALL hosts", "MOST"},
 		{"a host that the bucket revokes", func(r *receipt) { *r.LostHosts, r.LostHostNames = 0, nil }, "42 -> 41", "enrol"},
 		{"a hostile name", func(r *receipt) { r.LostHostNames[0] = "no host\x1b" }, `"no host?" will`, "\x1b"},
 		{"mail that does not fit", func(r *receipt) { r.NewerMail, r.After.Items = 7, 11 }, "18 -> 11 queued; 7 left out", "all kept"},

@@ -15,7 +15,7 @@ import (
 // addListeners describes how hosts reach the relay, and what else can be reached.
 func (list *Facts) addListeners(s *admin.Setup) {
 	if s == nil {
-		list.add("set-up", "not reported by a stopped or an older relay: see agentmbx relay config show --only-set")
+		list.add("set-up", "not reported by a stopped relay: see agentmbx relay config show --only-set")
 		return
 	}
 	switch {

@@ -31,9 +31,6 @@ func adoptRelaySettings(r store.Reader, s *config.Settings) error {
 	agreed, errAgreed := service.ReplicaSettings(r)
 	errAdopt := s.Adopt(agreed)
 	retention, err := store.StateJSON[config.Retention](r, state.BackupRetention)
-	if retention.Keep == 0 && agreed != nil { // replicas of an earlier release
-		retention = config.Retention{Keep: s.BackupKeep, AppendOnly: agreed["MBX_BACKUP_APPEND_ONLY"] == "true"}
-	}
 	s.AdoptRetention(retention)
 	return cmp.Or(errAgreed, errAdopt, err)
 }

@@ -64,7 +64,7 @@ func (f *copyFolder) review(ctx context.Context, e cmdutil.Streams, svc admin.AP
 }
 
 func (f *copyFolder) listOlder(ctx context.Context, svc admin.API, latest backup.Manifest) (*backup.OlderCopies, error) {
-	if latest.StoreCreated.IsZero() { // a dry run, or an older relay
+	if latest.StoreCreated.IsZero() { // a dry run
 		status, err := svc.Status(ctx)
 		if err != nil {
 			return nil, fmt.Errorf("identify the relay's store: %w", err)
