@@ -293,7 +293,7 @@ func (v *verification) openStore(ctx context.Context, plain string, opened func(
 		v.result = v.Cache.report
 		return nil
 	}
-	f, err := sqlite.OpenFileWithScratch(plain, v.Scratch)
+	f, err := sqlite.OpenFile(plain, v.Scratch)
 	if err != nil {
 		return v.reportOpenError(err, plain)
 	}

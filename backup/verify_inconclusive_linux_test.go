@@ -114,7 +114,7 @@ func TestUnreadPagesAreNotDamage(t *testing.T) {
 			return err
 		},
 	} {
-		db, err := sqlite.OpenFile(file)
+		db, err := sqlite.OpenFile(file, "")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -59,7 +59,7 @@ func (r *rig) rowsOf(k state.Kind) (text string) {
 
 func wantSamples(t *testing.T, path string, kinds []state.Kind, want func(state.Kind) string) {
 	t.Helper()
-	f := testkit.Must(sqlite.OpenFile(path))
+	f := testkit.Must(sqlite.OpenFile(path, ""))
 	defer f.Close()
 	testkit.NoError(t, f.View(func(v store.Reader) error {
 		for _, k := range kinds {

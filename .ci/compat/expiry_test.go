@@ -229,7 +229,7 @@ func (p postponement) inBackup(manifest string) {
 	p.set(d, "bytes", len(data))
 	p.set(d, "sha256", digest(string(data)))
 
-	file, err := sqlite.OpenFile(plain)
+	file, err := sqlite.OpenFile(plain, "")
 	check(p.t, err)
 	defer file.Close()
 	contents, err := file.Contents(p.t.Context(), sqlite.ContentsOptions{})

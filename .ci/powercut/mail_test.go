@@ -65,7 +65,7 @@ func (r *relay) enrol() *wiretest.Host {
 // queue returns every item that waits for a host.
 func (r *relay) queue(host client.Caller) (items []client.PulledItem, err error) {
 	for page := (client.Page{More: true}); page.More; {
-		if page, err = r.Pull(context.Background(), host, page.LastSeq, 500, "", 0); err != nil {
+		if page, err = r.Pull(context.Background(), host, client.PageQuery{After: page.LastSeq, Limit: 500}); err != nil {
 			return items, err
 		}
 		items = append(items, page.Items...)

@@ -185,7 +185,7 @@ func (d *drill) checkQueuesEmpty(ctx context.Context) error {
 // checkStaleEpoch checks that the relay rejects a pull and an ack that use the backup's epoch.
 func (d *drill) checkStaleEpoch(ctx context.Context) error {
 	h, old := d.hosts[0], d.report.Info.Epoch
-	_, err := d.client.Pull(ctx, h.caller, 0, 1, old, 0)
+	_, err := d.client.Pull(ctx, h.caller, client.PageQuery{Limit: 1, Epoch: old})
 	if err := d.requireEpochConflict("pull", err); err != nil {
 		return err
 	}

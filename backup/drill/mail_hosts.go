@@ -160,7 +160,7 @@ func (d *drill) verifyAccept(m *testMessage, res client.PushResult) (seq int64, 
 // their numbers increase.
 func (d *drill) pullQueue(ctx context.Context, h *testHost, after int64) (items []client.PulledItem, err error) {
 	for {
-		p, err := d.client.Pull(ctx, h.caller, after, pageSize, d.restored.To, 0)
+		p, err := d.client.Pull(ctx, h.caller, client.PageQuery{After: after, Limit: pageSize, Epoch: d.restored.To})
 		if err != nil {
 			return nil, err
 		}

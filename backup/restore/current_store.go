@@ -199,7 +199,7 @@ func (e *copyError) Unwrap() error { return e.err }
 // checkCurrent opens the current store at path and checks its key, heartbeat, integrity and
 // signed records.
 func (j *job) checkCurrent(ctx context.Context, path string) (err error) {
-	f, err := sqlite.OpenFile(path)
+	f, err := sqlite.OpenFile(path, "")
 	if err != nil {
 		return err
 	}

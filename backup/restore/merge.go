@@ -97,7 +97,7 @@ func (j *job) checkAccepted() error {
 	if j.restorer.accept == nil {
 		return nil
 	}
-	f, err := sqlite.OpenFile(j.newPath)
+	f, err := sqlite.OpenFile(j.newPath, "")
 	if err != nil {
 		return err
 	}

@@ -202,7 +202,7 @@ func readState(t testing.TB, dir string) (st storeState) {
 		t.Errorf("the store does not open: %v", err)
 		return st
 	}
-	f, err := sqlite.OpenFile(path)
+	f, err := sqlite.OpenFile(path, "")
 	if err != nil {
 		t.Errorf("the store does not open: %v", err)
 		return st

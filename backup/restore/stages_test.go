@@ -211,7 +211,7 @@ func TestRecheckFindsEachDamagedPageOutsideDedup(t *testing.T) {
 		damaged := slices.Clone(whole)
 		clear(damaged[(page-1)*pageBytes : page*pageBytes])
 		backuptest.WriteFile(t, path, damaged)
-		f, err := sqlite.OpenFile(path)
+		f, err := sqlite.OpenFile(path, "")
 		if sqlite.Damaged(err) {
 			continue
 		}

@@ -58,7 +58,7 @@ func methods() []method {
 			return err
 		}},
 		{"Pull", `{"epoch":"e","head_seq":1,"items":[{"seq":1,"kind":"envelope","item_id":"x","sender_pubkey":"y","wire_b64":"eA=="}],"last_seq":1,"more":false}`, func(ctx context.Context, c *client.Client) error {
-			_, err := c.Pull(ctx, who, 0, 500, "e", time.Second)
+			_, err := c.Pull(ctx, who, client.PageQuery{Limit: 500, Epoch: "e", Wait: time.Second})
 			return err
 		}},
 		{"Ack", `{"acked_through":1,"deleted":1,"head_seq":1}`, func(ctx context.Context, c *client.Client) error {

@@ -59,7 +59,7 @@ func (c *Client) CheckSigned(ctx context.Context, caller Caller, epoch, usedURL 
 
 // PullNothing requests an empty page, to find out whether the relay serves the caller.
 func (c *Client) PullNothing(ctx context.Context, caller Caller, epoch string) error {
-	_, err := c.PullPage(ctx, caller, PageQuery{After: maxInteger, MaxBytes: 1, Epoch: epoch})
+	_, err := c.Pull(ctx, caller, PageQuery{After: maxInteger, MaxBytes: 1, Epoch: epoch})
 	return err
 }
 

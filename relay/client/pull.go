@@ -52,21 +52,16 @@ type PageQuery struct {
 	InfoTag string
 }
 
-// Pull is PullPage without a byte limit.
-func (c *Client) Pull(ctx context.Context, caller Caller, after int64, limit int, epoch string, wait time.Duration) (Page, error) {
-	return c.PullPage(ctx, caller, PageQuery{After: after, Limit: limit, Epoch: epoch, Wait: wait})
-}
-
-// PullPage reads one page of the caller's queue.
+// Pull reads one page of the caller's queue.
 //
 // Items keep the order of the response. An item whose wire bytes are not valid base64 is
 // returned with WireOK false, so that it does not block the rest. Any other fault in the
 // page is ErrBadResponse.
-func (c *Client) PullPage(ctx context.Context, caller Caller, q PageQuery) (Page, error) {
+func (c *Client) Pull(ctx context.Context, caller Caller, q PageQuery) (Page, error) {
 	return c.PollPage(ctx, caller, q, func(bool) error { return nil })
 }
 
-// PollPage is like [Client.PullPage], and calls onData for each keep-alive and when the page begins
+// PollPage is like [Client.Pull], and calls onData for each keep-alive and when the page begins
 // to arrive. If onData returns an error, the poll ends with it.
 func (c *Client) PollPage(ctx context.Context, caller Caller, q PageQuery, onData func(keepAlive bool) error) (Page, error) {
 	limit := max(1, min(q.Limit, maxPull))

@@ -19,7 +19,7 @@ func TestPullPageMaxBytes(t *testing.T) {
 		testkit.Must(r.client.Push(t.Context(), caller(alpha), []client.Item{mail(alpha, beta)}))
 	}
 	for maxBytes, want := range map[int64]int{-1: 3, 0: 3, 1: 1, 2*size - 1: 1, 2 * size: 2, math.MaxInt64: 3} {
-		p := testkit.Must(r.client.PullPage(t.Context(), caller(beta), client.PageQuery{Limit: 10, MaxBytes: maxBytes}))
+		p := testkit.Must(r.client.Pull(t.Context(), caller(beta), client.PageQuery{Limit: 10, MaxBytes: maxBytes}))
 		testkit.Equal(t, fmt.Sprint("items and more with MaxBytes ", maxBytes), fmt.Sprint(len(p.Items), p.More), fmt.Sprint(want, true))
 	}
 }

@@ -86,7 +86,7 @@ func TestEnrolRefusals(t *testing.T) {
 		err = r.client.Enrol(ctx, caller(alpha), "", c, nil)
 	}
 	status(t, "revoked", err, 403, "REVOKED")
-	_, err = r.client.Pull(ctx, caller(alpha), 0, 10, "", 0)
+	_, err = r.client.Pull(ctx, caller(alpha), client.PageQuery{Limit: 10})
 	e = status(t, "a pull of a revoked key", err, 401, "")
 	testkit.Equal(t, "its reason", e.Reason, "bad relay hop")
 	testkit.Equal(t, "the error", err.Error(), "pull: the relay returned 401: bad relay hop")
@@ -115,18 +115,18 @@ func TestMailThroughARelay(t *testing.T) {
 	none, err := r.client.Push(ctx, caller(alpha), nil)
 	testkit.Equal(t, "nothing to push", fmt.Sprint(none, err), "[] <nil>")
 
-	p := testkit.Must(r.client.Pull(ctx, caller(beta), 0, 1, in.Epoch, 0))
+	p := testkit.Must(r.client.Pull(ctx, caller(beta), client.PageQuery{Limit: 1, Epoch: in.Epoch}))
 	testkit.Equal(t, "page 1", fmt.Sprint(p.Epoch, p.HeadSeq, p.LastSeq, p.More, len(p.Items)), fmt.Sprint(in.Epoch, 2, 1, true, 1))
 	it := p.Items[0]
 	testkit.Equal(t, "item", fmt.Sprintln(it.Seq, it.Kind, it.ID, it.Sender, it.WireOK, string(it.Wire), it.Raw),
 		fmt.Sprintln(1, "envelope", items[0].ID, alpha.Pub(), true, string(items[0].Wire), []byte(nil)))
-	p = testkit.Must(r.client.Pull(ctx, caller(beta), 1, 500, "", 25*time.Second)) // does not wait, because mail is queued
+	p = testkit.Must(r.client.Pull(ctx, caller(beta), client.PageQuery{After: 1, Limit: 500, Wait: 25*time.Second})) // does not wait, because mail is queued
 	testkit.Equal(t, "page 2", fmt.Sprint(p.LastSeq, p.More, len(p.Items), p.Items[0].ID), fmt.Sprint(2, false, 1, rid))
-	p = testkit.Must(r.client.Pull(ctx, caller(beta), 2, 500, in.Epoch, 0))
+	p = testkit.Must(r.client.Pull(ctx, caller(beta), client.PageQuery{After: 2, Limit: 500, Epoch: in.Epoch}))
 	testkit.Equal(t, "an empty page", fmt.Sprint(p.LastSeq, p.More, len(p.Items)), "2 false 0")
-	_, err = r.client.Pull(ctx, caller(beta), 0, 500, "other & epoch", 0)
+	_, err = r.client.Pull(ctx, caller(beta), client.PageQuery{Limit: 500, Epoch: "other & epoch"})
 	testkit.Equal(t, "epoch of the 409", status(t, "another epoch", err, 409, "").Epoch, in.Epoch)
-	_, err = r.client.Pull(ctx, caller(beta), -1, 500, "", 0)
+	_, err = r.client.Pull(ctx, caller(beta), client.PageQuery{After: -1, Limit: 500})
 	status(t, "a bad query", err, 400, "BAD_QUERY")
 
 	testkit.Equal(t, "ack", testkit.Must(r.client.Ack(ctx, caller(beta), in.Epoch, 1)), client.Acked{AckedThrough: 1, Deleted: 1, HeadSeq: 2})
@@ -149,7 +149,7 @@ func TestBatchOfLargeItems(t *testing.T) {
 	for _, res := range testkit.Must(r.client.Push(t.Context(), caller(alpha), items)) {
 		testkit.Equal(t, "status", res.Status, "accepted")
 	}
-	p := testkit.Must(r.client.PullPage(t.Context(), caller(beta), client.PageQuery{Limit: 500, MaxBytes: 8 << 20}))
+	p := testkit.Must(r.client.Pull(t.Context(), caller(beta), client.PageQuery{Limit: 500, MaxBytes: 8 << 20}))
 	for i, it := range p.Items {
 		testkit.Equal(t, "bytes", string(it.Wire) == string(items[i].Wire), true)
 	}
@@ -165,7 +165,7 @@ func TestLongPoll(t *testing.T) {
 	}
 	done := make(chan pulled, 1)
 	poll := func(ctx context.Context) {
-		p, err := r.client.Pull(ctx, caller(beta), 0, 10, "", time.Hour) // the longest possible wait
+		p, err := r.client.Pull(ctx, caller(beta), client.PageQuery{Limit: 10, Wait: time.Hour}) // the longest possible wait
 		done <- pulled{p, err}
 	}
 	waits := func(polls int) {
@@ -198,7 +198,7 @@ func TestRotate(t *testing.T) {
 	status(t, "again", err, 404, "NOT_ENROLLED")
 	_, err = r.client.Rotate(ctx, []byte(`{}`))
 	testkit.Equal(t, "no rotation", status(t, "no rotation", err, 400, "BAD_ROTATION").Reason != "", true)
-	testkit.Equal(t, "items", len(testkit.Must(r.client.Pull(ctx, caller(next), 0, 10, "", 0)).Items), 1)
+	testkit.Equal(t, "items", len(testkit.Must(r.client.Pull(ctx, caller(next), client.PageQuery{Limit: 10})).Items), 1)
 }
 
 func TestPublishAndLookUp(t *testing.T) {

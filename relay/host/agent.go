@@ -135,9 +135,16 @@ func (a Agent) Send(ctx context.Context, d Draft) (s Sent, err error) {
 	return a.host.Send(ctx, d)
 }
 
-// Reply is like [Host.Reply]. With ack, it also acks the message in the same transaction, and is
-// safe to repeat: it sends nothing once the message is both answered and acked. If the sender is no
-// longer paired, it then only acks the message: see Sent.NotSent.
+// Reply sends d to the sender of the message id, in the same thread, and marks that message as
+// read. It ignores the From, To, Thread and ReplyTo of d. The subject defaults to the message's
+// with "Re: " before it, and the kind to "reply".
+//
+// With ack, it also acks the message in the same transaction, and is safe to repeat: it sends
+// nothing once the message is both answered and acked. If the sender is no longer paired, it then
+// only acks the message: see Sent.NotSent.
+//
+// The errors are those of Send, and ErrNoMessage if the mailbox lacks the message. After an
+// error, nothing has changed.
 func (a Agent) Reply(ctx context.Context, id string, d Draft, ack bool) (Sent, error) {
 	id, err := a.ReceivedID(ctx, id)
 	if err != nil {

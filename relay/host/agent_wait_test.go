@@ -109,7 +109,7 @@ func TestWaitForReplyEndsWhenItsMessageIsPruned(t *testing.T) {
 	_, err := builder.WaitForReply(ctx, question, afterEachCheck(alpha, func() {
 		alpha.w.clock.Advance(time.Second)
 		testkit.Must(alpha.pruneMail(ctx, PruneOptions{Unfinished: true}))
-		reply = testkit.Must(beta.Reply(ctx, "reviewer", question, Draft{})).ID
+		reply = testkit.Must(beta.reply(ctx, "reviewer", question, StateRead, Draft{})).ID
 		runRounds(beta, alpha)
 	}))
 	testkit.ErrorIs(t, "the wait", err, ErrNoMessage)

@@ -101,7 +101,7 @@ func (c relayTask) run() error {
 		os.Exit(0)
 	}()
 	fmt.Println("http://" + l.Addr().String())
-	return http.Serve(l, a.wrapHandler(server.New(server.Options{Relay: r.Relay}).Handler()))
+	return http.Serve(l, a.wrapHandler(server.New(server.Options{Relay: r.Relay})))
 }
 
 // killAt replaces the relay with a child process while during runs, and checks that the

@@ -8,7 +8,7 @@ import (
 
 // answer has h reply to a task from another host, which fetches the reply and sends nothing.
 func (h *testHost) answer(to *testHost, task, kind string) string {
-	id := testkit.Must(h.Reply(h.w.t.Context(), "reviewer", task, Draft{Kind: kind})).ID
+	id := testkit.Must(h.reply(h.w.t.Context(), "reviewer", task, StateRead, Draft{Kind: kind})).ID
 	runRounds(h)
 	to.tick()
 	testkit.Equal(h.w.t, "copies of the reply", to.copiesOf(id), 1)

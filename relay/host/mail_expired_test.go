@@ -279,7 +279,7 @@ func TestWaitForTheOldIDGetsTheReplyToTheNewOne(t *testing.T) {
 	id := alpha.replaceExpiredMail()
 	alpha.wantWaitsToEnd(old, "")
 	runRounds(alpha, beta)
-	reply := testkit.Must(beta.Reply(ctx, "reviewer", id, Draft{})).ID
+	reply := testkit.Must(beta.reply(ctx, "reviewer", id, StateRead, Draft{})).ID
 	runRounds(beta, alpha)
 	testkit.NoError(t, builder.ReserveReplies(ctx, "client", old))
 	testkit.Equal(t, "offered to another worker", nextID(t, builder, NextQuery{}), "")

@@ -37,7 +37,7 @@ func TestDraftLimits(t *testing.T) {
 		testkit.ErrorIs(t, tt.want, err, ErrBadMail)
 		testkit.Contains(t, "the error", err.Error(), tt.want)
 		if tt.inReplies {
-			_, err = alpha.Reply(ctx, "owner", question, d)
+			_, err = alpha.reply(ctx, "owner", question, StateRead, d)
 			testkit.ErrorIs(t, "a reply with "+tt.want, err, ErrBadMail)
 		}
 	}

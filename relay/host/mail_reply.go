@@ -11,16 +11,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Reply sends d from mailbox to the sender of the message id, in the same thread, and marks
-// that message as read. It ignores the From, To, Thread and ReplyTo of d. The subject
-// defaults to the message's with "Re: " before it, and the kind to "reply".
-//
-// The errors are those of Send, and ErrNoMessage if the mailbox lacks the message. After an
-// error, nothing has changed.
-func (h *Host) Reply(ctx context.Context, mailbox, id string, d Draft) (Sent, error) {
-	return h.reply(ctx, mailbox, id, StateRead, d)
-}
-
 // reply is storeReply in its own transaction. A failed reply also stops the command that a worker
 // is running for the message, unless that command is the caller.
 func (h *Host) reply(ctx context.Context, mailbox, id, state string, d Draft) (Sent, error) {

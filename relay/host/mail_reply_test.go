@@ -15,21 +15,21 @@ func TestReplyKeepsTheThread(t *testing.T) {
 	ctx := t.Context()
 	id := alpha.send(beta, "Ready")
 	runRounds(alpha, beta)
-	answer := testkit.Must(beta.Reply(ctx, "reviewer", id, Draft{Body: "merged", To: []string{"*"}, From: "other"})).ID
+	answer := testkit.Must(beta.reply(ctx, "reviewer", id, StateRead, Draft{Body: "merged", To: []string{"*"}, From: "other"})).ID
 	runRounds(beta, alpha)
 	testkit.Equal(t, "state of the original", testkit.Must(alpha.SentMail(ctx, id)).Confirmations[0].State, StateRead)
 	m := testkit.Must(alpha.Read(ctx, "builder", answer))
 	testkit.Equal(t, "reply", strings.Join([]string{m.From, m.To[0], m.Thread, m.ReplyTo, m.Kind, m.Subject, m.Body}, "|"),
 		"reviewer@beta|builder@alpha|"+id+"|"+id+"|reply|Re: Ready|merged")
 
-	thanks := testkit.Must(alpha.Reply(ctx, "builder", answer, Draft{Body: "thanks"})).ID
+	thanks := testkit.Must(alpha.reply(ctx, "builder", answer, StateRead, Draft{Body: "thanks"})).ID
 	runRounds(alpha, beta)
 	m = testkit.Must(beta.Read(ctx, "reviewer", thanks))
 	testkit.Equal(t, "second reply", m.Thread+"|"+m.ReplyTo+"|"+m.Subject, id+"|"+answer+"|Re: Ready")
 
 	long := alpha.send(beta, strings.Repeat("😀", 100))
 	runRounds(alpha, beta)
-	cut := testkit.Must(beta.SentMail(ctx, testkit.Must(beta.Reply(ctx, "reviewer", long, Draft{})).ID))
+	cut := testkit.Must(beta.SentMail(ctx, testkit.Must(beta.reply(ctx, "reviewer", long, StateRead, Draft{})).ID))
 	testkit.Equal(t, "long subject", cut.Subject, "Re: "+strings.Repeat("😀", 98))
 }
 
@@ -50,11 +50,11 @@ func TestFailedReplyChangesNothing(t *testing.T) {
 		{"owner", alert, "", ErrBadMail},
 		{"reviewer", id, strings.Repeat("x", wire.MaxPlainBody+1), ErrBadMail},
 	} {
-		if _, err := beta.Reply(ctx, c.mailbox, c.id, Draft{Body: c.body}); !errors.Is(err, c.want) {
+		if _, err := beta.reply(ctx, c.mailbox, c.id, StateRead, Draft{Body: c.body}); !errors.Is(err, c.want) {
 			t.Errorf("got %v; want %v", err, c.want)
 		}
 		testkit.ErrorIs(t, "with an ack", errorOf(beta.Agent(c.mailbox).Reply(ctx, c.id, Draft{Body: c.body}, true)), c.want)
 	}
-	testkit.ErrorIs(t, "to a former peer", errorOf(beta.Reply(ctx, "reviewer", id, Draft{})), ErrNoPeer)
+	testkit.ErrorIs(t, "to a former peer", errorOf(beta.reply(ctx, "reviewer", id, StateRead, Draft{})), ErrNoPeer)
 	testkit.Equal(t, "host.db", dumpDatabase(beta), before)
 }

@@ -100,7 +100,7 @@ func TestLeavingWithholdsNoMail(t *testing.T) {
 		h.wantOffered(task)
 		h.sql("DELETE FROM facts WHERE name = 'removals applied'") // as after an upgrade
 		h.wantOffered(task)
-		testkit.ErrorIs(t, "a reply without an ack", errorOf(h.Reply(t.Context(), "reviewer", task, Draft{})), ErrNoPeer)
+		testkit.ErrorIs(t, "a reply without an ack", errorOf(h.reply(t.Context(), "reviewer", task, StateRead, Draft{})), ErrNoPeer)
 		h.wantReplyOnlyAcks(task)
 	}
 }
@@ -119,7 +119,7 @@ func TestPeerThatUnpairedCanStillBeRemoved(t *testing.T) {
 func TestRemovedHostsReplyEndsNoWait(t *testing.T) {
 	alpha, beta := newWorld(t).pairedHosts(true)
 	task := alpha.assign(beta)
-	testkit.Must(beta.Reply(t.Context(), "reviewer", task, Draft{}))
+	testkit.Must(beta.reply(t.Context(), "reviewer", task, StateRead, Draft{}))
 	runRounds(beta, alpha)
 	testkit.Equal(t, "withheld", alpha.remove(beta).Withheld, 1)
 	testkit.ErrorIs(t, "wait", errorOf(alpha.Agent("builder").WaitForReply(t.Context(), task, Wait{Timeout: time.Nanosecond})), ErrUnanswerable)

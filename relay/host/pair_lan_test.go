@@ -26,7 +26,7 @@ import (
 // startLANServer starts a LAN server for h and returns its address. Unlike h.lanSrv, it keeps state
 // between requests, because a join needs the nonces of the preceding hello.
 func (h *testHost) startLANServer() string {
-	s := httptest.NewServer(lan.NewServer(lan.Options{Node: h.Host, Version: "test", Now: h.opts.Now}).Handler())
+	s := httptest.NewServer(lan.NewServer(lan.Options{Node: h.Host, Version: "test", Now: h.opts.Now}))
 	h.w.t.Cleanup(s.Close)
 	return s.Listener.Addr().String()
 }

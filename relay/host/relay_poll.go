@@ -104,7 +104,7 @@ func (rt *relayTransport) hasCurrentInfo(s *session) bool {
 // for the info again as soon as the session is older than hostdb.SessionCheckInterval.
 func (s *session) requestPage(ctx context.Context, q client.PageQuery) (client.Page, error) {
 	if q.Wait == 0 {
-		return s.client.PullPage(ctx, s.relayCaller(), q)
+		return s.client.Pull(ctx, s.relayCaller(), q)
 	}
 	rt := s.transport
 	q.WatchInfo = true

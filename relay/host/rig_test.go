@@ -127,7 +127,7 @@ func (r *testRelay) Start() {
 	r.StartRelay()
 	s := server.New(server.Options{Relay: r.Relay.Relay, PublicURL: r.publicURL})
 	r.mu.Lock()
-	r.handler = s.Handler()
+	r.handler = s
 	r.mu.Unlock()
 }
 
@@ -226,7 +226,7 @@ func (w *world) host(name string) *testHost {
 		if h.watchLAN != nil {
 			h.watchLAN(in)
 		}
-		lan.NewServer(lan.Options{Node: h.Host, Version: "test", Now: h.opts.Now}).Handler().ServeHTTP(out, in)
+		lan.NewServer(lan.Options{Node: h.Host, Version: "test", Now: h.opts.Now}).ServeHTTP(out, in)
 	}))
 	h.addr = h.lanSrv.Listener.Addr().String()
 	h.lan.port.Store(int64(h.lanSrv.Listener.Addr().(*net.TCPAddr).Port))

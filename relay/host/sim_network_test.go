@@ -160,7 +160,7 @@ func (h *simHost) callPeer(in *http.Request, travel func()) (*http.Response, err
 	if isCut() {
 		return nil, errors.New("broken pipe")
 	}
-	lan.NewServer(lan.Options{Node: peer.daemon.Host, Version: "test", Now: peer.opts.Now}).Handler().ServeHTTP(out, asServed(in))
+	lan.NewServer(lan.Options{Node: peer.daemon.Host, Version: "test", Now: peer.opts.Now}).ServeHTTP(out, asServed(in))
 	travel()
 	if isCut() {
 		return nil, errors.New("connection reset")

@@ -57,9 +57,10 @@ type call struct {
 	failure      error         // why the relay failed to serve the request, if it did
 }
 
-// serveHTTP runs a request's handler. Even if the handler panics, it sends one response,
-// logs the request once and releases its memory.
-func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
+// ServeHTTP runs a request's handler. Even if the handler panics, it sends one response,
+// logs the request once and releases its memory. Unlike [Server.Serve], it does not limit
+// request headers or idle connections.
+func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c := &call{Server: s, memoryBudget: s.currentBudget(), w: w, r: r, ctx: r.Context(), rc: http.NewResponseController(w), id: s.ids.next()}
 	c.target = requestTarget(r, s.prefix)
 	c.path, c.query, _ = strings.Cut(c.target, "?")

@@ -85,7 +85,7 @@ func (f *Front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case f.stopping.Load():
 		f.serveStopping(w, r)
 	default:
-		s.serveHTTP(w, r)
+		s.ServeHTTP(w, r)
 	}
 }
 

@@ -20,7 +20,7 @@ import (
 func FuzzHandler(f *testing.F) {
 	r, hosts, endpoints := badInputRig(f, limits(func(l *relay.Limits) { l.MaxWaitS, l.OpenChallenges, l.Enrolments = 0, 1e6, 1e7 }))
 	beta := hosts[1] // the fuzzer may rotate alpha's key
-	handler := r.server.Handler()
+	handler := r.server
 	for _, e := range endpoints {
 		f.Add("POST", e.target, "", encode(e.good()), e.from != nil)
 	}

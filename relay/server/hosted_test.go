@@ -157,7 +157,7 @@ func FuzzDeny(f *testing.F) {
 	} {
 		f.Add(encode(body))
 	}
-	handler := r.server.Handler()
+	handler := r.server
 	f.Fuzz(func(t *testing.T, body []byte) {
 		q := httptest.NewRequest("POST", "/v2/relay/deny", bytes.NewReader(body))
 		w := httptest.NewRecorder()

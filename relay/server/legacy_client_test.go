@@ -79,7 +79,7 @@ func (s *site) start() {
 		s.Options.Store = st
 		s.StartRelay()
 		s.relays = append(s.relays, s.Relay)
-		handlers = append(handlers, server.New(server.Options{Relay: s.Relay.Relay}).Handler())
+		handlers = append(handlers, server.New(server.Options{Relay: s.Relay.Relay}))
 	}
 	s.handlers.Store(&handlers)
 }

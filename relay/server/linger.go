@@ -47,5 +47,5 @@ func (f *Front) serveStopping(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Connection", "close")
-	f.server.Load().serveHTTP(w, r)
+	f.server.Load().ServeHTTP(w, r)
 }

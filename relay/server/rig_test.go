@@ -176,7 +176,7 @@ func (r *rig) do(q *http.Request) *reply {
 	if r.direct {
 		q.RequestURI, q.RemoteAddr = q.URL.RequestURI(), "127.0.0.1:1"
 		w := httptest.NewRecorder()
-		r.server.Handler().ServeHTTP(w, q)
+		r.server.ServeHTTP(w, q)
 		return &reply{r.t, q.Method + " " + q.RequestURI, w.Code, w.Header(), w.Body.Bytes()}
 	}
 	res, err := r.client.Do(q)

@@ -113,10 +113,6 @@ func New(o Options) *Server {
 	}
 }
 
-// Handler returns the server's HTTP handler. Unlike [Server.Serve], it does not limit
-// request headers or idle connections.
-func (s *Server) Handler() http.Handler { return http.HandlerFunc(s.serveHTTP) }
-
 // Serve serves requests on l until ctx ends. It is like [Front.Serve] on a Front that is
 // already open.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {

@@ -51,7 +51,7 @@ func TestFullBatchAndPageOverSlowLink(t *testing.T) {
 			alpha, beta := r.enrol("alpha"), r.enrol("beta")
 			relayClient := testkit.Must(client.New(r.url, client.Options{Now: r.Clock.Now, Transport: transport}))
 			fill(r, alpha, beta, 21)
-			page := testkit.Must(relayClient.PullPage(context.Background(), client.Caller{Host: beta.Name, Key: beta.Key}, client.PageQuery{Limit: 500, MaxBytes: 8 << 20}))
+			page := testkit.Must(relayClient.Pull(context.Background(), client.Caller{Host: beta.Name, Key: beta.Key}, client.PageQuery{Limit: 500, MaxBytes: 8 << 20}))
 			testkit.Equal(t, "items and more", fmt.Sprint(len(page.Items), page.More), "20 true")
 			testkit.Equal(t, "v1 pull", outcome(transport, r.request(beta, "GET", "/v1/relay/messages?after=0", nil)), "200")
 

@@ -69,9 +69,9 @@ var (
 	errBody         = &httpError{http.StatusBadRequest, "the body could not be read"}
 )
 
-// serveHTTP dispatches a request. It sends exactly one response and releases the body's
-// memory, even after a panic.
-func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
+// ServeHTTP dispatches a request. It sends exactly one response and releases the body's
+// memory, even after a panic. Unlike [Server.Serve], it does not limit headers or idle connections.
+func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c := &request{
 		Server: s, w: w, r: r, ctx: r.Context(), rc: http.NewResponseController(w),
 		path: r.URL.EscapedPath(), remote: clientAddr(r),

@@ -167,7 +167,7 @@ func newRig(t *testing.T) *rig {
 	}
 	r.server = NewServer(Options{Node: r.node, Version: "1.2.3", Now: r.clock.Now})
 	r.server.drainTimeout = testkit.Timeout
-	r.http = httptest.NewServer(r.server.Handler())
+	r.http = httptest.NewServer(r.server)
 	r.addr = r.http.Listener.Addr().String()
 	r.client = newTestClient(r.clock.Now)
 	t.Cleanup(func() { r.client.Close(); r.http.Close() })

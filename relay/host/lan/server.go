@@ -78,16 +78,12 @@ func NewServer(o Options) *Server {
 	}
 }
 
-// Handler returns the server's HTTP handler. Unlike Serve, it does not limit headers or
-// idle connections.
-func (s *Server) Handler() http.Handler { return http.HandlerFunc(s.serveHTTP) }
-
 // Serve serves l until ctx ends. It then gives active requests five seconds, closes their
 // connections and returns nil. It returns an error if serving stops before ctx ends. It
 // always closes l.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	hs := &http.Server{
-		Handler:           s.Handler(),
+		Handler:           s,
 		ReadHeaderTimeout: headerTimeout,
 		ReadTimeout:       bodyGrace,
 		WriteTimeout:      bodyGrace + writeGrace, // for net/http's own responses; writeResponse sets a new deadline

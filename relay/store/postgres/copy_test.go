@@ -166,7 +166,7 @@ func TestCopyAndAccessMatchSQLite(t *testing.T) {
 			t.Errorf("got sealed %v, whole %v, progress %d; want a valid checksum and at least 8 MiB", sealed, whole, reported)
 		}
 		// A replica of an earlier release verifies the backup, and refuses a later schema.
-		f := testkit.Must(sqlite.OpenFile(got))
+		f := testkit.Must(sqlite.OpenFile(got, ""))
 		testkit.NoError(t, f.Close())
 		if schema := f.Info().Schema; schema != 8 {
 			t.Errorf("got a backup of schema %d; want 8", schema)

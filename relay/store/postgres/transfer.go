@@ -186,7 +186,7 @@ func withFile(path string, progress func(done, total int64), fn func(dump.Source
 	if err != nil {
 		return err
 	}
-	f, err := sqlite.OpenFile(path)
+	f, err := sqlite.OpenFile(path, "")
 	if err != nil {
 		return err
 	}

@@ -49,7 +49,7 @@ func TestCopyWhileOthersWrite(t *testing.T) {
 	if err != nil || steps < 2 {
 		t.Fatalf("got %v after %d steps; want nil after a few", err, steps)
 	}
-	f, err := OpenFile(path)
+	f, err := OpenFile(path, "")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,11 +21,9 @@ type File struct {
 // database, an empty file or an unfinished copy, and ErrNewerSchema for a schema that it
 // does not know. It also rejects a file with a WAL beside it, because that is a live store
 // or part of one.
-func OpenFile(path string) (*File, error) { return OpenFileWithScratch(path, "") }
-
-// OpenFileWithScratch is like [OpenFile], but prefers the folder scratch to the file's
-// own for large sorts.
-func OpenFileWithScratch(path, scratch string) (*File, error) {
+//
+// If scratch is not empty, large sorts prefer that folder to the file's own.
+func OpenFile(path, scratch string) (*File, error) {
 	db, err := dbfile.OpenFile(path, scratch)
 	if err != nil {
 		return nil, err

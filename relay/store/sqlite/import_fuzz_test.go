@@ -58,7 +58,7 @@ func FuzzImportRow(f *testing.F) {
 			wantOnly(t, dir, "relay.lock")
 			return
 		}
-		s, err := OpenFile(filepath.Join(dir, FileName))
+		s, err := OpenFile(filepath.Join(dir, FileName), "")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -264,7 +264,7 @@ func TestImportOddities(t *testing.T) {
 	if result.DedupAdded != 1 || result.Unsigned != 1 || result.EncAds != 0 {
 		t.Errorf("got %+v; want one dedup row added and one key left behind", result)
 	}
-	f, err := OpenFile(filepath.Join(dir, FileName))
+	f, err := OpenFile(filepath.Join(dir, FileName), "")
 	if err != nil {
 		t.Fatal(err)
 	}

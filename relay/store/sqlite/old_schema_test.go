@@ -23,7 +23,7 @@ func modifiedDump(t *testing.T, dump string, queries ...string) string {
 
 func openFile(t *testing.T, path string) *File {
 	t.Helper()
-	f, err := OpenFile(path)
+	f, err := OpenFile(path, "")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -89,7 +89,7 @@ func TestDamagedAndUnwritable(t *testing.T) {
 			if err := os.WriteFile(path, b, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			f, err := OpenFile(path)
+			f, err := OpenFile(path, "")
 			if err == nil {
 				err = errors.Join(f.Check(t.Context()), f.Close())
 			}
@@ -206,7 +206,7 @@ func TestFoldCheckpointsTheWAL(t *testing.T) {
 	if list, err := Sidecars(path); err != nil || len(list) > 0 {
 		t.Errorf("got %v, %v beside it; want nothing", list, err)
 	}
-	f, err := OpenFile(path)
+	f, err := OpenFile(path, "")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -88,7 +88,7 @@ func TestDifferingObjectsAreNamed(t *testing.T) {
 	} {
 		path := mustCopy(t, s, CopyOptions{})
 		runScriptOn(t, path, tt.script)
-		if _, err := OpenFile(path); !errors.Is(err, ErrNotAStore) || !strings.Contains(err.Error(), tt.want) {
+		if _, err := OpenFile(path, ""); !errors.Is(err, ErrNotAStore) || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: got %v; want ErrNotAStore with %s", tt.script, err, tt.want)
 		}
 	}

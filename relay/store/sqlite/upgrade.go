@@ -193,7 +193,7 @@ func (s *Store) checkUpgradeSpace(schema int, leftovers []string) error {
 }
 
 func checkFile(ctx context.Context, path string) error {
-	f, err := OpenFile(path)
+	f, err := OpenFile(path, "")
 	if err != nil {
 		return err
 	}

@@ -144,7 +144,7 @@ func (s *scenario) rotateTo(k *hostKey) error {
 
 func (s *scenario) pull(k *hostKey) (items []client.PulledItem, err error) {
 	for page := (client.Page{More: true}); page.More && err == nil; {
-		page, err = s.relay.client.Pull(s.t.Context(), k.caller(), page.LastSeq, 100, "", 0)
+		page, err = s.relay.client.Pull(s.t.Context(), k.caller(), client.PageQuery{After: page.LastSeq, Limit: 100})
 		items = append(items, page.Items...)
 	}
 	return items, s.refusalOnly(err)
@@ -161,7 +161,7 @@ func (s *scenario) servedName(k *hostKey) string {
 
 // isServed reports whether k can pull.
 func (s *scenario) isServed(k *hostKey) bool {
-	_, err := s.relay.client.Pull(s.t.Context(), k.caller(), 0, 1, "", 0)
+	_, err := s.relay.client.Pull(s.t.Context(), k.caller(), client.PageQuery{Limit: 1})
 	return s.refusalOnly(err) == nil
 }
 

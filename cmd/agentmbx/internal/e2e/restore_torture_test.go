@@ -320,7 +320,7 @@ func (x *torture) recordEpoch(epoch string) {
 // backupHasRevocation reports whether revokedHost is revoked in the backup.
 func (x *torture) backupHasRevocation(file string) bool {
 	x.t.Helper()
-	f, err := sqlite.OpenFile(file)
+	f, err := sqlite.OpenFile(file, "")
 	if err != nil {
 		x.t.Fatal(err)
 	}

@@ -55,7 +55,7 @@ func simulate(t *testing.T, c load.Config, change ...func(*relay.Options)) (p lo
 		r := configure(t, change...)
 		r.Start()
 		var err error
-		p, err = load.RunThrough(t.Context(), c, inMemory{server.New(server.Options{Relay: r.Relay.Relay}).Handler()})
+		p, err = load.RunThrough(t.Context(), c, inMemory{server.New(server.Options{Relay: r.Relay.Relay})})
 		testkit.NoError(t, err)
 	})
 	return p

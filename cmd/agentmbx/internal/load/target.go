@@ -163,7 +163,7 @@ func (r *loadRun) receiveItems(t *target) {
 		}
 		known := t.hasUnpulled()
 		a.beginTry()
-		page, err := r.client.Pull(ctx, t.caller(), t.after, limit, r.epoch, wait)
+		page, err := r.client.Pull(ctx, t.caller(), client.PageQuery{After: t.after, Limit: limit, Epoch: r.epoch, Wait: wait})
 		if err != nil {
 			if !last && errors.Is(err, context.Canceled) && r.requestCtx.Err() == nil { // the drain cancelled a long poll
 				a.tries = 0
@@ -291,7 +291,7 @@ func (r *loadRun) ackItems(t *target, fresh []*item, page int) bool {
 func (r *loadRun) checkQueueEmpty(t *target) {
 	ctx, cancel := context.WithTimeout(r.requestCtx, r.Timeout)
 	defer cancel()
-	p, err := r.client.Pull(ctx, t.caller(), 0, maxPage, r.epoch, 0)
+	p, err := r.client.Pull(ctx, t.caller(), client.PageQuery{Limit: maxPage, Epoch: r.epoch})
 	if err != nil {
 		r.counts.undrained.Add(1)
 		return

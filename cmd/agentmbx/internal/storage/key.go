@@ -106,7 +106,7 @@ func FolderKey(ctx context.Context, dir string) (pub wire.PublicKey, err error) 
 	case errors.As(err, &locked):
 		return pub, err
 	case err != nil: // in a read-only folder, only a cleanly closed database can be read
-		f, openErr := sqlite.OpenFile(filepath.Join(dir, sqlite.FileName))
+		f, openErr := sqlite.OpenFile(filepath.Join(dir, sqlite.FileName), "")
 		if openErr != nil {
 			return pub, errors.Join(err, openErr)
 		}

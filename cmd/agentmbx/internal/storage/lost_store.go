@@ -148,7 +148,7 @@ func readTraces(dir string, key wire.PublicKey) ([]service.StoreTrace, error) {
 		if !isCopy || !file.Type().IsRegular() || isListed {
 			continue
 		}
-		f, openErr := sqlite.OpenFile(path)
+		f, openErr := sqlite.OpenFile(path, "")
 		if openErr != nil { // without its key, a file proves nothing
 			continue
 		}

@@ -132,7 +132,7 @@ func (m *migration) verifySource(ctx context.Context, path, name string) (store.
 	if err := checkKey(report.Info.RelayKey, m.key); err != nil || m.CheckStart == nil {
 		return report.Info, err
 	}
-	f, err := sqlite.OpenFile(path)
+	f, err := sqlite.OpenFile(path, "")
 	if err != nil {
 		return report.Info, err
 	}

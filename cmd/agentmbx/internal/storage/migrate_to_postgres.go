@@ -139,7 +139,7 @@ func (m *migration) readableSource(db *lockedDatabase, source string) (string, e
 }
 
 func hasNewestSchema(path string) (bool, error) {
-	f, err := sqlite.OpenFile(path)
+	f, err := sqlite.OpenFile(path, "")
 	if err != nil {
 		return false, err
 	}

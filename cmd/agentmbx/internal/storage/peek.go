@@ -100,7 +100,7 @@ func (l folderLocation) peek(ctx context.Context, fromRelay func(admin.Status), 
 		fromRelay(status)
 		return err
 	}
-	f, err := sqlite.OpenFile(filepath.Join(l.s.StoreDir, sqlite.FileName))
+	f, err := sqlite.OpenFile(filepath.Join(l.s.StoreDir, sqlite.FileName), "")
 	if err != nil {
 		return err
 	}

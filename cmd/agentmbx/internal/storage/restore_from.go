@@ -105,7 +105,7 @@ func (f *restoreFrom) canServeInstead(ctx context.Context) (_ bool, err error) {
 	if err := sqlite.Checkpoint(path); err != nil {
 		return false, err
 	}
-	file, err := sqlite.OpenFile(path)
+	file, err := sqlite.OpenFile(path, "")
 	if err != nil {
 		return false, err
 	}

@@ -59,7 +59,7 @@ func (n *network) setHandler(h http.Handler) {
 
 func (n *network) startRelay() {
 	n.StartRelay()
-	n.setHandler(server.New(server.Options{Relay: n.Relay.Relay}).Handler())
+	n.setHandler(server.New(server.Options{Relay: n.Relay.Relay}))
 }
 
 func (n *network) stopRelay() {

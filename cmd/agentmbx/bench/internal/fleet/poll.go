@@ -63,7 +63,7 @@ const (
 // requestPage makes one pull.
 func (h *host) requestPage(ctx context.Context, s *session, q client.PageQuery) (client.Page, error) {
 	if q.Wait == 0 {
-		return h.api.PullPage(ctx, h.caller, q)
+		return h.api.Pull(ctx, h.caller, q)
 	}
 	q.WatchInfo, q.InfoTag = true, s.Tag
 	h.mu.Lock()

@@ -21,6 +21,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/bench/internal/fleet"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/util/backoff"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -104,7 +105,7 @@ func (c *relayClient) pushWhileCollecting(ctx context.Context, p *process) (samp
 	for _, h := range c.to[len(c.to)/10:] {
 		hosts.Go(func() error {
 			for after := int64(0); ; {
-				page, err := c.api.Pull(online, caller(h), after, c.page, c.epoch, fleet.PollWait)
+				page, err := c.api.Pull(online, caller(h), client.PageQuery{After: after, Limit: c.page, Epoch: c.epoch, Wait: fleet.PollWait})
 				switch {
 				case online.Err() != nil:
 					return nil

@@ -222,7 +222,7 @@ func (c *relayClient) Collect(ctx context.Context) (n int64, err error) {
 		return c.counted - before, err
 	}
 	for _, h := range c.to {
-		page, err := c.api.Pull(ctx, caller(h), 0, 1, c.epoch, 0)
+		page, err := c.api.Pull(ctx, caller(h), client.PageQuery{Limit: 1, Epoch: c.epoch})
 		if err != nil {
 			return 0, err
 		}

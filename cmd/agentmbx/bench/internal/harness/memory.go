@@ -185,7 +185,7 @@ func (o *overload) poll(ctx context.Context, h *load.Host) error {
 
 // receive pulls, checks and acks one page, and returns its number of items.
 func (o *overload) receive(ctx context.Context, h *load.Host, wait time.Duration) (int, error) {
-	page, err := o.api.PullPage(ctx, caller(h), client.PageQuery{Limit: 500, MaxBytes: 8 << 20, Epoch: o.epoch, Wait: wait})
+	page, err := o.api.Pull(ctx, caller(h), client.PageQuery{Limit: 500, MaxBytes: 8 << 20, Epoch: o.epoch, Wait: wait})
 	if err != nil || len(page.Items) == 0 {
 		return 0, err
 	}

@@ -85,7 +85,7 @@ func (o *overload) pushUntilStored(r *http.Request, n int) (err error) {
 // pullWithoutReading asks for a full page every 20 seconds, and reads only its header.
 func (o *overload) pullWithoutReading(ctx context.Context, h *load.Host) error {
 	r, err := o.signRequest(ctx, func(api *client.Client) error {
-		_, err := api.PullPage(ctx, caller(h), client.PageQuery{Limit: 500, MaxBytes: 8 << 20})
+		_, err := api.Pull(ctx, caller(h), client.PageQuery{Limit: 500, MaxBytes: 8 << 20})
 		return err
 	})
 	for err == nil && time.Now().Before(o.end) {

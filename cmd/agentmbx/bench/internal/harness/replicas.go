@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/driver"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/load"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/util/backoff"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -173,7 +174,7 @@ func (c *cluster) wakeEntry(hosts int) entry {
 			var sent, received time.Time
 			g, ctx := errgroup.WithContext(ctx)
 			g.Go(func() error {
-				page, err := far.api.Pull(ctx, caller(c.to[host]), cursors[host], 1, c.epoch, 25*time.Second)
+				page, err := far.api.Pull(ctx, caller(c.to[host]), client.PageQuery{After: cursors[host], Limit: 1, Epoch: c.epoch, Wait: 25 * time.Second})
 				if err == nil && len(page.Items) == 0 {
 					return errors.New("a long poll ended without the item")
 				}
@@ -223,7 +224,7 @@ func (b *bench) emptyPolls(ctx context.Context) error {
 				return sample{}, err
 			}
 			s, err := drive(ctx, c.process, plan, 1, 1, func(host int) error {
-				_, err := c.api.Pull(ctx, caller(hosts[host]), 0, 1, c.epoch, wait)
+				_, err := c.api.Pull(ctx, caller(hosts[host]), client.PageQuery{Limit: 1, Epoch: c.epoch, Wait: wait})
 				return err
 			})
 			s.stored = s.acknowledged // a poll stores nothing that could be lost

@@ -197,7 +197,7 @@ func (b *bench) measurePulls(ctx context.Context) error {
 			}
 			var pulled int64
 			s, err := drive(ctx, p, driver.Plan{Senders: 1}, pages, b.page, func(int) error {
-				page, err := c.api.PullPage(ctx, host, client.PageQuery{Limit: b.page, MaxBytes: 8 << 20, Epoch: c.epoch})
+				page, err := c.api.Pull(ctx, host, client.PageQuery{Limit: b.page, MaxBytes: 8 << 20, Epoch: c.epoch})
 				if err != nil {
 					return err
 				}
@@ -251,7 +251,7 @@ func (b *bench) idlePolls(ctx context.Context, p *process, c *relayClient) error
 			}
 			for {
 				began := time.Now()
-				page, err := c.api.Pull(ctx, caller(hosts[i/perHost]), 0, 1, c.epoch, wait)
+				page, err := c.api.Pull(ctx, caller(hosts[i/perHost]), client.PageQuery{Limit: 1, Epoch: c.epoch, Wait: wait})
 				switch {
 				case err != nil || len(page.Items) > 0:
 					return err
