@@ -24,7 +24,8 @@ type TokenWriter interface {
 	RevokeToken(ctx context.Context, a RevokeTokenAction) (TokenResult, error)
 }
 
-// TokenPrefix starts every token that NewToken returns.
+// TokenPrefix starts every token that NewToken returns. It distinguishes a token from its hash, which
+// is also hexadecimal, and makes a leaked token easy to spot.
 const TokenPrefix = "mbxa_"
 
 // NewToken returns a random bearer token.

@@ -304,14 +304,14 @@ func (v *verification) openStore(ctx context.Context, plain string, opened func(
 // and otherwise returns err. It drops the file's path from package sqlite's message.
 func (v *verification) reportOpenError(err error, plain string) error {
 	text := strings.ReplaceAll(display.FirstLine(err), plain+": ", "")
-	text = strings.Replace(text, sqlite.ErrDamaged.Error(), "it is damaged", 1)
+	text = strings.Replace(text, store.ErrDamaged.Error(), "it is damaged", 1)
 	if v.encrypted {
 		text = "after decryption: " + strings.ReplaceAll(text, plain, "it")
 	}
 	switch {
 	case sqlite.Damaged(err):
 		return v.failCheck(CheckStore, "%s", text)
-	case errors.Is(err, sqlite.ErrNewerSchema), errors.Is(err, sqlite.ErrNotAtRest), errors.Is(err, sqlite.ErrNeedsImport):
+	case errors.Is(err, store.ErrNewerSchema), errors.Is(err, store.ErrNotAtRest), errors.Is(err, store.ErrNeedsImport):
 		return v.failInconclusive(CheckStore, "%s", text)
 	}
 	return err

@@ -6,7 +6,7 @@ import (
 	"reflect"
 	"sync"
 
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -32,7 +32,7 @@ func (c *CheckCache) covers(r Report) bool {
 
 // checkBatch returns the result of checkRecord for each record, without verifying those that are
 // known to be valid. It is safe for concurrent use.
-func (c *CheckCache) checkBatch(records []sqlite.Signed) []error {
+func (c *CheckCache) checkBatch(records []store.Signed) []error {
 	faults := make([]error, len(records))
 	var rotations wire.RotationBatch
 	var unknown []int
@@ -55,9 +55,9 @@ func (c *CheckCache) checkBatch(records []sqlite.Signed) []error {
 }
 
 // CheckRecord verifies a signed record, unless it is known to be valid.
-func (c *CheckCache) CheckRecord(s sqlite.Signed) error { return c.checkBatch([]sqlite.Signed{s})[0] }
+func (c *CheckCache) CheckRecord(s store.Signed) error { return c.checkBatch([]store.Signed{s})[0] }
 
-func (c *CheckCache) isValid(s sqlite.Signed) bool {
+func (c *CheckCache) isValid(s store.Signed) bool {
 	if c == nil {
 		return false
 	}
@@ -66,7 +66,7 @@ func (c *CheckCache) isValid(s sqlite.Signed) bool {
 }
 
 // hashRecord hashes every field of s.
-func hashRecord(s sqlite.Signed) [sha256.Size]byte {
+func hashRecord(s store.Signed) [sha256.Size]byte {
 	b := make([]byte, 0, 1024)
 	b = binary.AppendVarint(b, s.At.UnixMilli())
 	for _, field := range [][]byte{[]byte(s.What), []byte(s.Name), []byte(s.Sig), s.Record, s.Host[:], s.New[:]} {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup/internal/parallel"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -44,13 +45,13 @@ const (
 type recordTally struct {
 	known        *CheckCache // may be nil
 	oneCore      bool
-	pending      []sqlite.Signed
+	pending      []store.Signed
 	pendingBytes int
 	checked, bad int
 	firstFault   string
 }
 
-func (t *recordTally) addRecord(s sqlite.Signed) error {
+func (t *recordTally) addRecord(s store.Signed) error {
 	t.pending = append(t.pending, s)
 	t.pendingBytes += len(s.Record) + len(s.Sig) + len(s.Name)
 	if len(t.pending) >= maxPendingRecords || t.pendingBytes >= maxPendingBytes {
@@ -82,18 +83,18 @@ func (t *recordTally) checkPending() {
 }
 
 // checkRecord verifies a record as of its own time, because it may have expired since.
-func checkRecord(s sqlite.Signed) error { return checkRecordWith(s, wire.ParseRotation) }
+func checkRecord(s store.Signed) error { return checkRecordWith(s, wire.ParseRotation) }
 
-func checkRecordWith(s sqlite.Signed, parseRotation func([]byte) (wire.Rotation, error)) (err error) {
+func checkRecordWith(s store.Signed, parseRotation func([]byte) (wire.Rotation, error)) (err error) {
 	switch s.What {
-	case sqlite.SignedSenders: // after a rotation, a list is still signed by the earlier key
+	case store.SignedSenders: // after a rotation, a list is still signed by the earlier key
 		for _, k := range s.Signers {
 			if _, err = wire.ParseSenderList(s.Record, s.Sig, k, s.At); err == nil {
 				return nil
 			}
 		}
 		return err
-	case sqlite.SignedEncKey:
+	case store.SignedEncKey:
 		enc, err := wire.ParseEncPublicKey(string(s.Record))
 		if err != nil {
 			return err
@@ -102,7 +103,7 @@ func checkRecordWith(s sqlite.Signed, parseRotation func([]byte) (wire.Rotation,
 			return wire.ErrBadSignature
 		}
 		return nil
-	case sqlite.SignedEncAd:
+	case store.SignedEncAd:
 		var claimed struct {
 			Host string `json:"host"`
 			IAT  string `json:"iat"`
@@ -115,7 +116,7 @@ func checkRecordWith(s sqlite.Signed, parseRotation func([]byte) (wire.Rotation,
 			_, err = wire.ParseEncAd(s.Record, s.Sig, claimed.Host, s.Host, iat)
 		}
 		return err
-	case sqlite.SignedRotation:
+	case store.SignedRotation:
 		if string(s.Record) == OmittedRotation {
 			return nil
 		}

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -19,7 +19,7 @@ func TestRecordsAreCountedInOrderAcrossBatches(t *testing.T) {
 	for _, oneCore := range []bool{true, false} {
 		tally := recordTally{oneCore: oneCore}
 		for i := range total {
-			s := sqlite.Signed{What: sqlite.SignedRotation, Host: wire.PublicKey{byte(i), byte(i >> 8)}, Record: []byte("damaged")}
+			s := store.Signed{What: store.SignedRotation, Host: wire.PublicKey{byte(i), byte(i >> 8)}, Record: []byte("damaged")}
 			if i < valid {
 				s.Record = []byte(OmittedRotation)
 			}
@@ -39,7 +39,7 @@ func TestRecordsAreCountedInOrderAcrossBatches(t *testing.T) {
 func TestBatchOfRecordsAgreesWithSeparateChecks(t *testing.T) {
 	t.Parallel()
 	from, to := backuptest.Key("alpha"), backuptest.Key("beta")
-	good := sqlite.Signed{What: sqlite.SignedRotation, Host: from.Public(), New: to.Public(),
+	good := store.Signed{What: store.SignedRotation, Host: from.Public(), New: to.Public(),
 		Record: wire.MakeRotation(from, to, "alpha", wire.EncPublicKey{9}, backuptest.Day0)}
 	for _, known := range []*CheckCache{nil, {}} {
 		for i := range good.Record {
@@ -48,18 +48,18 @@ func TestBatchOfRecordsAgreesWithSeparateChecks(t *testing.T) {
 			changed.Record[i] ^= 1 << (i % 3)
 			want := fmt.Sprint([]error{nil, checkRecord(changed), nil})
 			for range 2 { // a failure must not be remembered as a success
-				testkit.Equal(t, fmt.Sprint("byte ", i), fmt.Sprint(known.checkBatch([]sqlite.Signed{good, changed, good})), want)
+				testkit.Equal(t, fmt.Sprint("byte ", i), fmt.Sprint(known.checkBatch([]store.Signed{good, changed, good})), want)
 			}
 		}
 	}
 }
 
 func TestHashOfASignedRecordCoversEveryField(t *testing.T) {
-	records := []sqlite.Signed{{}, {What: "x"}, {Host: backuptest.RelayKey}, {Signers: []wire.PublicKey{backuptest.RelayKey}}, {Name: "x"},
+	records := []store.Signed{{}, {What: "x"}, {Host: backuptest.RelayKey}, {Signers: []wire.PublicKey{backuptest.RelayKey}}, {Name: "x"},
 		{Record: []byte("x")}, {Sig: "x"}, {At: backuptest.Day0}, {New: backuptest.RelayKey}}
 	hashes := map[[32]byte]bool{}
 	for _, s := range records {
 		hashes[hashRecord(s)] = true
 	}
-	testkit.Equal(t, "different hashes", len(hashes), 1+reflect.TypeFor[sqlite.Signed]().NumField())
+	testkit.Equal(t, "different hashes", len(hashes), 1+reflect.TypeFor[store.Signed]().NumField())
 }

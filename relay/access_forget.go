@@ -17,7 +17,7 @@ import (
 // MaxForget is the maximum number of hosts in one call of [Control.ForgetHosts].
 const MaxForget = 100
 
-// forgottenHost is the value of store.PolicyForgotten. It keeps the key subject to
+// forgottenHost is the value of state.PolicyForgotten. It keeps the key subject to
 // a block or a purge of its account.
 type forgottenHost struct {
 	Account string `json:"account,omitempty"`
@@ -123,7 +123,7 @@ func (tx *txn) removeHost(e Departure, h forgottenHost, bySweep bool) error {
 		forgottenAt = leftAt
 	}
 	if h.Routine || e.hasLeft() { // a revocation record counts its departures by these rows, including removed ones
-		if err := tx.SetPolicy(store.Policy{Kind: store.PolicyLeft, Subject: e.Key.String(), ChangedAt: leftAt}); err != nil {
+		if err := tx.SetPolicy(store.Policy{Kind: state.PolicyLeft, Subject: e.Key.String(), ChangedAt: leftAt}); err != nil {
 			return err
 		}
 	}
@@ -159,7 +159,7 @@ func (tx *txn) markForgotten(key wire.PublicKey, h forgottenHost, at time.Time) 
 	if err != nil {
 		return err
 	}
-	if err := tx.SetPolicy(store.Policy{Kind: store.PolicyForgotten, Subject: key.String(), Value: value, ChangedAt: at}); err != nil {
+	if err := tx.SetPolicy(store.Policy{Kind: state.PolicyForgotten, Subject: key.String(), Value: value, ChangedAt: at}); err != nil {
 		return err
 	}
 	return tx.emitEffect(Effect{Kind: Forgotten, Host: key})
@@ -204,17 +204,17 @@ func (tx *txn) removeHostRecords(key wire.PublicKey, selects func(state.PolicyKi
 
 // clearForgotten removes the record of a forgotten key that is enrolled again.
 func (tx *txn) clearForgotten(key wire.PublicKey) error {
-	if _, forgotten, err := readPolicy[forgottenHost](tx, store.PolicyForgotten, key.String()); err != nil || !forgotten {
+	if _, forgotten, err := readPolicy[forgottenHost](tx, state.PolicyForgotten, key.String()); err != nil || !forgotten {
 		return err
 	}
-	_, left, err := readPolicy[departedHost](tx, store.PolicyLeft, key.String())
+	_, left, err := readPolicy[departedHost](tx, state.PolicyLeft, key.String())
 	if left {
-		err = tx.removePolicy(store.PolicyLeft, key.String())
+		err = tx.removePolicy(state.PolicyLeft, key.String())
 	}
 	if err != nil {
 		return err
 	}
-	return tx.removePolicy(store.PolicyForgotten, key.String())
+	return tx.removePolicy(state.PolicyForgotten, key.String())
 }
 
 // accountOfKey returns the account of an enrolled or forgotten key.
@@ -224,7 +224,7 @@ func accountOfKey(v store.Reader, key wire.PublicKey) (account string, forgotten
 		return "", false, err
 	}
 	enrolled := err == nil
-	was, forgotten, err := readPolicy[forgottenHost](v, store.PolicyForgotten, key.String())
+	was, forgotten, err := readPolicy[forgottenHost](v, state.PolicyForgotten, key.String())
 	if enrolled {
 		return e.Account, forgotten, err
 	}

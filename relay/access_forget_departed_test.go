@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/server/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -131,7 +132,7 @@ func TestSweepForgetsStoredDeparturesInBatches(t *testing.T) {
 		r.sweepForgets("next", 0)
 		prunableInOrder := 0
 		r.View(func(v store.Reader) error {
-			return v.Policies(store.PolicyForgotten, "", func(p store.Policy) bool {
+			return v.Policies(state.PolicyForgotten, "", func(p store.Policy) bool {
 				if string(p.Value) == `{"routine":true}` && p.ChangedAt.Sub(leftAt) < time.Second {
 					prunableInOrder++
 				}

@@ -103,7 +103,7 @@ func (p *purger) markSignedIn() (bool, error) {
 
 // forgottenKeys is policyKeys for the forgotten keys of an account.
 func forgottenKeys(v store.Reader, account, after string, limit int) (keys []wire.PublicKey, next string, err error) {
-	return policyKeys(v, store.PolicyForgotten, after, limit, func(h forgottenHost) bool { return h.Account == account })
+	return policyKeys(v, state.PolicyForgotten, after, limit, func(h forgottenHost) bool { return h.Account == account })
 }
 
 // policyKeys reads up to limit policies of a kind after a subject, and returns the keys of those

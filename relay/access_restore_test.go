@@ -61,7 +61,7 @@ func (r *rig) restore(snapshot, source string, records ...revocation.Record) str
 	case withOldStore:
 		current = r.snapshot()
 	case withDamagedStore:
-		renewal.Salvage = testkit.Must(sqlite.OpenSalvage(ctx, r.snapshot(), r.Clock.Now(), func(sqlite.Signed) error { return nil }))
+		renewal.Salvage = testkit.Must(sqlite.OpenSalvage(ctx, r.snapshot(), r.Clock.Now(), func(store.Signed) error { return nil }))
 		defer renewal.Salvage.Close()
 	case withRecord:
 		renewal.Access = append(records, testkit.Must(r.copyable().RevocationRecord(ctx)))

@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/server/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -41,7 +42,7 @@ func (r *rig) logText(op string) (text string) {
 // addMalformedInvite stores an unreadable invite that is listed before all others.
 func (r *rig) addMalformedInvite() {
 	testkit.NoError(r.t, r.Store.Update(r.t.Context(), func(tx store.Tx) error {
-		return tx.SetPolicy(store.Policy{Kind: store.PolicyInvite, Subject: "000000000000", Value: []byte(`[]`), ChangedAt: t0})
+		return tx.SetPolicy(store.Policy{Kind: state.PolicyInvite, Subject: "000000000000", Value: []byte(`[]`), ChangedAt: t0})
 	}))
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -180,7 +181,7 @@ func (v *tokenRevocation) revokeToken(t *AdminToken) error {
 		v.result.EndsCaller = true
 	}
 	t.State, t.RevokedAt, t.RevokedBy, v.result.Changed = TokenRevoked, v.mark.At, v.mark.Actor, true
-	return v.tx.setPolicy(store.PolicyTokenRevoked, t.subject, v.mark)
+	return v.tx.setPolicy(state.PolicyTokenRevoked, t.subject, v.mark)
 }
 
 // revokeInvites finds the family's open invites, and revokes those that end with the token. It
@@ -261,7 +262,7 @@ func (r *Control) HostsAdmittedBy(v store.Reader, t RevokedToken) (list []JoinRe
 		wasAdmitted := invites[j.Actor] || invited[j.Key] || t.Acted(j.Actor, j.Since)
 		return j.State == StateApproved && wasAdmitted
 	}
-	err = listAdmissions(v, store.PolicyAdmission, wire.PublicKey{}, MaxItems, isTheirs, func(j JoinRequest, e store.Enrolment) bool {
+	err = listAdmissions(v, state.PolicyAdmission, wire.PublicKey{}, MaxItems, isTheirs, func(j JoinRequest, e store.Enrolment) bool {
 		if e.Key.IsZero() {
 			list = append(list, j)
 		} else if e.Live() {

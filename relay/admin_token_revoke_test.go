@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -142,7 +143,7 @@ func TestThiefCannotHideADescendant(t *testing.T) {
 		"its creator is no longer listed": func(r *rig) {
 			testkit.NoError(r.t, r.Store.Update(r.t.Context(), func(tx store.Tx) error {
 				var link store.Policy
-				if err := tx.Policies(store.PolicyAdminToken, "", func(p store.Policy) bool {
+				if err := tx.Policies(state.PolicyAdminToken, "", func(p store.Policy) bool {
 					link = p
 					return !strings.Contains(string(p.Value), `"name":"link"`)
 				}); err != nil {

@@ -50,7 +50,7 @@ func findApprovalUse(v store.Reader) (enforced, prepared bool, err error) {
 		var pending []pendingHost
 		prepared = json.Unmarshal(saved, &pending) != nil || len(pending) > 0
 	}
-	err = listPolicies(v, store.PolicyInvite, "", func(_ string, i store.Invite) bool {
+	err = listPolicies(v, state.PolicyInvite, "", func(_ string, i store.Invite) bool {
 		prepared, enforced = true, i.Uses > 0
 		return !enforced
 	})
@@ -59,7 +59,7 @@ func findApprovalUse(v store.Reader) (enforced, prepared bool, err error) {
 	}
 	// A decision has a name only if the host had asked, or was enrolled when approval began.
 	isSign := func(j JoinRequest) bool { return j.State == StateApproved || j.Name != "" }
-	err = listAdmissions(v, store.PolicyAdmission, wire.PublicKey{}, MaxItems, isSign, func(j JoinRequest, e store.Enrolment) bool {
+	err = listAdmissions(v, state.PolicyAdmission, wire.PublicKey{}, MaxItems, isSign, func(j JoinRequest, e store.Enrolment) bool {
 		prepared = true
 		if j.State == StateApproved {
 			enforced = j.Name != "" || e.AuthorizedBy == admission{}.authorizedBy()

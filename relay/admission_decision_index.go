@@ -152,7 +152,7 @@ func (r *Relay) rebuildDecisionIndex(ctx context.Context) (more bool, err error)
 		}
 		read := 0
 		next.Complete = true
-		return listAdmissions(v, store.PolicyAdmission, index.After, MaxItems, nil, func(j JoinRequest, e store.Enrolment) bool {
+		return listAdmissions(v, state.PolicyAdmission, index.After, MaxItems, nil, func(j JoinRequest, e store.Enrolment) bool {
 			read++
 			if e.Key.IsZero() {
 				keys = append(keys, j.Key)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -61,7 +62,7 @@ func (r *rig) backfill() {
 }
 
 // addAsRelease stores n decisions as version 0.7.0 does, without indexing them.
-func (r *rig) addAsRelease(prefix string, n int, state string, enrolled bool) {
+func (r *rig) addAsRelease(prefix string, n int, decision string, enrolled bool) {
 	var st store.Store = r.Store
 	if r.shared != nil {
 		st = r.shared
@@ -70,13 +71,13 @@ func (r *rig) addAsRelease(prefix string, n int, state string, enrolled bool) {
 		for i := range n {
 			name := fmt.Sprint(prefix, i)
 			key := storetest.Key(name)
-			value := fmt.Appendf(nil, `{"state":%q,"name":%q}`, state, name)
-			err = errors.Join(err, tx.SetPolicy(store.Policy{Kind: store.PolicyAdmission, Subject: key.String(), Value: value, ChangedAt: t0}))
+			value := fmt.Appendf(nil, `{"state":%q,"name":%q}`, decision, name)
+			err = errors.Join(err, tx.SetPolicy(store.Policy{Kind: state.PolicyAdmission, Subject: key.String(), Value: value, ChangedAt: t0}))
 			if enrolled {
 				err = errors.Join(err, tx.PutEnrolment(store.Enrolment{Key: key, Name: name, EnrolledAt: t0}))
 			}
 		}
-		op := map[string]string{relay.StateApproved: "approve", relay.StateRejected: "reject"}[state]
+		op := map[string]string{relay.StateApproved: "approve", relay.StateRejected: "reject"}[decision]
 		return errors.Join(err, tx.AppendLog(t0, op, []byte("{}")))
 	}))
 }

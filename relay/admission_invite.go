@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -50,7 +51,7 @@ type inviteEntry struct {
 // putInvite stores an invite and names it in the log entry.
 func (tx *txn) putInvite(id string, i store.Invite, entry *actionEntry) error {
 	entry.Change = inviteEntry{id, i.Uses, i.MaxUses, i.ExpiresAt}
-	return tx.setPolicy(store.PolicyInvite, id, i)
+	return tx.setPolicy(state.PolicyInvite, id, i)
 }
 
 // Invites lists the stored invites in the order of their IDs.
@@ -58,7 +59,7 @@ func (r *Control) Invites(v store.Reader) ([]Invite, error) { return r.listInvit
 
 func (r *Relay) listInvites(v store.Reader) (list []Invite, err error) {
 	now := r.now()
-	err = listPolicies(v, store.PolicyInvite, "", func(id string, i store.Invite) bool {
+	err = listPolicies(v, state.PolicyInvite, "", func(id string, i store.Invite) bool {
 		list = append(list, describeInvite(id, i, now))
 		return true
 	})
@@ -76,7 +77,7 @@ func (i storedInvite) describe(now time.Time) Invite { return describeInvite(i.i
 // readOpenInvites lists the invites that can still be used. It skips a malformed one, which admits no
 // host, so that it cannot stop the revocation of the others.
 func readOpenInvites(v store.Reader, now time.Time) (open []storedInvite, err error) {
-	err = v.Policies(store.PolicyInvite, "", func(p store.Policy) bool {
+	err = v.Policies(state.PolicyInvite, "", func(p store.Policy) bool {
 		if i, err := decodePolicy[store.Invite](p); err == nil && i.State(now) == store.InviteOpen {
 			open = append(open, storedInvite{p.Subject, i})
 		}
@@ -88,7 +89,7 @@ func readOpenInvites(v store.Reader, now time.Time) (open []storedInvite, err er
 // revokeOpenInvite revokes an invite as part of another action, whose log entry must name it.
 func (tx *txn) revokeOpenInvite(i storedInvite, now time.Time) (Invite, error) {
 	i.Ended = store.InviteRevoked
-	return i.describe(now), tx.setPolicy(store.PolicyInvite, i.id, i.Invite)
+	return i.describe(now), tx.setPolicy(state.PolicyInvite, i.id, i.Invite)
 }
 
 // openInvitesOf lists the invites that admitted one of the keys and can still be used. It returns
@@ -195,7 +196,7 @@ func (tx *txn) pruneInvites() error {
 		if i.State == store.InviteOpen {
 			open++
 		} else if jump == nil && now.Sub(i.ExpiresAt) > inviteHistory {
-			if err := tx.removePolicy(store.PolicyInvite, i.ID); err != nil {
+			if err := tx.removePolicy(state.PolicyInvite, i.ID); err != nil {
 				return err
 			}
 		}
@@ -210,7 +211,7 @@ func (tx *txn) pruneInvites() error {
 // It returns store.ErrNotFound for an unknown ID.
 func (r *Control) RevokeInvite(ctx context.Context, id string, act Action) (revoked Invite, changed bool, err error) {
 	err = r.runAdminAction(ctx, "invite-revoke", act, func(tx *txn, entry *actionEntry) (bool, error) {
-		i, ok, err := readPolicy[store.Invite](tx, store.PolicyInvite, id)
+		i, ok, err := readPolicy[store.Invite](tx, state.PolicyInvite, id)
 		if err != nil {
 			return false, err
 		}
@@ -238,7 +239,7 @@ func (r *Relay) presentedInvite(v store.Reader, key wire.PublicKey, proof json.R
 	if err != nil {
 		return "", i, errWaiting(key, wire.ReasonBadInvite, "the invite is malformed; ")
 	}
-	i, ok, err := readPolicy[store.Invite](v, store.PolicyInvite, secret.ID())
+	i, ok, err := readPolicy[store.Invite](v, state.PolicyInvite, secret.ID())
 	state := i.State(r.now())
 	switch {
 	case err != nil:

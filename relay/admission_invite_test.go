@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/server/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -106,7 +107,7 @@ func TestInviteLimits(t *testing.T) {
 	open := testkit.Must(json.Marshal(store.Invite{MaxUses: 1, ExpiresAt: t0.Add(day)}))
 	testkit.Succeeds(t, "fill", r.Store.Update(t.Context(), func(tx store.Tx) (err error) {
 		for i := 0; i < 1000 && err == nil; i++ {
-			err = tx.SetPolicy(store.Policy{Kind: store.PolicyInvite, Subject: wire.NewInvite().ID(), Value: open, ChangedAt: t0})
+			err = tx.SetPolicy(store.Policy{Kind: state.PolicyInvite, Subject: wire.NewInvite().ID(), Value: open, ChangedAt: t0})
 		}
 		return err
 	}))

@@ -19,7 +19,7 @@ type Departure struct {
 	LeftAt time.Time
 }
 
-// departedHost is the value of store.PolicyLeft.
+// departedHost is the value of state.PolicyLeft.
 type departedHost struct {
 	Name         string    `json:"name"`
 	Account      string    `json:"account,omitempty"`
@@ -33,7 +33,7 @@ type departedHost struct {
 // recordDeparture replaces the live enrolment of d.Key with d.
 func (tx *txn) recordDeparture(d Departure) error {
 	value := departedHost{d.Name, d.Account, d.Org, d.ClientID, d.AuthorizedBy, d.EnrolledAt, d.LeftAt}
-	if err := tx.setPolicy(store.PolicyLeft, d.Key.String(), value); err != nil {
+	if err := tx.setPolicy(state.PolicyLeft, d.Key.String(), value); err != nil {
 		return err
 	}
 	if err := tx.endEnrolment(d.Key, forgottenHost{Account: d.Account, Routine: true}, tx.r.now()); err != nil {
@@ -58,7 +58,7 @@ func lastEnrolment(v store.Reader, key wire.PublicKey) (Departure, error) {
 	if e, err := v.Enrolment(key); !errors.Is(err, store.ErrNotFound) {
 		return Departure{Enrolment: e}, err
 	}
-	h, found, err := readPolicy[departedHost](v, store.PolicyLeft, key.String())
+	h, found, err := readPolicy[departedHost](v, state.PolicyLeft, key.String())
 	if !found {
 		return Departure{}, cmp.Or(err, store.ErrNotFound)
 	}
@@ -68,7 +68,7 @@ func lastEnrolment(v store.Reader, key wire.PublicKey) (Departure, error) {
 
 // DepartedKeys returns up to limit keys that left with a name or key that match accepts.
 func DepartedKeys(v store.Reader, limit int, match func(key wire.PublicKey, name string) bool) (keys []wire.PublicKey, err error) {
-	err = listPolicies(v, store.PolicyLeft, "", func(subject string, h departedHost) bool {
+	err = listPolicies(v, state.PolicyLeft, "", func(subject string, h departedHost) bool {
 		if key, err := wire.ParsePublicKey(subject); err == nil && match(key, h.Name) {
 			keys = append(keys, key)
 		}
@@ -140,7 +140,7 @@ func (r *Control) pruneDepartures(ctx context.Context) error {
 
 func prunableDepartures(v store.Reader) (keys []wire.PublicKey, err error) {
 	var all []store.Policy
-	err = v.Policies(store.PolicyForgotten, "", func(p store.Policy) bool {
+	err = v.Policies(state.PolicyForgotten, "", func(p store.Policy) bool {
 		if h, err := decodePolicy[forgottenHost](p); err == nil && h.Routine { // a malformed one is kept
 			all = append(all, store.Policy{Subject: p.Subject, ChangedAt: p.ChangedAt})
 		}
@@ -175,7 +175,7 @@ func isPrunable(v store.Reader, key wire.PublicKey) (bool, error) {
 	if _, err := v.Enrolment(key); !errors.Is(err, store.ErrNotFound) { // it was revoked since
 		return false, err
 	}
-	h, _, errHost := readPolicy[forgottenHost](v, store.PolicyForgotten, key.String())
+	h, _, errHost := readPolicy[forgottenHost](v, state.PolicyForgotten, key.String())
 	account, errAccount := ReadAccountState(v, h.Account)
 	queue, errQueue := v.QueueUsage(key)
 	peers, errPeers := v.ListedBy(key)

@@ -8,6 +8,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/server/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -192,7 +193,7 @@ func TestLeaveSurvivesARestore(t *testing.T) {
 
 func (r *rig) countDepartures() (n int) {
 	r.View(func(v store.Reader) error {
-		return v.Policies(store.PolicyLeft, "", func(store.Policy) bool { n++; return true })
+		return v.Policies(state.PolicyLeft, "", func(store.Policy) bool { n++; return true })
 	})
 	return n
 }
@@ -213,7 +214,7 @@ func TestSweepPrunesOldDepartures(t *testing.T) {
 		r.leave(idle, sender, trusted, limited)
 		testkit.NoError(t, r.Options.Store.Update(t.Context(), func(tx store.Tx) error {
 			for i := range store.KeepDepartures {
-				later := store.Policy{Kind: store.PolicyForgotten, Subject: fmt.Sprint(i), Value: []byte(`{"routine":true}`), ChangedAt: r.Clock.Now().Add(time.Second)}
+				later := store.Policy{Kind: state.PolicyForgotten, Subject: fmt.Sprint(i), Value: []byte(`{"routine":true}`), ChangedAt: r.Clock.Now().Add(time.Second)}
 				if err := tx.SetPolicy(later); err != nil {
 					return err
 				}

@@ -22,7 +22,7 @@ func (tx *txn) wasDiscarded(it store.Item) (bool, error) {
 	return w.discarded, err
 }
 
-// recordWithheld updates store.PolicyWithheld for a Held, Discarded or Released effect.
+// recordWithheld updates state.PolicyWithheld for a Held, Discarded or Released effect.
 func (tx *txn) recordWithheld(e Effect) error {
 	if !tx.prunedWithheld {
 		tx.prunedWithheld = true
@@ -50,7 +50,7 @@ func (tx *txn) recordWithheld(e Effect) error {
 	return nil
 }
 
-// RecordEarlierHolds stores the holds and discards in the relay log as store.PolicyWithheld, which
+// RecordEarlierHolds stores the holds and discards in the relay log as state.PolicyWithheld, which
 // earlier releases did not. It does so once for a store.
 func (r *Control) RecordEarlierHolds(ctx context.Context) error {
 	var actions []holdlog.Action
@@ -113,7 +113,7 @@ func (tx *txn) recordLoggedActions(actions []holdlog.Action) error {
 // hasLostWithheld reports whether a sender may push an item again that the store has lost, and
 // that an operator had held or discarded.
 func hasLostWithheld(v store.Reader, sender Caller) (bool, error) {
-	_, marked, err := readPolicy[bool](v, store.PolicyWithheldSender, sender.Key.String())
+	_, marked, err := readPolicy[bool](v, state.PolicyWithheldSender, sender.Key.String())
 	return marked, err
 }
 
@@ -138,7 +138,7 @@ func targetSubject(id string, target wire.PublicKey) string {
 	return sharedSubject(id) + " to " + target.String()
 }
 
-// withheldCopy is what store.PolicyWithheld records about one copy of an item.
+// withheldCopy is what state.PolicyWithheld records about one copy of an item.
 type withheldCopy struct {
 	found, discarded bool
 	// rows may list the copy: first the shared row, then one for each key of the target,
@@ -146,7 +146,7 @@ type withheldCopy struct {
 	rows []withheldRow
 }
 
-// withheldRow is a row of store.PolicyWithheld without the copy that was searched for.
+// withheldRow is a row of state.PolicyWithheld without the copy that was searched for.
 type withheldRow struct {
 	subject string
 	itemID  string // the ItemID of its copies: empty in a shared row
@@ -245,13 +245,13 @@ func (tx *txn) splitSharedRow(id string, copies []store.WithheldCopy) ([]store.W
 }
 
 func (tx *txn) readWithheld(subject string) ([]store.WithheldCopy, error) {
-	copies, _, err := readPolicy[[]store.WithheldCopy](tx, store.PolicyWithheld, subject)
+	copies, _, err := readPolicy[[]store.WithheldCopy](tx, state.PolicyWithheld, subject)
 	return copies, err
 }
 
 func (tx *txn) saveWithheld(subject string, copies []store.WithheldCopy) error {
 	if len(copies) == 0 {
-		return tx.removePolicy(store.PolicyWithheld, subject)
+		return tx.removePolicy(state.PolicyWithheld, subject)
 	}
-	return tx.setPolicy(store.PolicyWithheld, subject, copies)
+	return tx.setPolicy(state.PolicyWithheld, subject, copies)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/server/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -57,10 +58,10 @@ func (r *rig) broadcast(sender *wiretest.Host, n int) (hosts []*wiretest.Host, d
 
 func manyHosts(s *setup) { s.Limits.EnrolPerMinute, s.Limits.PushesPerMinute = 1e6, 1e6 }
 
-// withheldRows returns the copies in each row of store.PolicyWithheld.
+// withheldRows returns the copies in each row of state.PolicyWithheld.
 func (r *rig) withheldRows() (rows [][]store.WithheldCopy) {
 	for _, p := range testkit.Must(r.Store.RevocationRecord(r.t.Context())).Policies {
-		if p.Kind == store.PolicyWithheld && p.Value != "" {
+		if p.Kind == state.PolicyWithheld && p.Value != "" {
 			var copies []store.WithheldCopy
 			testkit.Succeeds(r.t, "decode "+p.Subject, json.Unmarshal([]byte(p.Value), &copies))
 			rows = append(rows, copies)
@@ -77,7 +78,7 @@ func (r *rig) joinWithheldRows(id string) {
 	}
 	testkit.Succeeds(r.t, "join the rows", r.Store.Update(r.t.Context(), func(tx store.Tx) error {
 		for _, p := range policies {
-			if p.Kind != store.PolicyWithheld {
+			if p.Kind != state.PolicyWithheld {
 				continue
 			}
 			row := store.Policy{Kind: p.Kind, Subject: p.Subject, ChangedAt: r.Clock.Now()}

@@ -99,7 +99,7 @@ func TestRestoreFollowsTheStateRules(t *testing.T) {
 			case withOldStore:
 				current = r.snapshot()
 			case withDamagedStore:
-				o.Salvage = testkit.Must(sqlite.OpenSalvage(t.Context(), r.snapshot(), o.At, func(sqlite.Signed) error { return nil }))
+				o.Salvage = testkit.Must(sqlite.OpenSalvage(t.Context(), r.snapshot(), o.At, func(store.Signed) error { return nil }))
 				defer o.Salvage.Close()
 			}
 			testkit.Must(sqlite.TakeConfig(backup, testkit.Must(store.View(t.Context(), r.Store, store.Reader.Info)).Schema))

@@ -19,8 +19,6 @@ type (
 	Counts = telemetry.Counts
 	// Activity is a relay's recent traffic, in slots of [ActivitySlot], oldest first.
 	Activity = telemetry.Activity
-	// EdgeStatus counts the authenticated requests, and those that came through Cloudflare.
-	EdgeStatus = telemetry.EdgeStatus
 )
 
 // The length and number of the slots in an [Activity].
@@ -98,7 +96,7 @@ func (c *counters) publishTraffic(ctx context.Context) error {
 	return c.traffic.Publish(ctx, c.env, c.clock())
 }
 
-func (c *counters) edgeStatus() *EdgeStatus { return c.proxy.Status() }
+func (c *counters) edgeStatus() *telemetry.EdgeStatus { return c.proxy.Status() }
 
 func (c *counters) setHostLimit(hosts int) { c.lastSeen.SetLimit(hosts) }
 
@@ -145,7 +143,7 @@ func (r *Control) TotalActivity(v store.Reader) (Activity, error) {
 	return r.counters.traffic.TotalActivity(v, r.counters.env.Process, r.clock())
 }
 
-// CountRequest counts an authenticated request for [EdgeStatus]. cloudflare is true if the
+// CountRequest counts an authenticated request for [telemetry.EdgeStatus]. cloudflare is true if the
 // request had Cloudflare's client address header.
 func (r *Relay) CountRequest(cloudflare bool) { r.counters.proxy.Add(cloudflare) }
 

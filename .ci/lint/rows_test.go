@@ -53,8 +53,6 @@ func TestSQLSpellsNoRowName(t *testing.T) {
 func TestStateRowsAndPoliciesAreDeclared(t *testing.T) {
 	t.Parallel()
 	functions := map[string][]*ast.FuncDecl{} // by package
-	var aliases []string
-	alias := regexp.MustCompile(`(\w+) += (state\.|store\.State)\w+\n`)
 	for _, f := range readAll(t, isProgram) {
 		parsed, err := parser.ParseFile(token.NewFileSet(), f.name, f.text, parser.SkipObjectResolution)
 		if err != nil {
@@ -66,14 +64,9 @@ func TestStateRowsAndPoliciesAreDeclared(t *testing.T) {
 				functions[dir] = append(functions[dir], fn)
 			}
 		}
-		if dir == "relay/store" || dir == "backup/offsite" {
-			for _, m := range alias.FindAllStringSubmatch(f.text, -1) {
-				aliases = append(aliases, m[1])
-			}
-		}
 	}
 	for dir, list := range functions {
-		tracer := nameTracer{list, aliases}
+		tracer := nameTracer{list}
 		for writer, argument := range stateWriters {
 			for _, name := range tracer.traceCalls(writer, argument) {
 				t.Errorf("%s writes the state row %s: declare it in %s", dir, name, stateKinds)
@@ -98,15 +91,9 @@ func TestPolicyRulesMatchTheCode(t *testing.T) {
 	refusals, restrictions := read(t, "backup/offsite/record_refusals.go").text, read(t, "backup/offsite/record_restrictions.go").text
 	for rule, code := range map[string]string{"OwnStep": merge, "Refusal": refusals, "(?:Refusal|Restriction)": refusals + restrictions} {
 		listed := policyNames(`(?m)^\t\{Policy(\w+),.* `+rule+`\b`, list)
-		handled := policyNames(`\b(?:store\.P|state\.P|case p)olicy([A-Z]\w*)`, code)
+		handled := policyNames(`\bstate\.Policy([A-Z]\w*)`, code)
 		if len(listed) == 0 || !slices.Equal(listed, handled) {
 			t.Errorf("%s gives the rule %s to %v, but the code has cases for %v", policyKinds, rule, listed, handled)
-		}
-	}
-	copies := regexp.MustCompile(`const policy(\w+) = (".*")`)
-	for _, m := range copies.FindAllStringSubmatch(refusals+restrictions, -1) {
-		if !strings.Contains(list, "Policy"+m[1]+" = "+m[2]) {
-			t.Errorf("backup/offsite: %s differs from %s", m[0], policyKinds)
 		}
 	}
 }
@@ -127,7 +114,6 @@ var stateWriters = map[string]int{"SetState": 0, "SetJSON": 0, "SetStateJSON": 1
 // that a name may start with and that are not declared names.
 type nameTracer struct {
 	functions []*ast.FuncDecl
-	aliases   []string // the exported constants that equal a declared name
 }
 
 func (n nameTracer) traceCalls(callee string, argument int) (undeclared []string) {
@@ -163,7 +149,7 @@ func (n nameTracer) trace(fn *ast.FuncDecl, name ast.Expr) []string {
 	text := types.ExprString(name)
 	isStored := text == "r.Text(0)" || text == "p.Kind" // a restore copies rows of any name, and a rotation moves any policy
 	isListed := strings.HasPrefix(text, "state.") || text == "kind.Name"
-	if isListed || slices.Contains(n.aliases, lastName(name)) || isStored || text == `""` {
+	if isListed || isStored || text == `""` {
 		return nil
 	}
 	switch name := name.(type) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -450,7 +451,7 @@ func TestFinishedDeliveriesArePruned(t *testing.T) {
 	o.runFor(29*24*time.Hour, 24*time.Hour)
 	testkit.Equal(t, "after 29 days", len(o.list()), 2)
 	setJump := func(value []byte) {
-		testkit.NoError(t, o.real.Update(t.Context(), func(tx store.Tx) error { return tx.SetState(store.StateClockJump, value) }))
+		testkit.NoError(t, o.real.Update(t.Context(), func(tx store.Tx) error { return tx.SetState(state.ClockJump, value) }))
 	}
 	setJump([]byte("{}"))
 	o.runFor(2*24*time.Hour, 24*time.Hour)

@@ -217,7 +217,7 @@ func (auth *authenticator) checkToken(ctx context.Context, token string, verify 
 }
 
 // tokenPattern matches the start of a token that agentmbx generated.
-var tokenPattern = lazyregexp.New(TokenPrefix + "[0-9a-f]{16}")
+var tokenPattern = lazyregexp.New(admin.TokenPrefix + "[0-9a-f]{16}")
 
 // hasTokenInURL reports whether the request's URL contains a token, either as a query
 // parameter or as user info, which clients send as Basic authorization. A token that

@@ -39,7 +39,7 @@ func TestCompressionIsNegotiated(t *testing.T) {
 	for accept, want := range map[string]string{
 		"gzip": "gzip", "br, GZip ; Q=0.5": "gzip", "br\ngzip": "gzip", "*": "gzip", "*;q=0, gzip": "gzip",
 		"zstd, br, gzip": "gzip",
-		"": "", "identity": "", "zstd": "", "br, notgzip": "", "gzip;q=0": "", "gzip; q=0.000": "", "*, gzip;q=0": "", "*;q=0": "", "gzip;q=x": "",
+		"":               "", "identity": "", "zstd": "", "br, notgzip": "", "gzip;q=0": "", "gzip; q=0.000": "", "*, gzip;q=0": "", "*;q=0": "", "gzip;q=x": "",
 	} {
 		header, body := exchange(t, http.MethodGet, url, "", strings.Split(accept, "\n")...)
 		if got := header.Get("Content-Encoding"); got != want || header.Get("Vary") != "Accept-Encoding" {

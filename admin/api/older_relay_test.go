@@ -28,7 +28,7 @@ func newRefusingRelay(t *testing.T, list ...admin.Replica) *Client {
 		}
 	}))
 	t.Cleanup(older.Close)
-	return testkit.Must(Remote(older.URL, TokenPrefix+strings.Repeat("ab", 32), nil))
+	return testkit.Must(Remote(older.URL, admin.TokenPrefix+strings.Repeat("ab", 32), nil))
 }
 
 func TestBadRequestNamesAnOlderRelay(t *testing.T) {
@@ -86,7 +86,7 @@ func TestRenewalOmitsItsFieldOnlyIfEveryReplicaIsOlder(t *testing.T) {
 				}
 			}))
 			defer server.Close()
-			c := testkit.Must(Remote(server.URL, TokenPrefix+strings.Repeat("ab", 32), nil))
+			c := testkit.Must(Remote(server.URL, admin.TokenPrefix+strings.Repeat("ab", 32), nil))
 			r, err := c.RevokeToken(t.Context(), admin.RevokeTokenAction{Name: "old", KeepDescendants: true, Stolen: tt.stolen})
 			testkit.Equal(t, "revoked", r.Changed, tt.omits)
 			testkit.Equal(t, "refused", err != nil, !tt.omits)

@@ -74,10 +74,6 @@ func (srv *TCPServer) now() time.Time {
 // TokenHash is the SHA-256 of a token. The relay never stores the token itself.
 type TokenHash [32]byte
 
-// TokenPrefix starts every generated token. It distinguishes a token from its hash, which
-// is also hexadecimal, and makes a leaked token easy to spot.
-const TokenPrefix = admin.TokenPrefix
-
 // emptyTokenHashes are rejected, because they result from an unset variable or an empty file.
 var emptyTokenHashes = []TokenHash{{}, sha256.Sum256(nil), sha256.Sum256([]byte("\n"))}
 

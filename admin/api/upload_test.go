@@ -56,7 +56,7 @@ func behindProxy(s admin.API, proxy partProxy) http.Handler {
 func loopbackClient(t *testing.T, h http.Handler) *Client {
 	server := httptest.NewServer(h)
 	t.Cleanup(server.Close)
-	return testkit.Must(Remote(server.URL, TokenPrefix+strings.Repeat("ab", 32), nil))
+	return testkit.Must(Remote(server.URL, admin.TokenPrefix+strings.Repeat("ab", 32), nil))
 }
 
 // slowConn takes pause for each write.

@@ -138,7 +138,7 @@ func (s *checkedSource) Check(context.Context) error {
 // Damage may first show while the copy is written, and must then raise the store's own alarm.
 func TestDamagedCopyHasTheStoreChecked(t *testing.T) {
 	t.Parallel()
-	for err, want := range map[error]int{sqlite.ErrDamaged: 1, errors.New("the disk failed"): 0} {
+	for err, want := range map[error]int{store.ErrDamaged: 1, errors.New("the disk failed"): 0} {
 		source := &checkedSource{err: err}
 		r := newRig(t, withoutSchedules, func(o *service.Options) { source.Store, o.Store = o.Store.(*sqlite.Store), source })
 		testkit.Equal(t, "the backup", r.RunJob(admin.JobBackup, nil).Outcome, store.OutcomeFailed)

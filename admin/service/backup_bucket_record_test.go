@@ -19,6 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -124,7 +125,7 @@ func (r *recordRig) changeAtRandom(random *rand.Rand, hosts []wire.PrivateKey) {
 	case 3:
 		_, err = r.Relay.Block(ctx, key, time.Time{}, testAction)
 	case 4:
-		var access offsite.Access
+		var access revocation.Record
 		if access, err = r.Store.RevocationRecord(ctx); len(access.Denials) > 0 {
 			d := access.Denials[random.IntN(len(access.Denials))]
 			_, err = r.Relay.Unblock(ctx, relay.DenialRef{ID: d.ID, HostFP: d.HostFP, AddedAt: d.AddedAt}, testAction)

@@ -24,7 +24,7 @@ const (
 // production's. Its JSON is a stored format.
 type stagingRecord struct {
 	Monitors []string `json:"monitors"`
-	// Writer is a digest of offsite.StateName. It ends the record once the store writes to the bucket.
+	// Writer is a digest of state.OffsiteWriter. It ends the record once the store writes to the bucket.
 	Writer string `json:"writer"`
 }
 

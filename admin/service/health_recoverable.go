@@ -8,7 +8,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/health"
-	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/state"
 )
@@ -57,7 +56,7 @@ func (l *Local) hasBucket() bool { return l.o.Offsite != nil || l.o.ReadOnlyBuck
 // readBucketUse returns a digest that changes whenever the store uses a bucket. It returns "" if
 // the relay neither has used nor expects one, or if the operator has dismissed it since.
 func (l *Local) readBucketUse(r store.Reader) (string, error) {
-	writer, err := store.State(r, offsite.StateName)
+	writer, err := store.State(r, state.OffsiteWriter)
 	expected := writer != nil || l.o.RestoreIfEmpty
 	if err != nil || !expected {
 		return "", err

@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -131,7 +132,7 @@ func TestLongSweepStops(t *testing.T) {
 	}
 	backlog.onSearch = func() {
 		r.Update(func(tx store.Tx) error {
-			return store.SetStateJSON(tx, store.StateClockJump, map[string]any{"since": r.Now()})
+			return store.SetStateJSON(tx, state.ClockJump, map[string]any{"since": r.Now()})
 		})
 	}
 	testkit.Equal(t, "pruned until a clock jump", testkit.Must(r.Relay.Sweep(t.Context())).Pruned, 10_000)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -21,7 +21,7 @@ func TestErrorsDoNotMarkTheBackup(t *testing.T) {
 	s := newSite(t)
 	file, folder := s.backup(), s.folder()
 	causes := []error{syscall.EIO, syscall.ENOSPC, syscall.EROFS, syscall.EACCES, syscall.EMFILE, syscall.ENOMEM, syscall.EADDRNOTAVAIL,
-		context.DeadlineExceeded, sqlite.ErrDamaged, errors.New("unknown")}
+		context.DeadlineExceeded, store.ErrDamaged, errors.New("unknown")}
 	for i, step := range steps {
 		for j, cause := range causes {
 			t.Run(step.name+" "+cause.Error(), func(t *testing.T) {

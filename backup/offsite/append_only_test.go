@@ -10,6 +10,7 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -39,7 +40,7 @@ func TestCopyIsNoticedWithoutOverwrites(t *testing.T) {
 func (r *rig) accumulate(n int, id int64) {
 	s := testkit.Must(r.announceBeat(r.Context(), func(*folderScan) {}))
 	last := s.highestNumbers().max(s.self.Claimed).max(s.claimedByOthers())
-	e := testkit.Must(newEnvelope(r.key, Record{Access: Access{V: 1, StoreCreated: created, LastDenial: id}}, []age.Recipient{identity.Recipient()}, created))
+	e := testkit.Must(newEnvelope(r.key, Record{Access: revocation.Record{V: 1, StoreCreated: created, LastDenial: id}}, []age.Recipient{identity.Recipient()}, created))
 	l, data := r.local(10)
 	m := signedManifest{Manifest: l.Manifest, StoreCreated: created, Writer: s.self.ID}
 	for range n {

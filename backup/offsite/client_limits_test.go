@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -128,11 +129,11 @@ func TestLargeRecordsAreReadOneAtATime(t *testing.T) {
 func TestStreamedRecordKeepsItsFormat(t *testing.T) {
 	key := testkit.Must(wire.GenerateKey()).Public()
 	rotation := revocation.Rotation{Old: key, New: key, Record: []byte(`{"a": 1}`), At: created}
-	record := Record{Config: []byte{0xff}, Access: Access{
+	record := Record{Config: []byte{0xff}, Access: revocation.Record{
 		Revoked:   []revocation.Enrolment{{Key: key, Name: "<\u2028\xff", RevokedAt: created}},
 		Rotations: []revocation.Rotation{rotation},
-		Published: []revocation.PublishedLink{{AccessRotation: rotation, Publisher: key}},
-		Denials:   []revocation.Denial{{ID: 1}}, Lifted: []revocation.LiftedDenial{{}}, DenyLists: []revocation.DenyList{{}},
+		Published: []revocation.PublishedLink{{Rotation: rotation, Publisher: key}},
+		Denials:   []revocation.Denial{{ID: 1}}, Lifted: []store.LiftedDenial{{}}, DenyLists: []revocation.DenyList{{}},
 		Policies: []revocation.Policy{{Value: `{"a":"&"}`}, {}},
 	}}
 	zipped, text := testkit.Must(compressJSON(record)), append(testkit.Must(json.Marshal(record)), '\n')

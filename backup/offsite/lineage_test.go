@@ -136,7 +136,7 @@ func (m *model) restore() *modelRelay {
 
 func (m *model) sync(r *modelRelay) Conflict {
 	m.actor = r
-	access := Access{V: 1, StoreCreated: created}
+	access := revocation.Record{V: 1, StoreCreated: created}
 	for _, host := range r.revoked {
 		access.Revoked = append(access.Revoked, revocation.Enrolment{Key: wire.PublicKey{host}})
 	}

@@ -3,6 +3,8 @@ package offsite
 import (
 	"slices"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 )
 
 func TestOldCopyWithAnUnreadableMarkerBlocksNothing(t *testing.T) {
@@ -48,7 +50,7 @@ func TestSnapshotInheritsFromASuccessorWithoutAMarker(t *testing.T) {
 	for _, lose := range []func(string){func(key string) { r.server.Put(key, []byte("garbage")) }, r.server.Delete} {
 		lose(r.markerOf(m))
 		list, _, err := r.as(snapshot).CurrentAccess(t.Context(), created, PutOptions{Key: r.key})
-		if err != nil || !slices.ContainsFunc(list, func(a Access) bool { return len(a.Revoked) == 1 }) {
+		if err != nil || !slices.ContainsFunc(list, func(a revocation.Record) bool { return len(a.Revoked) == 1 }) {
 			t.Errorf("got %d records, %v; want one with the successor's revocation", len(list), err)
 		}
 	}

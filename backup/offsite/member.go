@@ -9,12 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-// StateName is the row of a store's state that holds what [Member] saves.
-const StateName = state.OffsiteWriter
 
 // Member is the store that writes to a folder. It must be safe for concurrent use.
 type Member interface {

@@ -24,14 +24,11 @@ const (
 // ErrNoIntactRecord means that a folder has revocation records, and all are damaged.
 var ErrNoIntactRecord = errors.New("no older one is intact")
 
-// Access is a store's revocations, denials, key rotations and policies.
-type Access = revocation.Record
-
 // Record is the state that must survive the loss of a store even if it is newer than
 // the last backup.
 type Record struct {
-	Access Access `json:"access"`
-	Config []byte `json:"config,omitempty"` // the configuration file; only if encrypted
+	Access revocation.Record `json:"access"`
+	Config []byte            `json:"config,omitempty"` // the configuration file; only if encrypted
 	// At is when the relay read the record from its store. Only [Folder.Records] sets it.
 	At time.Time `json:"-"`
 }
@@ -173,7 +170,7 @@ func (f *Folder) NewestRecord(ctx context.Context) (name string, err error) {
 // CurrentAccess returns, oldest first, what the store that was created at the given time must
 // not lack. Unlike [Folder.Records], it requires the relay's key instead of an age identity,
 // and only warns if all records are damaged.
-func (f *Folder) CurrentAccess(ctx context.Context, storeCreated time.Time, o PutOptions) (list []Access, warnings []string, err error) {
+func (f *Folder) CurrentAccess(ctx context.Context, storeCreated time.Time, o PutOptions) (list []revocation.Record, warnings []string, err error) {
 	s, err := f.scan(ctx, true)
 	if err := cmp.Or(err, s.lineageErr); err != nil {
 		return nil, nil, err

@@ -12,13 +12,13 @@ import (
 )
 
 // readCombined combines the current records of s.self.
-func (f *Folder) readCombined(ctx context.Context, s folderScan) (Access, error) {
+func (f *Folder) readCombined(ctx context.Context, s folderScan) (revocation.Record, error) {
 	return f.readCurrentRecords(ctx, s, s.ownRecords(), "").combine(f.openAccess)
 }
 
 // readLineage combines the current records of another writer. With an error, which includes a
 // damaged record, the result has the others.
-func (f *Folder) readLineage(ctx context.Context, s folderScan, w writer, open func(envelope) (Access, error)) (Access, error) {
+func (f *Folder) readLineage(ctx context.Context, s folderScan, w writer, open func(envelope) (revocation.Record, error)) (revocation.Record, error) {
 	s.self = membership{writer: w}
 	current := f.readCurrentRecords(ctx, s, s.ownRecords(), "")
 	access, err := current.combine(open)
@@ -28,11 +28,11 @@ func (f *Folder) readLineage(ctx context.Context, s folderScan, w writer, open f
 	return access, err
 }
 
-func (f *Folder) openAccess(e envelope) (Access, error) { return e.openAccess(f.signer) }
+func (f *Folder) openAccess(e envelope) (revocation.Record, error) { return e.openAccess(f.signer) }
 
 // combine opens and combines the intact records. With an error, the result has the others.
-func (c currentRecords) combine(open func(envelope) (Access, error)) (Access, error) {
-	var list []Access
+func (c currentRecords) combine(open func(envelope) (revocation.Record, error)) (revocation.Record, error) {
+	var list []revocation.Record
 	for _, e := range c.intact {
 		a, err := open(e)
 		if err != nil {
@@ -47,8 +47,8 @@ func (c currentRecords) combine(open func(envelope) (Access, error)) (Access, er
 }
 
 // combineAccess joins records, oldest first, into one with each entry once. It omits deny lists.
-func combineAccess(list []Access) Access {
-	all := Access{V: revocation.Version}
+func combineAccess(list []revocation.Record) revocation.Record {
+	all := revocation.Record{V: revocation.Version}
 	for _, a := range list {
 		all.StoreCreated, all.LastDenial = a.StoreCreated, max(all.LastDenial, a.LastDenial)
 		all.Revoked, all.Rotations = append(all.Revoked, a.Revoked...), append(all.Rotations, a.Rotations...)

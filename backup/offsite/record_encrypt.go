@@ -19,6 +19,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -104,12 +105,12 @@ func (e envelope) openRecord(ids []age.Identity) (r Record, err error) {
 	return decompressJSON[Record](in)
 }
 
-func (e envelope) openAccess(key wire.PrivateKey) (Access, error) {
+func (e envelope) openAccess(key wire.PrivateKey) (revocation.Record, error) {
 	zipped, err := accessCipher(key).Open(nil, nil, e.Access, nil)
 	if err != nil {
-		return Access{}, err
+		return revocation.Record{}, err
 	}
-	return decompressJSON[Access](bytes.NewReader(zipped))
+	return decompressJSON[revocation.Record](bytes.NewReader(zipped))
 }
 
 // recordJSON is the format of encoding/json, but streamed: that package buffers the whole text.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -32,7 +32,7 @@ type hostHistory struct {
 // keeps the shortest histories and, among similar ones, the most recent, which backups lack.
 // A host whose history is omitted sends its rotations again after a restore. A revoked host
 // keeps all its keys, and loses only the signed documents.
-func limitHistory(a Access, limit int) (_ Access, omitted int) {
+func limitHistory(a revocation.Record, limit int) (_ revocation.Record, omitted int) {
 	historyOf := groupRotations(a)
 	hosts := slices.Collect(maps.Values(historyOf))
 	slices.SortFunc(hosts, func(a, b *hostHistory) int {
@@ -67,7 +67,7 @@ func limitHistory(a Access, limit int) (_ Access, omitted int) {
 }
 
 // groupRotations returns the history of each key that a's rotations name, or that published one.
-func groupRotations(a Access) map[wire.PublicKey]*hostHistory {
+func groupRotations(a revocation.Record) map[wire.PublicKey]*hostHistory {
 	next, historyOf := map[wire.PublicKey]wire.PublicKey{}, map[wire.PublicKey]*hostHistory{}
 	for _, r := range a.Rotations {
 		next[r.Old] = r.New
@@ -91,7 +91,7 @@ func groupRotations(a Access) map[wire.PublicKey]*hostHistory {
 		add(r.Old, r)
 	}
 	for _, p := range a.Published {
-		add(p.Publisher, p.AccessRotation)
+		add(p.Publisher, p.Rotation)
 	}
 	return historyOf
 }
@@ -103,7 +103,7 @@ const maxWithheld = 5 << 20
 // limitWithheld returns the policies without the holds and discards that exceed maxWithheld, and
 // how many it left out. It keeps the most recent, which backups lack.
 func limitWithheld(policies []revocation.Policy) (kept []revocation.Policy, omitted int, err error) {
-	withheld := slices.DeleteFunc(slices.Clone(policies), func(p revocation.Policy) bool { return p.Kind != store.PolicyWithheld })
+	withheld := slices.DeleteFunc(slices.Clone(policies), func(p revocation.Policy) bool { return p.Kind != state.PolicyWithheld })
 	slices.SortStableFunc(withheld, func(p, q revocation.Policy) int { return q.ChangedAt.Compare(p.ChangedAt) })
 	all := len(withheld)
 	for {
@@ -123,6 +123,6 @@ func limitWithheld(policies []revocation.Policy) (kept []revocation.Policy, omit
 	for _, p := range withheld {
 		fits[p.Subject] = true
 	}
-	kept = slices.DeleteFunc(slices.Clone(policies), func(p revocation.Policy) bool { return p.Kind == store.PolicyWithheld && !fits[p.Subject] })
+	kept = slices.DeleteFunc(slices.Clone(policies), func(p revocation.Policy) bool { return p.Kind == state.PolicyWithheld && !fits[p.Subject] })
 	return kept, len(policies) - len(kept), nil
 }

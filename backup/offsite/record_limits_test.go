@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -19,13 +20,13 @@ import (
 //test:slow
 func TestDiscardedFloodDoesNotFillTheRecord(t *testing.T) {
 	r := newRig(t)
-	revoked := revocation.Policy{Kind: store.PolicyTokenRevoked, Subject: "token", Value: "{}", ChangedAt: created}
-	a := Access{V: 1, StoreCreated: r.store, Policies: []revocation.Policy{revoked}}
+	revoked := revocation.Policy{Kind: state.PolicyTokenRevoked, Subject: "token", Value: "{}", ChangedAt: created}
+	a := revocation.Record{V: 1, StoreCreated: r.store, Policies: []revocation.Policy{revoked}}
 	copies := fmt.Sprintf(`[{"sender":"%s","target":"%[1]s","discarded":true}]`, r.key.Public())
 	random, id := rand.NewChaCha8([32]byte{}), make([]byte, 140) // a sender chooses its IDs
 	for i := range 180_000 {
 		testkit.Must(random.Read(id))
-		a.Policies = append(a.Policies, revocation.Policy{Kind: store.PolicyWithheld, Subject: store.WithheldPrefix + wire.EncodeBase64(id),
+		a.Policies = append(a.Policies, revocation.Policy{Kind: state.PolicyWithheld, Subject: store.WithheldPrefix + wire.EncodeBase64(id),
 			Value: copies, ChangedAt: created.Add(time.Duration(i) * time.Second)})
 	}
 	o := PutOptions{Key: r.key, Now: created}
@@ -51,7 +52,7 @@ func TestLimitHistory(t *testing.T) {
 		newKey := func() wire.PublicKey {
 			return wire.PublicKey{1, byte(random.Uint32()), byte(random.Uint32()), byte(random.Uint32()), byte(random.Uint32())}
 		}
-		a, mustStay := Access{V: 1, StoreCreated: created}, map[wire.PublicKey]bool{}
+		a, mustStay := revocation.Record{V: 1, StoreCreated: created}, map[wire.PublicKey]bool{}
 		revoke := func(key wire.PublicKey) {
 			a.Revoked = append(a.Revoked, revocation.Enrolment{Key: key, EnrolledAt: created, RevokedAt: created})
 		}

@@ -4,16 +4,17 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func TestRefusalsAdmitNobody(t *testing.T) {
 	key := func(b byte) wire.PublicKey { return wire.PublicKey{b} }
-	r := Record{Access: Access{
+	r := Record{Access: revocation.Record{
 		Revoked:   []revocation.Enrolment{{Key: key('a')}, {Key: key('b')}, {Key: key('x')}},
 		Rotations: []revocation.Rotation{{Old: key('a'), New: key('b')}, {Old: key('x'), New: key('y')}},
-		Lifted:    []revocation.LiftedDenial{{ID: 1}},
+		Lifted:    []store.LiftedDenial{{ID: 1}},
 		Policies: []revocation.Policy{
 			{Kind: "admin-token-revoked", Value: `{}`}, {Kind: "withheld", Value: "[]"}, {Kind: "admission", Value: `{"state":"rejected"}`}, {Kind: "authority", Value: `{"name":"approval"}`},
 			{Kind: "withheld"}, {Kind: "admission", Value: `{"state":"approved"}`}, {Kind: "authority", Value: `{"name":"host-key"}`},

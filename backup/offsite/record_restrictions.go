@@ -7,22 +7,19 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// policyAccount is the stored kind of the policy that blocks or purges an account. This package cannot
-// import the list of kinds in relay/store/state, so "make lint" compares restricts and refuses with it.
-const policyAccount = "account"
-
 // divergence has the combined records of two lineages.
 type divergence struct {
-	ours, theirs Access
+	ours, theirs revocation.Record
 	since        time.Time // when their lineage left ours; zero if that is unknown
 	now          time.Time
 }
 
 // divergenceFrom pairs the store's records with those of w.
-func (s folderScan) divergenceFrom(w writer, ours, theirs Access) divergence {
+func (s folderScan) divergenceFrom(w writer, ours, theirs revocation.Record) divergence {
 	d := divergence{ours: ours, theirs: theirs, now: s.now}
 	ownLine := s.self.lineage()
 	for _, a := range slices.Backward(w.lineage()) {
@@ -39,7 +36,7 @@ func (s folderScan) divergenceFrom(w writer, ours, theirs Access) divergence {
 func (d divergence) countLacked() int {
 	ours, theirs := d.ours, d.theirs
 	// A denial that either side lifted neither is a restriction nor covers one.
-	ours.Lifted = keepLast(slices.Concat(ours.Lifted, theirs.Lifted), func(l revocation.LiftedDenial) revocation.LiftedDenial { return l })
+	ours.Lifted = keepLast(slices.Concat(ours.Lifted, theirs.Lifted), func(l store.LiftedDenial) store.LiftedDenial { return l })
 	theirs.Lifted = nil
 	theirs.Policies = slices.DeleteFunc(slices.Clone(theirs.Policies), func(p revocation.Policy) bool { return !restricts(p) })
 	return ours.Lacks(theirs, d.now) + d.countUnretiredKeys() + d.countStaleInvites()
@@ -47,9 +44,9 @@ func (d divergence) countLacked() int {
 
 func restricts(p revocation.Policy) bool {
 	switch p.Kind {
-	case policyAccount:
+	case state.PolicyAccount:
 		return p.Value != ""
-	case store.PolicyForgotten:
+	case state.PolicyForgotten:
 		// After a routine removal, such as leaving, the host may enrol again as before. It matters
 		// only in an account, where another host may have taken the name.
 		var host struct {
@@ -101,10 +98,10 @@ func (d divergence) countStaleInvites() (n int) {
 }
 
 // invitesIn returns the invites by their IDs. One that was removed or is malformed has no uses left.
-func invitesIn(a Access) map[string]store.Invite {
+func invitesIn(a revocation.Record) map[string]store.Invite {
 	invites := map[string]store.Invite{}
 	for _, p := range a.Policies {
-		if p.Kind != store.PolicyInvite {
+		if p.Kind != state.PolicyInvite {
 			continue
 		}
 		var invite store.Invite
@@ -121,13 +118,13 @@ func invitesIn(a Access) map[string]store.Invite {
 func (d divergence) invitesOfUnknownHosts() map[string]bool {
 	known, ids := map[string]bool{}, map[string]bool{}
 	for _, p := range d.ours.Policies {
-		if p.Kind == store.PolicyAdmission {
+		if p.Kind == state.PolicyAdmission {
 			known[p.Subject] = true
 		}
 	}
 	for _, p := range d.theirs.Policies {
 		var admission struct{ Invite string }
-		if p.Kind == store.PolicyAdmission && !known[p.Subject] && json.Unmarshal([]byte(p.Value), &admission) == nil {
+		if p.Kind == state.PolicyAdmission && !known[p.Subject] && json.Unmarshal([]byte(p.Value), &admission) == nil {
 			ids[admission.Invite] = true
 		}
 	}

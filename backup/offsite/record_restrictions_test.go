@@ -7,26 +7,27 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func TestCountLacked(t *testing.T) {
 	// invite returns a record with an invite for three hosts, which has admitted a host for each letter.
-	invite := func(hosts, ended string) (a Access) {
+	invite := func(hosts, ended string) (a revocation.Record) {
 		value := store.Invite{MaxUses: 3, Uses: len(hosts), CreatedAt: created, ExpiresAt: created.Add(day), Ended: ended}
-		a.Policies = []revocation.Policy{{Kind: store.PolicyInvite, Subject: "id", Value: string(testkit.Must(json.Marshal(value))), ChangedAt: created}}
+		a.Policies = []revocation.Policy{{Kind: state.PolicyInvite, Subject: "id", Value: string(testkit.Must(json.Marshal(value))), ChangedAt: created}}
 		for _, host := range hosts {
-			a.Policies = append(a.Policies, revocation.Policy{Kind: store.PolicyAdmission, Subject: string(host), Value: `{"state":"approved","invite":"id"}`, ChangedAt: created})
+			a.Policies = append(a.Policies, revocation.Policy{Kind: state.PolicyAdmission, Subject: string(host), Value: `{"state":"approved","invite":"id"}`, ChangedAt: created})
 		}
 		return a
 	}
 	const left, forgotten = `{"routine":true}`, "{}"
-	ended := func(how string, at time.Time) Access {
-		return Access{Policies: []revocation.Policy{{Kind: store.PolicyForgotten, Subject: "a", Value: how, ChangedAt: at}}}
+	ended := func(how string, at time.Time) revocation.Record {
+		return revocation.Record{Policies: []revocation.Policy{{Kind: state.PolicyForgotten, Subject: "a", Value: how, ChangedAt: at}}}
 	}
 	revoked := invite("", store.InviteRevoked)
-	published := Access{Published: []revocation.PublishedLink{{AccessRotation: revocation.Rotation{Old: wire.PublicKey{'a'}, New: wire.PublicKey{'b'}}}}}
+	published := revocation.Record{Published: []revocation.PublishedLink{{Rotation: revocation.Rotation{Old: wire.PublicKey{'a'}, New: wire.PublicKey{'b'}}}}}
 	for _, c := range []struct {
 		name string
 		divergence
@@ -48,9 +49,9 @@ func TestCountLacked(t *testing.T) {
 		{"it was forgotten, returned and left", divergence{ours: ended(left, created.Add(day)), theirs: ended(forgotten, created)}, 0},
 		{"a rotation was published", divergence{theirs: published}, 1},
 		{"it was published to both", divergence{ours: published, theirs: published}, 0},
-		{"we had retired its key", divergence{ours: Access{Revoked: []revocation.Enrolment{revocationOf('a')}}, theirs: published}, 0},
+		{"we had retired its key", divergence{ours: revocation.Record{Revoked: []revocation.Enrolment{revocationOf('a')}}, theirs: published}, 0},
 	} {
-		c.ours, c.theirs = combineAccess([]Access{c.ours}), combineAccess([]Access{c.theirs})
+		c.ours, c.theirs = combineAccess([]revocation.Record{c.ours}), combineAccess([]revocation.Record{c.theirs})
 		if got := c.countLacked(); got != c.want {
 			t.Errorf("%s: got %d; want %d", c.name, got, c.want)
 		}

@@ -21,7 +21,7 @@ var identity = testkit.AgeIdentity()
 // identifies the record.
 func (r *rig) record(id int64, revoked string, wantMissing int) {
 	r.Helper()
-	access := Access{V: 1, StoreCreated: r.store, LastDenial: id}
+	access := revocation.Record{V: 1, StoreCreated: r.store, LastDenial: id}
 	for _, host := range []byte(revoked) {
 		access.Revoked = append(access.Revoked, revocation.Enrolment{Key: wire.PublicKey{host}})
 	}
@@ -105,7 +105,7 @@ func TestRecordsOfALaterStore(t *testing.T) {
 
 func TestUnencryptedRecordOmitsTheConfiguration(t *testing.T) {
 	r := newRig(t)
-	testkit.Must(r.PutRecord(t.Context(), Record{Access: Access{StoreCreated: created}, Config: []byte("secret")}, PutOptions{Key: r.key}))
+	testkit.Must(r.PutRecord(t.Context(), Record{Access: revocation.Record{StoreCreated: created}, Config: []byte("secret")}, PutOptions{Key: r.key}))
 	r.record(2, "", 0)
 	for i, key := range r.server.Keys() {
 		e := testkit.Must(parseSigned[envelope](r.Folder, recordContext, r.server.Get(key)))

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -13,7 +14,9 @@ import (
 func TestChangesKeepTheirFullRecords(t *testing.T) {
 	r := newRig(t)
 	o := PutOptions{Key: r.key, Now: created}
-	record := func(id int64) Record { return Record{Access: Access{V: 1, StoreCreated: r.store, LastDenial: id}} }
+	record := func(id int64) Record {
+		return Record{Access: revocation.Record{V: 1, StoreCreated: r.store, LastDenial: id}}
+	}
 	testkit.Must(r.PutRecord(t.Context(), record(1), o))
 	full := testkit.Must(r.PutRecord(t.Context(), record(2), o))
 	last := full

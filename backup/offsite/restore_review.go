@@ -10,6 +10,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -20,7 +21,7 @@ const maxNamedHosts = 10
 // Review describes what a restore from a folder leaves out.
 type Review struct {
 	// Merge has the refusals of other relays. Merge them after the folder's own records.
-	Merge []Access
+	Merge []revocation.Record
 	// Losses are the warnings that make the restore degraded. Advice has the others.
 	Losses, Advice []string
 }
@@ -35,7 +36,7 @@ func (f *Folder) ReviewRestore(ctx context.Context, restored []Record, ids []age
 	if len(restored) == 0 && len(s.backups) > 0 {
 		r.Losses = append(r.Losses, "the bucket has backups but no revocation record, so hosts that were revoked or blocked since the backup may be admitted again")
 	}
-	var own []Access
+	var own []revocation.Record
 	for _, record := range restored {
 		own = append(own, record.Access)
 	}
@@ -65,7 +66,7 @@ type passedOver struct {
 	replacement bool
 
 	// Set by compare:
-	access  Access
+	access  revocation.Record
 	lacked  int      // its restrictions that the restore lacks
 	revoked []string // the hosts among them
 	err     error
@@ -132,11 +133,11 @@ func (w writer) movedFrom(other writer) bool {
 }
 
 // compare reads p's records, and finds the restrictions in them that own lacks.
-func (p *passedOver) compare(ctx context.Context, f *Folder, s folderScan, own Access, ids []age.Identity) {
+func (p *passedOver) compare(ctx context.Context, f *Folder, s folderScan, own revocation.Record, ids []age.Identity) {
 	if !p.hasRecords {
 		return
 	}
-	p.access, p.err = f.readLineage(ctx, s, p.writer, func(e envelope) (Access, error) {
+	p.access, p.err = f.readLineage(ctx, s, p.writer, func(e envelope) (revocation.Record, error) {
 		r, err := e.openRecord(ids)
 		return r.Access, err
 	})
@@ -183,7 +184,7 @@ func (p passedOver) describeLoss(restored writer, merged bool) string {
 }
 
 // withoutPurges turns the purges in a into plain revocations, so that merging it deletes no mail.
-func withoutPurges(a Access) Access {
+func withoutPurges(a revocation.Record) revocation.Record {
 	a.Revoked = slices.Clone(a.Revoked)
 	for i, e := range a.Revoked {
 		if store.Enrolment(e).Purged() {

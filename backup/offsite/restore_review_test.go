@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -39,7 +40,7 @@ func newTwoRelays(t *testing.T, moved bool) twoRelays {
 func (two twoRelays) revoke(relay *rig, hosts string) {
 	two.Helper()
 	two.clock.Advance(time.Minute)
-	access := Access{V: 1, StoreCreated: created}
+	access := revocation.Record{V: 1, StoreCreated: created}
 	for _, host := range []byte(hosts) {
 		access.Revoked = append(access.Revoked, revocationOf(host))
 	}
@@ -71,8 +72,8 @@ func (r *rig) review() Review {
 // revokeInvite makes relay upload a record in which "a" and an invite are revoked.
 func (two twoRelays) revokeInvite(relay *rig) {
 	two.clock.Advance(time.Minute)
-	invite := revocation.Policy{Kind: store.PolicyInvite, Subject: "0123456789ab", Value: `{"ended":"revoked"}`, ChangedAt: created}
-	access := Access{V: 1, StoreCreated: created, Revoked: []revocation.Enrolment{revocationOf('a')}, Policies: []revocation.Policy{invite}}
+	invite := revocation.Policy{Kind: state.PolicyInvite, Subject: "0123456789ab", Value: `{"ended":"revoked"}`, ChangedAt: created}
+	access := revocation.Record{V: 1, StoreCreated: created, Revoked: []revocation.Enrolment{revocationOf('a')}, Policies: []revocation.Policy{invite}}
 	testkit.Must(relay.PutRecord(two.Context(), Record{Access: access}, PutOptions{Key: two.key, Now: created}))
 }
 
@@ -157,7 +158,7 @@ func TestReviewRestore(t *testing.T) {
 			if losses := strings.Join(got.Losses, "\n"); (losses == "") != (c.loss == "") || !strings.Contains(losses, c.loss) {
 				t.Errorf("got losses %q; want %q", losses, c.loss)
 			}
-			merged := slices.ContainsFunc(got.Merge, func(a Access) bool { return slices.Contains(a.Revoked, revocationOf('b')) })
+			merged := slices.ContainsFunc(got.Merge, func(a revocation.Record) bool { return slices.Contains(a.Revoked, revocationOf('b')) })
 			if merged != c.merged {
 				t.Errorf("got %+v to merge; want the revocation: %t", got.Merge, c.merged)
 			}
@@ -179,16 +180,16 @@ func TestMergeFromAReplacementAdmitsAndDeletesNothing(t *testing.T) {
 	x.clock.Advance(time.Minute)
 	purged := revocationOf('p')
 	purged.AuthorizedBy = store.AuthorizedPurged
-	full := Access{V: 1, StoreCreated: created, LastDenial: 1,
+	full := revocation.Record{V: 1, StoreCreated: created, LastDenial: 1,
 		Revoked:   []revocation.Enrolment{revocationOf('a'), revocationOf('r'), purged},
 		Rotations: []revocation.Rotation{{Old: wire.PublicKey{'r'}, New: wire.PublicKey{'s'}, Record: []byte("{}"), At: created}},
 		Denials:   []revocation.Denial{{ID: 1, HostFP: "blocked", AddedAt: created}},
-		Lifted:    []revocation.LiftedDenial{{ID: 1, Digest: "of another denial"}},
-		Policies:  []revocation.Policy{{Kind: store.PolicyAdmission, Subject: "stranger", Value: `{"state":"approved"}`, ChangedAt: created}},
+		Lifted:    []store.LiftedDenial{{ID: 1, Digest: "of another denial"}},
+		Policies:  []revocation.Policy{{Kind: state.PolicyAdmission, Subject: "stranger", Value: `{"state":"approved"}`, ChangedAt: created}},
 	}
 	o := PutOptions{Key: x.key, Now: created}
 	last := testkit.Must(x.other.PutRecord(t.Context(), Record{Access: full}, o))
-	changes := Access{V: 1, StoreCreated: created, LastDenial: 1, Revoked: []revocation.Enrolment{revocationOf('s')}}
+	changes := revocation.Record{V: 1, StoreCreated: created, LastDenial: 1, Revoked: []revocation.Enrolment{revocationOf('s')}}
 	testkit.Must(x.other.PutChanges(t.Context(), Record{Access: changes}, last, o))
 
 	got := x.review().Merge

@@ -16,6 +16,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -219,7 +220,7 @@ func TestUploadAfterAnUnreadableRecord(t *testing.T) {
 				o.Merged = path.Base(key)
 			}
 			r.failReads(key, readFailures["denied"])
-			relay, next := r.as(m), Record{Access: Access{V: 1, StoreCreated: created, LastDenial: 2}}
+			relay, next := r.as(m), Record{Access: revocation.Record{V: 1, StoreCreated: created, LastDenial: 2}}
 			_, _, err := relay.CurrentAccess(t.Context(), created, o)
 			first, again := testkit.Must(relay.PutRecord(t.Context(), next, o)), testkit.Must(relay.PutRecord(t.Context(), next, o))
 			if (err == nil) != c.merged || (again.Unmerged == nil) != c.merged || again.Name != first.Name {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
@@ -47,7 +48,7 @@ func (r *restorer) restoreObject(ctx context.Context, folder *offsite.Folder, b 
 	case err != nil:
 		return Receipt{}, err
 	case b.Receipt.Schema > newest:
-		return Receipt{}, fmt.Errorf("%s: %w: use agentmbx %s or later", b.Path, sqlite.ErrNewerSchema, b.Receipt.Version)
+		return Receipt{}, fmt.Errorf("%s: %w: use agentmbx %s or later", b.Path, store.ErrNewerSchema, b.Receipt.Version)
 	case b.Receipt.Encrypted && len(r.Identities) == 0:
 		return Receipt{}, fmt.Errorf("%s: %w", b.Path, backup.ErrEncrypted)
 	}

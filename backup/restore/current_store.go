@@ -129,7 +129,7 @@ func (j *job) handleCurrentError(ctx context.Context, err error, path string) er
 func (j *job) salvageCurrent(ctx context.Context, path string) (err error) {
 	j.Progress("salvage the current store", 0, 0)
 	j.current.salvage, err = sqlite.OpenSalvage(ctx, path, j.startedAt, j.Checked.CheckRecord)
-	if errors.Is(err, sqlite.ErrNotAStore) {
+	if errors.Is(err, store.ErrNotAStore) {
 		return nil
 	}
 	if err != nil {
@@ -210,7 +210,7 @@ func (j *job) checkCurrent(ctx context.Context, path string) (err error) {
 	}
 	switch {
 	case in.RelayKey.IsZero():
-		return fmt.Errorf("%s: %w: it has no relay key", path, sqlite.ErrNotAStore)
+		return fmt.Errorf("%s: %w: it has no relay key", path, store.ErrNotAStore)
 	case !j.HadLock && !j.Force && j.startedAt.Sub(in.Heartbeat).Abs() < recentHeartbeat:
 		return fmt.Errorf("%w: the store in %s was in use at %s and has no lock file, so a relay may still be serving it: stop that relay or wait %s; %s",
 			backup.ErrRefused, j.StoreDir, wire.FormatTime(in.Heartbeat), recentHeartbeat, j.forceHint("if no relay is running"))
@@ -237,7 +237,7 @@ func (j *job) checkCurrent(ctx context.Context, path string) (err error) {
 	verified := true
 	var signedErr error
 	if err := check(ctx, func(ctx context.Context) {
-		signedErr = f.Signed(ctx, func(s sqlite.Signed) error { verified = verified && j.Checked.CheckRecord(s) == nil; return nil })
+		signedErr = f.Signed(ctx, func(s store.Signed) error { verified = verified && j.Checked.CheckRecord(s) == nil; return nil })
 	}); err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -20,7 +21,7 @@ func setHostPolicy(tx store.Tx, kind, name, value string) error {
 }
 
 func approveHost(tx store.Tx, name string, at time.Time) error {
-	return setHostPolicy(tx, store.PolicyAdmission, name, fmt.Sprintf(`{"state":"approved","name":%q,"at":%q}`, name, at.Format(time.RFC3339)))
+	return setHostPolicy(tx, state.PolicyAdmission, name, fmt.Sprintf(`{"state":"approved","name":%q,"at":%q}`, name, at.Format(time.RFC3339)))
 }
 
 func TestRecoveryNamesApprovedHostsThatTheBackupLacks(t *testing.T) {
@@ -36,8 +37,8 @@ func TestRecoveryNamesApprovedHostsThatTheBackupLacks(t *testing.T) {
 			testkit.NoError(t, approveHost(tx, name, backuptest.Day0.Add(time.Hour)))
 		}
 		testkit.NoError(t, backuptest.Enrol(tx, backuptest.Key("sold").Public(), "sold", "owner", backuptest.Day0),
-			setHostPolicy(tx, store.PolicyForgotten, "job", `{"routine":true}`),
-			setHostPolicy(tx, store.PolicyAdmission, "stranger", `{"state":"rejected","name":"stranger"}`))
+			setHostPolicy(tx, state.PolicyForgotten, "job", `{"routine":true}`),
+			setHostPolicy(tx, state.PolicyAdmission, "stranger", `{"state":"rejected","name":"stranger"}`))
 		_, err := tx.Revoke(backuptest.Key("sold").Public(), backuptest.Day0)
 		return err
 	})

@@ -9,7 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// ReadLineage returns the store's offsite.StateName, which tells its own backups in the bucket from
+// ReadLineage returns the store's state.OffsiteWriter, which tells its own backups in the bucket from
 // those of a copy. It returns nil if there is no store, or the value cannot be read.
 func ReadLineage(ctx context.Context, o Options) (lineage []byte, err error) {
 	r := newRestorer(o)

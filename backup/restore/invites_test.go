@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -24,7 +25,7 @@ func inviteAt(hour int, id string, i store.Invite) revocation.Policy {
 		i.ExpiresAt = day2.Add(time.Hour)
 	}
 	i.Hash = "hash-of-the-secret"
-	return revocation.Policy{Kind: store.PolicyInvite, Subject: id, Value: string(testkit.Must(json.Marshal(i))), ChangedAt: backuptest.Day0.Add(time.Duration(hour) * time.Hour)}
+	return revocation.Policy{Kind: state.PolicyInvite, Subject: id, Value: string(testkit.Must(json.Marshal(i))), ChangedAt: backuptest.Day0.Add(time.Duration(hour) * time.Hour)}
 }
 
 // backupWithInvites returns a backup, and the revocation record that its store had at the time.
@@ -67,7 +68,7 @@ func recoverInvites(t *testing.T, dir, file string, records []revocation.Record,
 	states = map[string]string{}
 	for _, p := range record.Policies {
 		var i store.Invite
-		if p.Kind == store.PolicyInvite && json.Unmarshal([]byte(p.Value), &i) == nil {
+		if p.Kind == state.PolicyInvite && json.Unmarshal([]byte(p.Value), &i) == nil {
 			states[p.Subject] = fmt.Sprint(i.State(day2), " ", i.Uses)
 		}
 	}

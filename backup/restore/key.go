@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -27,7 +28,7 @@ func (j *job) checkKey(ctx context.Context) error {
 		return err
 	case !former:
 		return fmt.Errorf("%s: %w: the backup's key is %s, this relay's key is %s, and the store in %s has no rekey that links them: restore the backup with its own key",
-			j.source, sqlite.ErrOtherKey, key.Fingerprint(), j.Key.Fingerprint(), j.StoreDir)
+			j.source, store.ErrOtherKey, key.Fingerprint(), j.Key.Fingerprint(), j.StoreDir)
 	case j.PrivateKey.IsZero():
 		return j.keyRequiredError(j.Key)
 	}
@@ -49,7 +50,7 @@ func (j *job) checkCurrentKey(ctx context.Context, key wire.PublicKey) error {
 		}
 	}
 	return fmt.Errorf("%w: the store in %s has the key %s, and the backup has %s; restore with the store's key, or change it with agentmbx relay rekey",
-		sqlite.ErrOtherKey, j.StoreDir, key.Fingerprint(), backup.Fingerprint())
+		store.ErrOtherKey, j.StoreDir, key.Fingerprint(), backup.Fingerprint())
 }
 
 // predatesRekey reports whether rekeys led from the backup's key to key.

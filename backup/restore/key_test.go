@@ -120,11 +120,11 @@ func TestRekeyAdmitsNoOtherBackup(t *testing.T) {
 		key             wire.PrivateKey
 		want            error
 	}{
-		{"another relay's backup", dir, other, key, sqlite.ErrOtherKey},
-		{"no store to prove the rekey", t.TempDir(), file, key, sqlite.ErrOtherKey},
-		{"the backup's own key", dir, file, backuptest.Key("first key"), sqlite.ErrOtherKey},
-		{"a key between the two", dir, file, backuptest.Key("second key"), sqlite.ErrOtherKey},
-		{"another relay's key", dir, file, backuptest.Key("another relay"), sqlite.ErrOtherKey},
+		{"another relay's backup", dir, other, key, store.ErrOtherKey},
+		{"no store to prove the rekey", t.TempDir(), file, key, store.ErrOtherKey},
+		{"the backup's own key", dir, file, backuptest.Key("first key"), store.ErrOtherKey},
+		{"a key between the two", dir, file, backuptest.Key("second key"), store.ErrOtherKey},
+		{"another relay's key", dir, file, backuptest.Key("another relay"), store.ErrOtherKey},
 		{"no key", dir, file, wire.PrivateKey{}, backup.ErrNoKey},
 	} {
 		if _, err := restoreInto(t, tt.dir, tt.file, func(o *testOptions) { withKey(tt.key)(o); o.Force = true }); !errors.Is(err, tt.want) {

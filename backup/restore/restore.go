@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/input"
 )
@@ -21,7 +22,7 @@ import (
 // the backup are merged in from the current store and the bucket. The replacement is one atomic rename.
 //
 // [backup.ErrBad], [backup.ErrEncrypted] and [fs.ErrNotExist] report a problem with the backup.
-// [backup.ErrRefused] and [sqlite.ErrOtherKey] protect the current store. An error after the
+// [backup.ErrRefused] and [store.ErrOtherKey] protect the current store. An error after the
 // rename is [ErrRestored], and the receipt is then valid.
 func Run(ctx context.Context, source string, o Options) (Receipt, error) {
 	return newRestorer(o).restoreSource(ctx, source)
@@ -52,7 +53,7 @@ type restorer struct {
 	own      *offsite.Folder   // the configured one; kept for its cache
 	newest   *offsite.Record   // record of the backup's store; has the latest configuration
 	noBackup bool              // only records are restored
-	lineage  []byte            // the replaced store's offsite.StateName, or nil
+	lineage  []byte            // the replaced store's state.OffsiteWriter, or nil
 	warnings warningList
 
 	// mailFolders are those whose records were read. Without its holds and purges, a folder's mail must wait.
@@ -146,7 +147,7 @@ func (r *restorer) readLineage(ctx context.Context) {
 		return
 	}
 	var err error
-	r.lineage, err = r.readState(ctx, offsite.StateName)
+	r.lineage, err = r.readState(ctx, state.OffsiteWriter)
 	if sqlite.Unwritable(err) { // warn now, as the restore may not hit this error
 		r.warnings.addLosses("the replaced store could not be read at first, so any bucket was read as after a lost volume: " + display.OneLine(err))
 	} else if err != nil && !errors.Is(err, store.ErrNotFound) { // the restore reports what is wrong with the store
@@ -160,7 +161,7 @@ func (r *restorer) restoreFile(ctx context.Context, path, source string) (Receip
 
 func (r *restorer) restoreChosen(ctx context.Context, b chosenBackup) (_ Receipt, err error) {
 	defer func() {
-		lacksKey := errors.Is(err, backup.ErrNoKey) || errors.Is(err, sqlite.ErrOtherKey)
+		lacksKey := errors.Is(err, backup.ErrNoKey) || errors.Is(err, store.ErrOtherKey)
 		if lacksKey && !r.hadStore {
 			err = fmt.Errorf("%w; %s", err, cmp.Or(r.KeyLostHint, KeyLostHint(b.source)))
 		}

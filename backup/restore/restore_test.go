@@ -130,14 +130,14 @@ func TestRestoreRefuses(t *testing.T) {
 		{"empty", at("empty.db", nil), nil, backup.ErrBad, "empty"},
 		{"cut off", at("cut.db", good[:len(good)/2]), nil, backup.ErrBad, ""},
 		{"junk", at("junk.db", []byte(strings.Repeat("junk", 4000))), nil, backup.ErrBad, "not an SQLite database"},
-		{"another relay's", otherFile, nil, sqlite.ErrOtherKey, backuptest.Key("another relay").Public().Fingerprint()},
+		{"another relay's", otherFile, nil, store.ErrOtherKey, backuptest.Key("another relay").Public().Fingerprint()},
 		{"a newer schema", newer, nil, backup.ErrBad, "newer"},
 		{"the store itself", filepath.Join(dir, "relay.db"), nil, backup.ErrRefused, "the store itself"},
 		{"encrypted, no identity", sealed, nil, backup.ErrEncrypted, "identity"},
 		{"encrypted, another identity", sealed, func(o *testOptions) { o.Identities = []age.Identity{backuptest.NewIdentity(t)} }, backup.ErrBad, "with these identities"},
 		{"no lock", file, func(o *testOptions) { o.Lock = nil }, backup.ErrRefused, "lock"},
 		{"no room", file, func(o *testOptions) { o.Free = func(string) (int64, error) { return 1 << 20, nil } }, backup.ErrNoSpace, "free up space"},
-		{"another relay's key", file, func(o *testOptions) { o.Key = backuptest.Key("another relay").Public() }, sqlite.ErrOtherKey, backuptest.RelayKey.Fingerprint()},
+		{"another relay's key", file, func(o *testOptions) { o.Key = backuptest.Key("another relay").Public() }, store.ErrOtherKey, backuptest.RelayKey.Fingerprint()},
 		{"ended early", file, func(o *testOptions) {
 			o.Progress = func(string, int64, int64) {}
 			o.onStep = func(name string, done bool) error {
@@ -234,13 +234,13 @@ func TestRestoreChecksCurrentStore(t *testing.T) {
 			if err := o.Copy(t.Context(), filepath.Join(dir, "relay.db"), sqlite.CopyOptions{}); err != nil {
 				t.Fatal(err)
 			}
-		}, nil, sqlite.ErrOtherKey, sqlite.ErrOtherKey, "rekey", false},
+		}, nil, store.ErrOtherKey, store.ErrOtherKey, "rekey", false},
 		{"a newer schema", func(t *testing.T, dir string) {
 			if err := sqlite.Checkpoint(filepath.Join(dir, "relay.db")); err != nil {
 				t.Fatal(err)
 			}
 			backuptest.ExecSQL(t, filepath.Join(dir, "relay.db"), "UPDATE meta SET v = 99 WHERE k = 'schema_version'")
-		}, nil, sqlite.ErrNewerSchema, sqlite.ErrNewerSchema, "newer binary", false},
+		}, nil, store.ErrNewerSchema, store.ErrNewerSchema, "newer binary", false},
 		{"a link", func(t *testing.T, dir string) {
 			if err := errors.Join(os.Remove(filepath.Join(dir, "relay.db")), os.Symlink(file, filepath.Join(dir, "relay.db"))); err != nil {
 				t.Fatal(err)

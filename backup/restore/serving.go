@@ -107,7 +107,7 @@ func (j *job) checkServing(ctx context.Context, file fs.FileInfo) error {
 		return err
 	}
 	j.current.path = j.dbPath
-	if err := j.Serving.Signed(ctx, func(s sqlite.Signed) error {
+	if err := j.Serving.Signed(ctx, func(s store.Signed) error {
 		_ = j.Checked.CheckRecord(s) // checkCurrent deals with an invalid record
 		return nil
 	}); err != nil {

@@ -120,7 +120,7 @@ func TestMailThroughARelay(t *testing.T) {
 	it := p.Items[0]
 	testkit.Equal(t, "item", fmt.Sprintln(it.Seq, it.Kind, it.ID, it.Sender, it.WireOK, string(it.Wire), it.Raw),
 		fmt.Sprintln(1, "envelope", items[0].ID, alpha.Pub(), true, string(items[0].Wire), []byte(nil)))
-	p = testkit.Must(r.client.Pull(ctx, caller(beta), client.PageQuery{After: 1, Limit: 500, Wait: 25*time.Second})) // does not wait, because mail is queued
+	p = testkit.Must(r.client.Pull(ctx, caller(beta), client.PageQuery{After: 1, Limit: 500, Wait: 25 * time.Second})) // does not wait, because mail is queued
 	testkit.Equal(t, "page 2", fmt.Sprint(p.LastSeq, p.More, len(p.Items), p.Items[0].ID), fmt.Sprint(2, false, 1, rid))
 	p = testkit.Must(r.client.Pull(ctx, caller(beta), client.PageQuery{After: 2, Limit: 500, Epoch: in.Epoch}))
 	testkit.Equal(t, "an empty page", fmt.Sprint(p.LastSeq, p.More, len(p.Items)), "2 false 0")

@@ -52,7 +52,7 @@ func TestTimeouts(t *testing.T) {
 			if tc.upload > 0 {
 				err = pushBytes(t.Context(), c, tc.upload)
 			} else {
-				_, err = c.Pull(t.Context(), caller(us), client.PageQuery{Limit: 10, Wait: 25*time.Second})
+				_, err = c.Pull(t.Context(), caller(us), client.PageQuery{Limit: 10, Wait: 25 * time.Second})
 			}
 			if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "relay unreachable: timed out after "+tc.want) {
 				t.Errorf("%s: got %v; want a timeout after %s", tc.name, err, tc.want)

@@ -15,7 +15,7 @@ import (
 
 // checkAnswerable returns ErrUnanswerable, with the reason, if no recipient of a sent message can
 // reply to it any more. Every wait for a reply ends by this rule.
-func (h *Host) checkAnswerable(t *tx, m SentMessage) error {
+func (h *Host) checkAnswerable(t *hostdb.Tx, m SentMessage) error {
 	if len(m.Local) > 0 || len(m.Routes) == 0 {
 		return nil
 	}
@@ -50,7 +50,7 @@ func (r Route) failure() error {
 
 // explainDeadRoute returns the reason why a message can neither leave by a route nor get a reply
 // through it, or "" if it can.
-func (h *Host) explainDeadRoute(t *tx, id string, r Route) (string, error) {
+func (h *Host) explainDeadRoute(t *hostdb.Tx, id string, r Route) (string, error) {
 	if paused, err := hostdb.IsPaused(t, wire.FoldName(r.Host)); err != nil || paused {
 		return "the relay reports that " + r.Host + " was stolen, so it is paused, and mail for it stays queued: see agentmbx doctor", err
 	}
@@ -66,7 +66,7 @@ func (h *Host) explainDeadRoute(t *tx, id string, r Route) (string, error) {
 
 // explainLostPeer returns the reason why the machine to which a message went can no longer exchange
 // mail with this host, or "" if it can.
-func (h *Host) explainLostPeer(t *tx, id string, r Route) (string, error) {
+func (h *Host) explainLostPeer(t *hostdb.Tx, id string, r Route) (string, error) {
 	p, err := hostdb.FindPeer(t, wire.FoldName(r.Host))
 	if err != nil || p == nil {
 		return r.Host + " is no longer paired", err
@@ -92,7 +92,7 @@ func (h *Host) explainLostPeer(t *tx, id string, r Route) (string, error) {
 
 // wentToFormerPeer reports whether a route ended before p was paired. The times alone cannot show
 // that for a confirmed route, because the clock may have been set back since the pairing.
-func wentToFormerPeer(t *tx, id string, r Route, p *hostdb.Peer) (bool, error) {
+func wentToFormerPeer(t *hostdb.Tx, id string, r Route, p *hostdb.Peer) (bool, error) {
 	if r.At.UnixMilli() > p.PairedAt {
 		return false, nil
 	}
@@ -110,7 +110,7 @@ func wentToFormerPeer(t *tx, id string, r Route, p *hostdb.Peer) (bool, error) {
 
 // checkAwaited is checkAnswerable for the message id. It returns ErrNoMessage if its destinations
 // are no longer stored, because no reply can then be verified.
-func (h *Host) checkAwaited(t *tx, id string) error {
+func (h *Host) checkAwaited(t *hostdb.Tx, id string) error {
 	m, err := h.loadDestinations(t, id)
 	if err != nil {
 		return err
@@ -118,7 +118,7 @@ func (h *Host) checkAwaited(t *tx, id string) error {
 	return h.checkAnswerable(t, m)
 }
 
-func (h *Host) loadDestinations(t *tx, id string) (SentMessage, error) {
+func (h *Host) loadDestinations(t *hostdb.Tx, id string) (SentMessage, error) {
 	m := SentMessage{Message: Message{ID: id}}
 	if err := h.loadProgress(t, &m); err != nil || len(m.Local)+len(m.Routes) > 0 {
 		return m, err
@@ -132,7 +132,7 @@ const maxFollowUps = 100
 // checkThreadAnswerable returns ErrUnanswerable if given is a message that the agent sent, and
 // no recipient can reply to it or to any of the agent's later messages in its thread.
 func (a Agent) checkThreadAnswerable(ctx context.Context, given string) error {
-	return a.host.db.Read(ctx, func(t *tx) error {
+	return a.host.db.Read(ctx, func(t *hostdb.Tx) error {
 		id, err := a.findID(t, hostdb.Sent, given)
 		if err == nil {
 			err = a.host.checkAwaited(t, id)
@@ -150,7 +150,7 @@ func (a Agent) checkThreadAnswerable(ctx context.Context, given string) error {
 	})
 }
 
-func (a Agent) hasAnswerableFollowUp(t *tx, id string) (bool, error) {
+func (a Agent) hasAnswerableFollowUp(t *hostdb.Tx, id string) (bool, error) {
 	thread, err := hostdb.ThreadOf(t, id)
 	if err != nil {
 		return false, err

@@ -13,7 +13,7 @@ func (a Agent) Follow(ctx context.Context, q InboxQuery, show func(Message) erro
 		return err
 	}
 	c := &mailCursor{mailbox: a.Mailbox(), filter: q.filter()}
-	err = a.host.db.Read(ctx, func(t *tx) (err error) {
+	err = a.host.db.Read(ctx, func(t *hostdb.Tx) (err error) {
 		c.position, err = positionAfter(t, a.Mailbox(), q.After)
 		return err
 	})
@@ -47,7 +47,7 @@ type mailCursor struct {
 	filter   hostdb.MailFilter
 }
 
-func (c *mailCursor) nextPage(t *tx) ([]Message, error) {
+func (c *mailCursor) nextPage(t *hostdb.Tx) ([]Message, error) {
 	list, err := loadSummaries(t, c.mailbox, c.position, c.filter, followPage)
 	if err != nil {
 		return nil, err

@@ -118,10 +118,10 @@ func (a Agent) claim(ctx context.Context, q claimQuery) (Page[Message], error) {
 	if err := a.host.catchUpOnRemovals(ctx); err != nil {
 		return page, err
 	}
-	err := a.host.db.WriteIf(ctx, func(t *tx) (bool, error) {
+	err := a.host.db.WriteIf(ctx, func(t *hostdb.Tx) (bool, error) {
 		ids, err := a.findClaimable(t, q, 1)
 		return len(ids) > 0, err
-	}, func(t *tx) error {
+	}, func(t *hostdb.Tx) error {
 		ids, err := a.findClaimable(t, q, q.limit+1)
 		if err != nil {
 			return err
@@ -145,7 +145,7 @@ func (a Agent) claim(ctx context.Context, q claimQuery) (Page[Message], error) {
 	return page, nil
 }
 
-func (a Agent) findClaimable(t *tx, q claimQuery, limit int) ([]string, error) {
+func (a Agent) findClaimable(t *hostdb.Tx, q claimQuery, limit int) ([]string, error) {
 	after, err := positionAfter(t, a.Mailbox(), q.after)
 	if err != nil {
 		return nil, err
@@ -170,7 +170,7 @@ func (a Agent) findClaimable(t *tx, q claimQuery, limit int) ([]string, error) {
 	return hostdb.Claimable(t, q.ClaimFilter, limit)
 }
 
-func (a Agent) claimMessage(t *tx, id string, q claimQuery) (Message, error) {
+func (a Agent) claimMessage(t *hostdb.Tx, id string, q claimQuery) (Message, error) {
 	fact := hostdb.LeaseOn(id, a.Mailbox())
 	earlier, err := fact.Load(t)
 	if err != nil {
@@ -193,7 +193,7 @@ func (a Agent) SetLease(ctx context.Context, id string, d time.Duration) error {
 	if err := checkLease(d); err != nil {
 		return err
 	}
-	return a.host.db.Write(ctx, func(t *tx) error {
+	return a.host.db.Write(ctx, func(t *hostdb.Tx) error {
 		id, err := a.findID(t, hostdb.Received, id)
 		if err != nil {
 			return err
@@ -213,7 +213,7 @@ func (a Agent) SetLease(ctx context.Context, id string, d time.Duration) error {
 // Unclaim undoes the claims on messages that never reached their worker. It leaves a message alone
 // if another worker has taken it since.
 func (a Agent) Unclaim(ctx context.Context, claimed ...Message) error {
-	return a.host.db.Write(ctx, func(t *tx) error {
+	return a.host.db.Write(ctx, func(t *hostdb.Tx) error {
 		t.Delivered = true
 		for _, m := range claimed {
 			fact := hostdb.LeaseOn(m.ID, a.Mailbox())
@@ -236,7 +236,7 @@ func (a Agent) Postpone(ctx context.Context, id string, delay time.Duration) (po
 	if err := checkLease(delay); err != nil {
 		return false, err
 	}
-	return a.host.db.WriteValue(ctx, func(t *tx) (bool, error) {
+	return a.host.db.WriteValue(ctx, func(t *hostdb.Tx) (bool, error) {
 		m, _, err := loadDelivery(t, a.Mailbox(), id)
 		if err != nil || m.State == StateAcked {
 			return false, err

@@ -11,16 +11,14 @@ import (
 const replyLease = time.Minute
 
 // leaseReplies keeps the replies to a sent message for client, or for WaitForReply if client is empty.
-func (a Agent) leaseReplies(t *tx, id, client string) error {
+func (a Agent) leaseReplies(t *hostdb.Tx, id, client string) error {
 	lease := a.host.newLease(replyLease, 0, 0)
 	lease.Client = client
-	return a.eachReplyLease(t, id, func(f replyLeaseFact, t *tx) error { return f.Save(t, lease) })
+	return a.eachReplyLease(t, id, func(f hostdb.MailFact[hostdb.Lease], t *hostdb.Tx) error { return f.Save(t, lease) })
 }
 
-type replyLeaseFact = hostdb.MailFact[hostdb.Lease]
-
 // eachReplyLease changes the leases on the replies to a sent message and to its replacements.
-func (a Agent) eachReplyLease(t *tx, id string, change func(replyLeaseFact, *tx) error) error {
+func (a Agent) eachReplyLease(t *hostdb.Tx, id string, change func(hostdb.MailFact[hostdb.Lease], *hostdb.Tx) error) error {
 	ids, err := hostdb.WithReplacements(t, id)
 	for _, id := range ids {
 		if err == nil {
@@ -34,19 +32,19 @@ func (a Agent) eachReplyLease(t *tx, id string, change func(replyLeaseFact, *tx)
 // a minute from now. [Agent.Next] still returns them to this client, and to any caller that names their
 // thread. It skips a message that is unknown, or whose replies are reserved for another.
 func (a Agent) ReserveReplies(ctx context.Context, client string, ids ...string) error {
-	return a.changeReservations(ctx, client, ids, func(t *tx, id string) error { return a.leaseReplies(t, id, client) })
+	return a.changeReservations(ctx, client, ids, func(t *hostdb.Tx, id string) error { return a.leaseReplies(t, id, client) })
 }
 
 // ReleaseReplies undoes [Agent.ReserveReplies].
 func (a Agent) ReleaseReplies(ctx context.Context, client string, ids ...string) error {
-	return a.changeReservations(ctx, client, ids, func(t *tx, id string) error {
+	return a.changeReservations(ctx, client, ids, func(t *hostdb.Tx, id string) error {
 		t.Delivered = true
-		return a.eachReplyLease(t, id, replyLeaseFact.Delete)
+		return a.eachReplyLease(t, id, hostdb.MailFact[hostdb.Lease].Delete)
 	})
 }
 
-func (a Agent) changeReservations(ctx context.Context, client string, ids []string, change func(t *tx, id string) error) error {
-	return a.host.db.Write(ctx, func(t *tx) error {
+func (a Agent) changeReservations(ctx context.Context, client string, ids []string, change func(t *hostdb.Tx, id string) error) error {
+	return a.host.db.Write(ctx, func(t *hostdb.Tx) error {
 		for _, given := range ids {
 			id, err := a.findID(t, hostdb.Sent, given)
 			if isUnknownID(err) {

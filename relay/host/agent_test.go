@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -40,7 +41,7 @@ func errorOf[T any](_ T, err error) error { return err }
 func TestAgentSeesOnlyItsMailbox(t *testing.T) {
 	h, ctx := newWorld(t).host("alpha"), t.Context()
 	secret := h.sendLocal("lead", "owner", Draft{Thread: "plans"})
-	testkit.NoError(t, h.db.Write(ctx, func(t *tx) error { return h.storeAlert(t, "owner", "s", "b") }))
+	testkit.NoError(t, h.db.Write(ctx, func(t *hostdb.Tx) error { return h.storeAlert(t, "owner", "s", "b") }))
 	for _, name := range []string{"worker", "agentmbx", ""} {
 		a := h.Agent(name)
 		for _, id := range []string{secret, secret[:5], "plans", "", "%", "*"} {

@@ -29,15 +29,15 @@ func (h *Host) View() View { return View{h, hostdb.Scope{AnyMailbox: true, Side:
 // ReceivedID returns the full ID of a received message. The error matches ErrNoMessage or
 // ErrAmbiguousID unless exactly one message has the prefix.
 func (v View) ReceivedID(ctx context.Context, prefix string) (string, error) {
-	return v.host.db.ReadValue(ctx, func(t *tx) (string, error) { return v.findID(t, hostdb.Received, prefix) })
+	return v.host.db.ReadValue(ctx, func(t *hostdb.Tx) (string, error) { return v.findID(t, hostdb.Received, prefix) })
 }
 
 // SentID is like ReceivedID for a sent message.
 func (v View) SentID(ctx context.Context, prefix string) (string, error) {
-	return v.host.db.ReadValue(ctx, func(t *tx) (string, error) { return v.findID(t, hostdb.Sent, prefix) })
+	return v.host.db.ReadValue(ctx, func(t *hostdb.Tx) (string, error) { return v.findID(t, hostdb.Sent, prefix) })
 }
 
-func (v View) findID(t *tx, side hostdb.Side, given string) (string, error) {
+func (v View) findID(t *hostdb.Tx, side hostdb.Side, given string) (string, error) {
 	if given == "" {
 		return "", fmt.Errorf("the ID is empty: %w", ErrNoMessage)
 	}
@@ -70,7 +70,7 @@ func (v View) notFound(id string) error {
 }
 
 // findCursor is like findID, but accepts an empty ID, which means the start of a list.
-func (v View) findCursor(t *tx, side hostdb.Side, after string) (string, error) {
+func (v View) findCursor(t *hostdb.Tx, side hostdb.Side, after string) (string, error) {
 	if after == "" {
 		return "", nil
 	}
@@ -82,7 +82,7 @@ func (v View) expandID(ctx context.Context, side hostdb.Side, text string) (stri
 	if text == "" {
 		return "", nil
 	}
-	id, err := v.host.db.ReadValue(ctx, func(t *tx) (string, error) { return v.findID(t, side, text) })
+	id, err := v.host.db.ReadValue(ctx, func(t *hostdb.Tx) (string, error) { return v.findID(t, side, text) })
 	if errors.Is(err, ErrNoMessage) {
 		return text, nil
 	}
@@ -91,7 +91,7 @@ func (v View) expandID(ctx context.Context, side hostdb.Side, text string) (stri
 
 // findThread returns the thread of the message id, or id itself if that names a thread. A full
 // message ID comes first, because senders can give a thread any name.
-func (v View) findThread(t *tx, id string) (string, error) {
+func (v View) findThread(t *hostdb.Tx, id string) (string, error) {
 	msg, findErr := v.findID(t, hostdb.BothSides, id)
 	if findErr != nil || msg != id {
 		first, err := v.scope.Thread(t, id, "", 1)
@@ -126,7 +126,7 @@ type Thread struct {
 // Thread returns a page of a conversation in order of arrival, with bodies. id is the thread's ID or
 // that of any message in it. The page starts after the message after, unless that is empty.
 func (v View) Thread(ctx context.Context, id, after string, limit int) (Thread, error) {
-	return v.host.db.ReadValue(ctx, func(t *tx) (Thread, error) {
+	return v.host.db.ReadValue(ctx, func(t *hostdb.Tx) (Thread, error) {
 		thread, err := v.findThread(t, id)
 		if err != nil {
 			return Thread{}, err
@@ -153,7 +153,7 @@ func (v View) Thread(ctx context.Context, id, after string, limit int) (Thread, 
 // Sent returns a page of sent mail, newest first and without bodies. It starts after the message
 // after, unless that is empty. The view of all mailboxes leaves out mail that stayed on this host.
 func (v View) Sent(ctx context.Context, after string, limit int) (Page[SentMessage], error) {
-	list, err := v.host.db.ReadValue(ctx, func(t *tx) ([]SentMessage, error) {
+	list, err := v.host.db.ReadValue(ctx, func(t *hostdb.Tx) ([]SentMessage, error) {
 		after, err := v.findCursor(t, hostdb.Sent, after)
 		if err != nil {
 			return nil, err
@@ -174,7 +174,7 @@ func (v View) SentMail(ctx context.Context, id string) (SentMessage, error) {
 
 // Routes returns the routes of a sent message. Unlike SentMail, it does not need to read the message.
 func (v View) Routes(ctx context.Context, id string) ([]Route, error) {
-	return v.host.db.ReadValue(ctx, func(t *tx) (_ []Route, err error) {
+	return v.host.db.ReadValue(ctx, func(t *hostdb.Tx) (_ []Route, err error) {
 		var m SentMessage
 		if m.ID, err = v.findID(t, hostdb.Sent, id); err != nil {
 			return nil, err

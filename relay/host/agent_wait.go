@@ -78,7 +78,7 @@ func (a Agent) repeatUntilMail(ctx context.Context, w *Wait, find func() (found 
 }
 
 // waitUntil is repeatUntilMail for a condition of the whole host.
-func (h *Host) waitUntil(ctx context.Context, w Wait, isDone func(*tx) (bool, error)) error {
+func (h *Host) waitUntil(ctx context.Context, w Wait, isDone func(*hostdb.Tx) (bool, error)) error {
 	return h.Agent("owner").repeatUntilMail(ctx, &w, func() (bool, error) { return h.db.ReadValue(ctx, isDone) })
 }
 
@@ -92,10 +92,10 @@ func (a Agent) ExplainNoMail(ctx context.Context, thread string) (string, error)
 		}
 		return open[0].ID + " is leased until " + wire.FormatTime(open[0].LeasedUntil), nil
 	}
-	return a.host.db.ReadValue(ctx, func(t *tx) (string, error) { return a.explainQuietThread(t, thread) })
+	return a.host.db.ReadValue(ctx, func(t *hostdb.Tx) (string, error) { return a.explainQuietThread(t, thread) })
 }
 
-func (a Agent) explainQuietThread(t *tx, thread string) (string, error) {
+func (a Agent) explainQuietThread(t *hostdb.Tx, thread string) (string, error) {
 	id, err := a.findID(t, hostdb.Sent, thread)
 	if isUnknownID(err) {
 		if _, err = a.findThread(t, thread); errors.Is(err, ErrNoMessage) {
@@ -135,7 +135,7 @@ func (a Agent) WaitForReply(ctx context.Context, id string, w Wait) (reply Messa
 		if err := a.host.catchUpOnRemovals(ctx); err != nil {
 			return false, err
 		}
-		err = a.host.db.WriteIf(ctx, func(t *tx) (mustRenew bool, err error) {
+		err = a.host.db.WriteIf(ctx, func(t *hostdb.Tx) (mustRenew bool, err error) {
 			if replyID, err = firstReply(t, id, a.Mailbox()); err != nil || replyID != "" {
 				return false, err
 			}
@@ -144,13 +144,13 @@ func (a Agent) WaitForReply(ctx context.Context, id string, w Wait) (reply Messa
 			}
 			lease, err := hostdb.LeaseOnReplies(id, a.Mailbox()).Load(t)
 			return !lease.Holds(t.Now + replyLease.Milliseconds()/2), err
-		}, func(t *tx) error { return a.leaseReplies(t, id, "") })
+		}, func(t *hostdb.Tx) error { return a.leaseReplies(t, id, "") })
 		return replyID != "", err
 	})
 	defer a.host.requestTick()
-	err = a.host.db.Write(context.WithoutCancel(ctx), func(t *tx) (err error) {
+	err = a.host.db.Write(context.WithoutCancel(ctx), func(t *hostdb.Tx) (err error) {
 		t.Delivered = true
-		if err := a.eachReplyLease(t, id, replyLeaseFact.Delete); err != nil || waitErr != nil {
+		if err := a.eachReplyLease(t, id, hostdb.MailFact[hostdb.Lease].Delete); err != nil || waitErr != nil {
 			return err
 		}
 		reply, err = a.claimMessage(t, replyID, claimQuery{lease: DefaultLease, read: true})

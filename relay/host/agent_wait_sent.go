@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 )
 
 // WaitUntilSent waits until the relay or the peer has the message id, for every host that it was
@@ -11,11 +13,11 @@ import (
 // it still waits for the others, and the error then matches ErrUndelivered.
 func (a Agent) WaitUntilSent(ctx context.Context, id string, w Wait) error {
 	return a.repeatUntilMail(ctx, &w, func() (bool, error) {
-		return a.host.db.ReadValue(ctx, func(t *tx) (bool, error) { return a.host.hasLeft(t, id) })
+		return a.host.db.ReadValue(ctx, func(t *hostdb.Tx) (bool, error) { return a.host.hasLeft(t, id) })
 	})
 }
 
-func (h *Host) hasLeft(t *tx, id string) (bool, error) {
+func (h *Host) hasLeft(t *hostdb.Tx, id string) (bool, error) {
 	m, err := h.loadDestinations(t, id)
 	if err != nil {
 		return false, err

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -65,7 +66,7 @@ var benchBody = strings.Repeat("The build is green. ", 42)
 // queueMessages queues n messages for beta in alpha's outbox.
 func queueMessages(b *testing.B, alpha, beta *testHost, n int) {
 	b.Helper()
-	err := alpha.db.Write(context.Background(), func(t *tx) error {
+	err := alpha.db.Write(context.Background(), func(t *hostdb.Tx) error {
 		for i := range n {
 			d := Draft{From: "builder", To: []string{"reviewer@" + beta.Name()}, Subject: fmt.Sprint("report ", i), Body: benchBody}
 			if _, err := alpha.Host.queueMessage(t, d); err != nil {
@@ -177,7 +178,7 @@ func BenchmarkHostRow(b *testing.B) {
 			before := processorTime()
 			for b.Loop() {
 				alpha.send(beta, "one more")
-				err := alpha.db.Write(context.Background(), func(t *tx) error {
+				err := alpha.db.Write(context.Background(), func(t *hostdb.Tx) error {
 					d := newDispatcher(alpha.Host)
 					d.lastURL = alpha.relayURL()
 					due, err := d.relayBatch(t)

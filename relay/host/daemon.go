@@ -195,7 +195,7 @@ func (h *Host) DaemonStatus(ctx context.Context) (DaemonStatus, error) {
 		s.Cloudflare = "mail through the relay is delayed: " + display.Line(r.Detail)
 	}
 	d, runs, err := hostdir.RunningDaemon(h.opts.Home)
-	account, errAccount := h.db.ReadValue(ctx, func(t *tx) (string, error) { return h.accountStatus(t, runs) })
+	account, errAccount := h.db.ReadValue(ctx, func(t *hostdb.Tx) (string, error) { return h.accountStatus(t, runs) })
 	if errAccount != nil {
 		return s, errors.Join(err, errAccount)
 	}

@@ -139,7 +139,7 @@ func TestLookupOfManyFormerKeysIsOneRequest(t *testing.T) {
 		const lookup = "POST /v2/relay/rotations/lookup"
 		for peer := range 9 {
 			name := fmt.Sprint("peer", peer)
-			testkit.NoError(t, p.alpha.db.Write(t.Context(), func(t *tx) error {
+			testkit.NoError(t, p.alpha.db.Write(t.Context(), func(t *hostdb.Tx) error {
 				key := testkit.Must(wire.GenerateKey())
 				err := p.alpha.addPeer(t, name, key.Public(), "", "")
 				for range 12 {

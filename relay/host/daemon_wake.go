@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/wake"
 	"github.com/agentmbx/agentmbx/relay/internal/timeouts"
 )
@@ -17,7 +18,7 @@ func (e *env) requestTick() {
 }
 
 // announceCommit wakes the processes that wait for what t has committed.
-func (e *env) announceCommit(t *tx) {
+func (e *env) announceCommit(t *hostdb.Tx) {
 	if t.Delivered {
 		e.sendSignal(wake.Mail)
 	}

@@ -95,7 +95,7 @@ func TestReadsTakeNoWriteLock(t *testing.T) {
 	alpha.tick()
 	testkit.Must(beta.Read(ctx, "reviewer", msg))
 	testkit.Must(beta.RotateKey(ctx))
-	testkit.NoError(t, beta.db.Write(ctx, func(*tx) error {
+	testkit.NoError(t, beta.db.Write(ctx, func(*hostdb.Tx) error {
 		command := beta.openCommand()
 		command.wantArrivals([]string{msg})
 		testkit.Equal(t, "subject", testkit.Must(command.Read(ctx, "reviewer", msg)).Subject, "hello")

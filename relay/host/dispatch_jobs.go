@@ -20,7 +20,7 @@ func (d *dispatcher) startPass(ctx context.Context) error {
 	}
 	var b batch
 	var inputs sessionInputs
-	err := d.db.Read(ctx, func(t *tx) (err error) {
+	err := d.db.Read(ctx, func(t *hostdb.Tx) (err error) {
 		if b, err = d.relayBatch(t); err != nil {
 			return err
 		}
@@ -81,7 +81,7 @@ func (d *dispatcher) relayTakesRows() bool {
 }
 
 // relayBatch returns the rows for the next pass, with an equal share for each peer.
-func (d *dispatcher) relayBatch(t *tx) (b batch, err error) {
+func (d *dispatcher) relayBatch(t *hostdb.Tx) (b batch, err error) {
 	if !d.relayTakesRows() || d.mustWait(max(d.relay.budget.UntilMail(time.Now()), d.relay.backoff.push.Remaining())) {
 		return b, nil
 	}
@@ -128,7 +128,7 @@ func (d *dispatcher) keepFailed(b batch) {
 
 // startPeers starts the jobs of the peers that are not in started, and adds them to it.
 func (d *dispatcher) startPeers(ctx context.Context, started map[string]bool) error {
-	return d.db.Read(ctx, func(t *tx) error {
+	return d.db.Read(ctx, func(t *hostdb.Tx) error {
 		peers, err := d.peersWithWork(t)
 		for _, p := range peers {
 			if !started[p.HostID] {
@@ -142,7 +142,7 @@ func (d *dispatcher) startPeers(ctx context.Context, started map[string]bool) er
 
 // startPeer starts a peer's job if it has work and there is space. Peers that are known to
 // be down get only half of the space.
-func (d *dispatcher) startPeer(ctx context.Context, t *tx, p *hostdb.Peer) error {
+func (d *dispatcher) startPeer(ctx context.Context, t *hostdb.Tx, p *hostdb.Peer) error {
 	limit := maxLANCalls
 	if p.LANFailures > 0 {
 		limit /= 2
@@ -219,7 +219,7 @@ func (d *dispatcher) startUpkeep(ctx context.Context) {
 
 // peersWithWork returns the peers that have mail, receipts or rotations due. The order differs
 // in each call, so that no peer is always the one that a limit leaves out.
-func (d *dispatcher) peersWithWork(t *tx) (peers []*hostdb.Peer, err error) {
+func (d *dispatcher) peersWithWork(t *hostdb.Tx) (peers []*hostdb.Peer, err error) {
 	mail, errMail := hostdb.MailQueue.DueHosts(t)
 	receipts, errReceipts := hostdb.ReceiptQueue.DueHosts(t)
 	rotations, errRotations := d.lan.dueRotations(t)
@@ -244,7 +244,7 @@ func (d *dispatcher) peersWithWork(t *tx) (peers []*hostdb.Peer, err error) {
 // unclaimed returns up to limit of a peer's due messages, and as many receipts, that no job
 // has claimed and that want accepts. It looks no further than the first hostdb.MaxDue rows
 // of each queue, which bounds both its cost and the rows claimed for a peer.
-func (d *dispatcher) unclaimed(t *tx, p *hostdb.Peer, limit int, want func(a *attempt, forRelay bool) bool) (b batch, err error) {
+func (d *dispatcher) unclaimed(t *hostdb.Tx, p *hostdb.Peer, limit int, want func(a *attempt, forRelay bool) bool) (b batch, err error) {
 	off := d.lan.off.Load()
 	mailErr := hostdb.MailQueue.EachDueFor(t, p.HostID, func() bool { return len(b.rows) < limit }, func(scan func(...any) error) error {
 		r, err := scanMail(p.HostID, scan)

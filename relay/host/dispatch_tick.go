@@ -62,7 +62,7 @@ func (h *Host) Once(ctx context.Context) (total Report, err error) {
 }
 
 func (h *Host) anyDue(ctx context.Context) (due bool, err error) {
-	err = h.db.Read(ctx, func(t *tx) error {
+	err = h.db.Read(ctx, func(t *hostdb.Tx) error {
 		for _, q := range hostdb.Queues {
 			hostIDs, err := q.DueHosts(t)
 			due = len(hostIDs) > 0

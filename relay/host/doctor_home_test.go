@@ -155,7 +155,7 @@ func TestDoctorChangesNothingOfAnOpenHome(t *testing.T) {
 // dumpDatabase returns the entire contents of host.db as text.
 func dumpDatabase(h *testHost) string {
 	var b strings.Builder
-	testkit.NoError(h.w.t, h.db.Read(context.Background(), func(t *tx) error {
+	testkit.NoError(h.w.t, h.db.Read(context.Background(), func(t *hostdb.Tx) error {
 		var tables []string
 		err := t.Each("SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY name", nil, func(scan func(...any) error) error {
 			var name string

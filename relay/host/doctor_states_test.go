@@ -335,7 +335,7 @@ func addQuarantined(h *testHost, reason string, n int) {
 // addPeerRow adds a paired host that does not exist.
 func addPeerRow(h *testHost, name, refused string) {
 	h.w.t.Helper()
-	testkit.NoError(h.w.t, h.db.Write(context.Background(), func(t *tx) error {
+	testkit.NoError(h.w.t, h.db.Write(context.Background(), func(t *hostdb.Tx) error {
 		return h.addPeer(t, name, testkit.Must(wire.GenerateKey()).Public(), "", deadAddr)
 	}))
 	h.sql("UPDATE peers SET ad_refused = ? WHERE fold = ?", refused, name)

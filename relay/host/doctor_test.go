@@ -208,7 +208,7 @@ func TestDoctorWarnsAboutARejectedRePush(t *testing.T) {
 	alpha := w.host("alpha")
 	msg := leaveAtRelay(w, alpha, "hello")
 	alpha.sql("UPDATE relay_sent SET state = 'repush' WHERE msg = ?", msg)
-	testkit.NoError(t, alpha.db.Write(context.Background(), func(t *tx) error {
+	testkit.NoError(t, alpha.db.Write(context.Background(), func(t *hostdb.Tx) error {
 		return alpha.markUndelivered(t, msg, "beta", "rejected", "the host refused it")
 	}))
 	testkit.Equal(t, "state", alpha.sentState(msg), "rejected")

@@ -2,6 +2,8 @@ package host
 
 import (
 	"github.com/agentmbx/agentmbx/relay/host/account"
+	"github.com/agentmbx/agentmbx/relay/host/homefile"
+	"github.com/agentmbx/agentmbx/relay/internal/claim"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -13,7 +15,7 @@ var hostRules = []errkind.Rule{
 	{Kind: errkind.KindTimeout, Matches: errkind.IsAnyOf(ErrNoResponse)},
 	{Kind: errkind.KindUsage, Matches: errkind.IsAnyOf(ErrAmbiguousID, ErrBadLease, ErrBadLinkUses)},
 	{Kind: errkind.KindUsage, Matches: errkind.IsAnyOf(ErrBadMail, ErrBadName, ErrBadRelayKey, ErrBadTokenLife, ErrBadLinkLife, wire.ErrBadToken)},
-	{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(ErrUnsafe, ErrExists, ErrDaemonRuns, ErrOtherMachine, ErrForeignDB, ErrNewerDB)},
+	{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(homefile.ErrUnsafe, ErrExists, ErrDaemonRuns, claim.ErrInUse, ErrForeignDB, ErrNewerDB)},
 	{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(ErrTaken, ErrPairRefused, ErrUnproven, ErrTooManyOpen, ErrGroupFull, ErrNotIntroducer)},
 	{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(ErrNotEnrolled, ErrLinkRefused, ErrOtherRelay, ErrTooManyLinks, ErrDeclined)},
 	{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(ErrNoMemberList)},

@@ -22,7 +22,7 @@ func TestDaemonEndsAfterAFailedSync(t *testing.T) {
 	if !errors.Is(err, syscall.EIO) {
 		t.Errorf("Daemon: got %v; want the cause", err)
 	}
-	if err := a.db.Write(t.Context(), func(*tx) error { return nil }); !errors.Is(err, syscall.EIO) {
+	if err := a.db.Write(t.Context(), func(*hostdb.Tx) error { return nil }); !errors.Is(err, syscall.EIO) {
 		t.Errorf("a later write: got %v; want the cause", err)
 	}
 	if err := a.Close(); !errors.Is(err, syscall.EIO) {

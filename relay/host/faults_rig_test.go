@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -159,7 +160,7 @@ func (r *testRelay) plantNotice(key wire.PrivateKey, sender *testHost, msg strin
 // pin adds other as a peer of h, but not the reverse.
 func (h *testHost) pin(other *testHost, addr string) {
 	h.w.t.Helper()
-	testkit.NoError(h.w.t, h.db.Write(context.Background(), func(t *tx) error {
+	testkit.NoError(h.w.t, h.db.Write(context.Background(), func(t *hostdb.Tx) error {
 		return h.addPeer(t, other.Name(), other.Key(), "", addr)
 	}))
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/homefile"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -28,15 +29,15 @@ func TestKeysMountedAsSecret(t *testing.T) {
 	link, secret := filepath.Join(o.Home, hostdir.KeysFile), filepath.Join(t.TempDir(), "secret")
 	testkit.NoError(t, errors.Join(os.Rename(link, secret), os.Symlink(secret, link), os.Chmod(secret, 0o444)))
 	_, err := Open(t.Context(), o)
-	testkit.Equal(t, "world-readable secret refused", errors.Is(err, ErrUnsafe), true)
+	testkit.Equal(t, "world-readable secret refused", errors.Is(err, homefile.ErrUnsafe), true)
 
 	testkit.NoError(t, os.Chmod(secret, 0o440))
 	if os.Geteuid() == 0 {
 		testkit.NoError(t, testkit.Must(Open(t.Context(), o)).Close())
 		_, _, err = hostdir.RotateKeys(o.Home, "alpha", time.Now(), func(string) {})
-		testkit.Equal(t, "rotation refused", errors.Is(err, ErrUnsafe), true)
+		testkit.Equal(t, "rotation refused", errors.Is(err, homefile.ErrUnsafe), true)
 		testkit.NoError(t, os.Chown(secret, 10001, -1))
 	}
 	_, err = Open(t.Context(), o)
-	testkit.Equal(t, "secret that root does not own refused", errors.Is(err, ErrUnsafe), true)
+	testkit.Equal(t, "secret that root does not own refused", errors.Is(err, homefile.ErrUnsafe), true)
 }

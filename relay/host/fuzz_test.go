@@ -85,7 +85,7 @@ func FuzzConfigFile(f *testing.F) {
 var tables = []string{"messages", "deliveries", "mailboxes", "receipts_out", "pruned_ids", "confirmations", "outbox", "relay_sent", "routes", "wires"}
 
 // contents returns the row count of each of those tables, as text.
-func contents(t *tx) (rows string, err error) {
+func contents(t *hostdb.Tx) (rows string, err error) {
 	var b strings.Builder
 	for _, table := range tables {
 		var n int64
@@ -110,10 +110,10 @@ func FuzzItem(f *testing.F) {
 	h := testkit.Must(Open(ctx, o))
 	f.Cleanup(func() { testkit.NoError(f, h.Close()) })
 	alpha, relayKey := wiretest.NewHost("alpha"), testkit.Must(wire.GenerateKey())
-	testkit.NoError(f, h.db.Write(ctx, func(t *tx) error { return h.addPeer(t, "alpha", alpha.Pub(), "", deadAddr) }))
+	testkit.NoError(f, h.db.Write(ctx, func(t *hostdb.Tx) error { return h.addPeer(t, "alpha", alpha.Pub(), "", deadAddr) }))
 	sent := testkit.Must(h.Send(ctx, Draft{From: "builder", To: []string{"reviewer@alpha"}, Subject: "hello", Body: "hello"}))
 	beta := &wiretest.Host{Name: "beta", Key: h.self.Keyring().Key, Enc: h.self.Keyring().Enc}
-	testkit.NoError(f, h.db.Write(ctx, func(t *tx) error { return hostdb.EnsureMailbox(t, "reviewer") }))
+	testkit.NoError(f, h.db.Write(ctx, func(t *hostdb.Tx) error { return hostdb.EnsureMailbox(t, "reviewer") }))
 
 	_, good := alpha.Envelope(beta, "hello", "hello")
 	f.Add(good)
@@ -134,8 +134,8 @@ func FuzzItem(f *testing.F) {
 	f.Add([]byte(`{}`))
 	f.Add([]byte(`{"id":"` + wire.NewID(t0) + `"}`))
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		judge := func(what string, fn func(x *tx) (string, error)) {
-			err := h.db.Write(ctx, func(x *tx) error {
+		judge := func(what string, fn func(x *hostdb.Tx) (string, error)) {
+			err := h.db.Write(ctx, func(x *hostdb.Tx) error {
 				before, err := contents(x)
 				testkit.NoError(t, err)
 				result, err := fn(x)
@@ -164,25 +164,25 @@ func FuzzItem(f *testing.F) {
 				t.Fatalf("%s: got %v", what, err)
 			}
 		}
-		judge("envelope over a relay", func(x *tx) (string, error) { _, r, err := h.receiveEnvelope(x, raw, "", true); return r, err })
-		judge("envelope over the LAN", func(x *tx) (string, error) {
+		judge("envelope over a relay", func(x *hostdb.Tx) (string, error) { _, r, err := h.receiveEnvelope(x, raw, "", true); return r, err })
+		judge("envelope over the LAN", func(x *hostdb.Tx) (string, error) {
 			_, r, err := h.receiveEnvelope(x, raw, "alpha", false)
 			return r, err
 		})
 		// If the input parses as an envelope, sign it as alpha so that it reaches the later checks.
 		if e, err := wire.ParseEnvelope(raw); err == nil {
 			if sealed, err := wire.Seal(e, beta.Enc.Public(), alpha.Key, "alpha"); err == nil {
-				judge("envelope signed by a peer", func(x *tx) (string, error) {
+				judge("envelope signed by a peer", func(x *hostdb.Tx) (string, error) {
 					_, r, err := h.receiveEnvelope(x, sealed, "alpha", false)
 					return r, err
 				})
 			}
 		}
-		judge("receipt", func(x *tx) (string, error) { return h.acceptReceipt(x, raw, "") })
-		judge("notice", func(x *tx) (string, error) {
+		judge("receipt", func(x *hostdb.Tx) (string, error) { return h.acceptReceipt(x, raw, "") })
+		judge("notice", func(x *hostdb.Tx) (string, error) {
 			return h.applyExpiryNotice(x, relayKey.Public(), "expired:"+sent.ID, raw)
 		})
-		judge("rotation", func(x *tx) (string, error) {
+		judge("rotation", func(x *hostdb.Tx) (string, error) {
 			r, err := h.rotatePeer(x, raw)
 			if r == "rotated" {
 				r = resultStale

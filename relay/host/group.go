@@ -10,7 +10,7 @@ import (
 
 // changeGroups applies change to the stored groups, and makes the peers and the lists match.
 // They are also matched first, because a rotation or an older program may have changed the peers.
-func (h *Host) changeGroups(t *tx, change func(*group.State) error) error {
+func (h *Host) changeGroups(t *hostdb.Tx, change func(*group.State) error) error {
 	g, err := hostdb.LoadGroups(t)
 	if err != nil {
 		return err
@@ -36,7 +36,7 @@ func (h *Host) changeGroups(t *tx, change func(*group.State) error) error {
 
 // matchPeers applies the lists of the joined groups to the peers, and the peers to this host's
 // own list. It does nothing if g.Peers is up to date.
-func (h *Host) matchPeers(t *tx, g *group.State) error {
+func (h *Host) matchPeers(t *hostdb.Tx, g *group.State) error {
 	digest, err := hostdb.PeersDigest(t)
 	if err != nil || digest == g.Peers {
 		return err
@@ -52,7 +52,7 @@ func (h *Host) matchPeers(t *tx, g *group.State) error {
 }
 
 // insertMember pairs with a listed host. It returns nil if the name or key is in use.
-func (h *Host) insertMember(t *tx, m group.Member, fromOwnList bool) (*hostdb.Peer, error) {
+func (h *Host) insertMember(t *hostdb.Tx, m group.Member, fromOwnList bool) (*hostdb.Peer, error) {
 	p, err := h.checkPairable(t, m.HostID(), m.Key)
 	if errors.Is(err, ErrTaken) {
 		return nil, nil

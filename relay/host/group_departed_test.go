@@ -77,7 +77,7 @@ func TestRemovalCoversAnOldMemberAfterManyJobs(t *testing.T) {
 
 // skipSerials changes h's list as if n hosts had joined and left.
 func (h *testHost) skipSerials(n int) {
-	testkit.NoError(h.w.t, h.db.Write(h.w.t.Context(), func(t *tx) error {
+	testkit.NoError(h.w.t, h.db.Write(h.w.t.Context(), func(t *hostdb.Tx) error {
 		return h.changeGroups(t, func(g *group.State) error {
 			first, serials := g.Reserve(n, t.Now), make([]int64, n)
 			for i := range serials {
@@ -94,7 +94,7 @@ func TestFormerPeersAreBounded(t *testing.T) {
 	task := bob.assign(ann)
 	bob.wantLeave(false, EnrolmentEnded)
 	runRounds(home, ann)
-	testkit.NoError(t, ann.db.Write(t.Context(), func(tx *tx) error {
+	testkit.NoError(t, ann.db.Write(t.Context(), func(tx *hostdb.Tx) error {
 		for i := range int64(hostdb.MaxDeparted + 5) {
 			testkit.NoError(t, hostdb.FormerPeer{Name: fmt.Sprint("job-", i), Introducer: "home", Serial: 1 + i, LeftAt: tx.Now + i}.Save(tx))
 		}

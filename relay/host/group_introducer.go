@@ -11,7 +11,7 @@ import (
 )
 
 // updateOwnList removes the members that are no longer peers, and lists the others' newest keys.
-func updateOwnList(t *tx, g *group.State) error {
+func updateOwnList(t *hostdb.Tx, g *group.State) error {
 	var gone []int64
 	for i, m := range g.Own.Members {
 		p, err := hostdb.PeerOf(t, m)
@@ -41,7 +41,7 @@ func updateOwnList(t *tx, g *group.State) error {
 
 // receiveReport handles the list that a member holds. It differs from this host's if the member
 // is behind, or if this home was restored.
-func (h *Host) receiveReport(t *tx, g *group.State, from *hostdb.Peer, msg group.Message) error {
+func (h *Host) receiveReport(t *hostdb.Tx, g *group.State, from *hostdb.Peer, msg group.Message) error {
 	m, isMember := g.Own.Named(from.HostID)
 	if !isMember {
 		return nil
@@ -79,7 +79,7 @@ func (h *Host) receiveReport(t *tx, g *group.State, from *hostdb.Peer, msg group
 
 // recoverOwnList merges a list that this host signed and has forgotten. A former key may have
 // been stolen, so only a list that the current key signed can add a member.
-func (h *Host) recoverOwnList(t *tx, g *group.State, found group.List, byCurrentKey bool) error {
+func (h *Host) recoverOwnList(t *hostdb.Tx, g *group.State, found group.List, byCurrentKey bool) error {
 	before := g.Own
 	g.Own, g.Peers = group.Merge(before, found), ""
 	g.EndHolds()
@@ -132,7 +132,7 @@ func (h *Host) recoverOwnList(t *tx, g *group.State, found group.List, byCurrent
 }
 
 // peersLeftOut returns the peers that are members in before, but not in after.
-func peersLeftOut(t *tx, before, after group.List) (peers []*hostdb.Peer, err error) {
+func peersLeftOut(t *hostdb.Tx, before, after group.List) (peers []*hostdb.Peer, err error) {
 	for _, m := range before.Members {
 		if after.Has(m) {
 			continue

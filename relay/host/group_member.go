@@ -11,7 +11,7 @@ import (
 )
 
 // startMembership makes this host accept the lists of the host whose group link it has used.
-func startMembership(t *tx, g *group.State, join hostdb.PairJoin) {
+func startMembership(t *hostdb.Tx, g *group.State, join hostdb.PairJoin) {
 	m := g.JoinedVia(join.Host)
 	if m == nil {
 		m = &group.Membership{Introducer: join.Host, Key: join.HostKey, MinNumber: join.Serial}
@@ -22,7 +22,7 @@ func startMembership(t *tx, g *group.State, join hostdb.PairJoin) {
 
 // receiveList handles a list from a peer. A list that does not follow the stored one is never
 // applied. The response has the stored one, which lets a restored introducer catch up.
-func (h *Host) receiveList(t *tx, p *hostdb.Pairings, g *group.State, from *hostdb.Peer, msg group.Message) error {
+func (h *Host) receiveList(t *hostdb.Tx, p *hostdb.Pairings, g *group.State, from *hostdb.Peer, msg group.Message) error {
 	if !msg.IsSignedBy(from.Key) { // an introducer sends its list again after a rotation
 		return nil
 	}
@@ -62,7 +62,7 @@ func (h *Host) receiveList(t *tx, p *hostdb.Pairings, g *group.State, from *host
 
 // repairOrigins counts the listed peers whose origins are malformed as introduced by m, so that
 // its removals apply to them.
-func repairOrigins(t *tx, m *group.Membership, list group.List) error {
+func repairOrigins(t *hostdb.Tx, m *group.Membership, list group.List) error {
 	for _, member := range list.Members {
 		p, err := hostdb.PeerOf(t, member)
 		if err != nil {
@@ -87,7 +87,7 @@ func repairOrigins(t *tx, m *group.Membership, list group.List) error {
 
 // applyExpulsions withholds the mail of members that were removed after they had left. introducer
 // is empty for this host's own list.
-func (h *Host) applyExpulsions(t *tx, introducer string, list group.List) error {
+func (h *Host) applyExpulsions(t *hostdb.Tx, introducer string, list group.List) error {
 	departed, err := hostdb.FormerPeers(t)
 	if err != nil {
 		return err
@@ -108,7 +108,7 @@ func (h *Host) applyExpulsions(t *tx, introducer string, list group.List) error 
 }
 
 // isExpelled reports whether a list removes a former peer that had left by itself.
-func isExpelled(t *tx, former hostdb.FormerPeer, introducer string, list group.List) (bool, error) {
+func isExpelled(t *hostdb.Tx, former hostdb.FormerPeer, introducer string, list group.List) (bool, error) {
 	hostID := wire.FoldName(former.Name)
 	if !list.HasExpelled(hostID, former.Serial) {
 		return false, nil
@@ -129,7 +129,7 @@ func (h *Host) isAdmittedBy(list group.List, join hostdb.PairJoin) bool {
 }
 
 // reportKeptPeers alerts the owner to the removed members that a list could not remove here.
-func (h *Host) reportKeptPeers(t *tx, m *group.Membership, before group.List) error {
+func (h *Host) reportKeptPeers(t *hostdb.Tx, m *group.Membership, before group.List) error {
 	kept, err := peersLeftOut(t, before, m.List)
 	if err != nil {
 		return err
@@ -146,7 +146,7 @@ func (h *Host) reportKeptPeers(t *tx, m *group.Membership, before group.List) er
 
 // applyLists adds and removes the introduced peers. It ends a membership once its introducer is
 // no longer a peer; the peers that it introduced then stay.
-func (h *Host) applyLists(t *tx, g *group.State) error {
+func (h *Host) applyLists(t *hostdb.Tx, g *group.State) error {
 	var joined []*group.Membership
 	for _, m := range g.Joined {
 		introducer, err := hostdb.PeerWithKey(t, m.Key)
@@ -182,7 +182,7 @@ func (h *Host) applyLists(t *tx, g *group.State) error {
 }
 
 // reviewPeer removes p if its introducer has, unless it is listed again or in another group.
-func (h *Host) reviewPeer(t *tx, g *group.State, p *hostdb.Peer) error {
+func (h *Host) reviewPeer(t *hostdb.Tx, g *group.State, p *hostdb.Peer) error {
 	origin, err := hostdb.OriginOf(t, p)
 	if err != nil || origin.Introducer == "" {
 		return err
@@ -211,7 +211,7 @@ func (h *Host) reviewPeer(t *tx, g *group.State, p *hostdb.Peer) error {
 }
 
 // applyMember pairs with a listed host once, unless the owner has removed it.
-func (h *Host) applyMember(t *tx, m *group.Membership, member group.Member) error {
+func (h *Host) applyMember(t *hostdb.Tx, m *group.Membership, member group.Member) error {
 	p, err := hostdb.PeerOf(t, member)
 	if err != nil {
 		return err
@@ -234,7 +234,7 @@ func (h *Host) applyMember(t *tx, m *group.Membership, member group.Member) erro
 	return err
 }
 
-func markIntroduced(t *tx, p *hostdb.Peer, m *group.Membership, member group.Member) error {
+func markIntroduced(t *hostdb.Tx, p *hostdb.Peer, m *group.Membership, member group.Member) error {
 	linkCreated := min(member.Serial, t.Now)
 	if err := (hostdb.Origin{Introducer: m.Introducer, Serial: member.Serial, Since: linkCreated}).Save(t, p); err != nil {
 		return err

@@ -43,18 +43,18 @@ func (s *session) syncGroups(ctx context.Context) error {
 	if err := s.pushControl(ctx, mail); err != nil {
 		return err
 	}
-	return s.db.Write(ctx, func(t *tx) error { return recordGroupMail(t, due, mail, now) })
+	return s.db.Write(ctx, func(t *hostdb.Tx) error { return recordGroupMail(t, due, mail, now) })
 }
 
 // currentGroups returns the groups, after any change that other peers, a restore or a new key require.
 func (s *session) currentGroups(ctx context.Context) (g *group.State, err error) {
-	err = s.db.WriteIf(ctx, func(t *tx) (_ bool, err error) {
+	err = s.db.WriteIf(ctx, func(t *hostdb.Tx) (_ bool, err error) {
 		if g, err = hostdb.LoadGroups(t); err != nil || g.IsEmpty() {
 			return false, err
 		}
 		digest, err := hostdb.PeersDigest(t)
 		return digest != g.Peers || g.Enrolment != s.enrolmentID(), err
-	}, func(t *tx) error {
+	}, func(t *hostdb.Tx) error {
 		return s.transport.host.changeGroups(t, func(current *group.State) error {
 			g = current
 			if g.Enrolment != s.enrolmentID() {
@@ -69,7 +69,7 @@ func (s *session) currentGroups(ctx context.Context) (g *group.State, err error)
 
 // recordGroupMail stores the results of the mail to the partners that were due at the time began.
 // It skips a partner that needs a newer message by now.
-func recordGroupMail(t *tx, due []group.Partner, mail []*controlMail, began int64) error {
+func recordGroupMail(t *hostdb.Tx, due []group.Partner, mail []*controlMail, began int64) error {
 	g, err := hostdb.LoadGroups(t)
 	if err != nil {
 		return err
@@ -89,10 +89,10 @@ func recordGroupMail(t *tx, due []group.Partner, mail []*controlMail, began int6
 
 // askIntroducers makes a daemon that starts ask for its groups' lists. An older daemon drops them.
 func (h *Host) askIntroducers(ctx context.Context) error {
-	return h.db.WriteIf(ctx, func(t *tx) (bool, error) {
+	return h.db.WriteIf(ctx, func(t *hostdb.Tx) (bool, error) {
 		g, err := hostdb.LoadGroups(t)
 		return len(g.Joined) > 0, err
-	}, func(t *tx) error {
+	}, func(t *hostdb.Tx) error {
 		return h.changeGroups(t, func(g *group.State) error {
 			for _, m := range g.Joined {
 				m.Exchange.RequestAtStart(t.Now)

@@ -329,7 +329,7 @@ func TestIntroducerCannotDivertADirectPairing(t *testing.T) {
 	runRounds(dan, ann)
 	falseDan.plantList(ann, controlList, falseDan.self.Keyring().Key, group.Signed{})
 	ann.tick()
-	testkit.Equal(t, "mail under the former key", ann.quarantineReason(), resultBadSignature)
+	testkit.Equal(t, "mail under the former key", ann.quarantineReason(), hostdb.BadSignature)
 }
 
 func TestUsedGroupLinkAdmitsNobody(t *testing.T) {

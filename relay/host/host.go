@@ -13,38 +13,31 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/host/homefile"
 	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/host/internal/sandbox"
-	"github.com/agentmbx/agentmbx/relay/internal/claim"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Errors about a home.
 var (
-	ErrNoHome       = hostdir.ErrNoHome                                  // the folder has not been initialised with Init
-	ErrExists       = errors.New("a host already exists in this folder") // returned by Init
-	ErrUnsafe       = homefile.ErrUnsafe                                 // other users may have created, or can read, the home or a file in it
-	ErrDaemonRuns   = hostdir.ErrDaemonRuns                              // another process is the home's daemon
-	ErrOtherMachine = claim.ErrInUse                                     // the home is on a network share, and another machine has it open
+	ErrNoHome     = hostdir.ErrNoHome                                  // the folder has not been initialised with Init
+	ErrExists     = errors.New("a host already exists in this folder") // returned by Init
+	ErrDaemonRuns = hostdir.ErrDaemonRuns                              // another process is the home's daemon
 )
 
 // Errors about host.db. Each message includes the next step.
 var (
 	ErrForeignDB = hostdb.ErrForeignDB
 	ErrNewerDB   = hostdb.ErrNewerDB
-	ErrNoDB      = hostdb.ErrNoDB
 	ErrDamagedDB = hostdb.ErrDamagedDB
 )
 
 // Config is the content of config.json: the format version V, the host's name Host and the
 // relay's URL Relay.
 type Config hostdir.Config
-
-type tx = hostdb.Tx
 
 // Options configures how a home is opened.
 type Options struct {
@@ -182,7 +175,7 @@ func Init(ctx context.Context, o Options, name string) error {
 	if err != nil {
 		return err
 	}
-	err = d.Write(ctx, func(t *tx) error { return hostdb.EnsureMailbox(t, "owner") })
+	err = d.Write(ctx, func(t *hostdb.Tx) error { return hostdb.EnsureMailbox(t, "owner") })
 	if err := errors.Join(err, d.AddIndexes(ctx), d.Close()); err != nil {
 		return err
 	}
@@ -271,7 +264,7 @@ type Event struct {
 // Audit returns up to limit audit entries, newest first. If event is not empty, it returns
 // only entries of that type.
 func (h *Host) Audit(ctx context.Context, event string, limit int) (events []Event, err error) {
-	entries, err := h.db.ReadValue(ctx, func(t *tx) ([]hostdb.AuditEntry, error) { return hostdb.AuditLog(t, event, limit) })
+	entries, err := h.db.ReadValue(ctx, func(t *hostdb.Tx) ([]hostdb.AuditEntry, error) { return hostdb.AuditLog(t, event, limit) })
 	events = make([]Event, len(entries))
 	for i, e := range entries {
 		events[i] = Event(e)

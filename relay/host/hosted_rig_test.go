@@ -77,7 +77,7 @@ func (m *member) writeToken(token string) {
 // sessionRow returns the session that the host has stored for its relay.
 func (m *member) sessionRow() (r hostdb.Session) {
 	m.w.t.Helper()
-	testkit.NoError(m.w.t, m.db.Read(context.Background(), func(t *tx) (err error) {
+	testkit.NoError(m.w.t, m.db.Read(context.Background(), func(t *hostdb.Tx) (err error) {
 		r, err = hostdb.LoadSession(t, m.relayURL())
 		return err
 	}))

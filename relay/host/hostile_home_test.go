@@ -323,7 +323,7 @@ func TestTwoDaemonsOnOneHome(t *testing.T) {
 func (h *testHost) diskFull() (space func()) {
 	h.w.t.Helper()
 	pragma := func(s string) int64 {
-		return testkit.Must(h.db.WriteValue(context.Background(), func(t *tx) (int64, error) { return t.Value[int64](s) }))
+		return testkit.Must(h.db.WriteValue(context.Background(), func(t *hostdb.Tx) (int64, error) { return t.Value[int64](s) }))
 	}
 	pragma(fmt.Sprintf("PRAGMA max_page_count = %d", pragma("PRAGMA page_count")+2))
 	return func() { pragma("PRAGMA max_page_count = 4294967294") }
@@ -412,7 +412,7 @@ func TestTwoProcessesOnOneHome(t *testing.T) {
 	cli.lan.port.Store(alpha.lan.port.Load())
 	// SQLite's write lock has no queue, so the loops below can starve one handle for a long time.
 	for _, h := range []*Host{alpha.Host, cli} {
-		testkit.Must(h.db.WriteValue(t.Context(), func(t *tx) (int64, error) {
+		testkit.Must(h.db.WriteValue(t.Context(), func(t *hostdb.Tx) (int64, error) {
 			return t.Value[int64](fmt.Sprint("PRAGMA busy_timeout = ", testkit.Timeout.Milliseconds()))
 		}))
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -89,7 +90,7 @@ func TestIDsOfOthersMail(t *testing.T) {
 			testkit.Equal(t, "mallory's own after that", mallory.sendEnvelopes(beta, squatted)[0], "duplicate")
 			again := alpha.queryValue[[]byte]("SELECT envelope FROM messages WHERE id = ?", s.ID)
 			resealed := testkit.Must(wire.Seal(testkit.Must(wire.ParseEnvelope(again)), wireHost(beta).Enc.Public(), wireHost(alpha).Key, "alpha"))
-			testkit.NoError(t, beta.db.Write(context.Background(), func(t2 *tx) error {
+			testkit.NoError(t, beta.db.Write(context.Background(), func(t2 *hostdb.Tx) error {
 				_, result, err := beta.receiveEnvelope(t2, resealed, "alpha", false)
 				testkit.Equal(t, "alpha's after that", result, "duplicate")
 				return err

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
@@ -53,7 +54,7 @@ func (w *world) rogue(name string, victims ...*testHost) *rogue {
 	w.t.Cleanup(srv.Close)
 	r.addr = srv.Listener.Addr().String()
 	for _, h := range victims {
-		testkit.NoError(w.t, h.db.Write(context.Background(), func(t *tx) error { return h.addPeer(t, name, r.Pub(), "", r.addr) }))
+		testkit.NoError(w.t, h.db.Write(context.Background(), func(t *hostdb.Tx) error { return h.addPeer(t, name, r.Pub(), "", r.addr) }))
 	}
 	return r
 }
@@ -360,8 +361,8 @@ func TestReceiptsOfPeers(t *testing.T) {
 	testkit.Equal(t, "mallory's mail", alpha.queryValue[string]("SELECT state FROM routes WHERE msg = ?", sent.ID), "handed-over")
 	testkit.Equal(t, "its own receipt", mallory.sendReceipts(alpha, receiptOf(mallory.Key, sent.ID, "reviewer@mallory", "read", 1<<52))[0], "accepted")
 	testkit.Equal(t, "again", mallory.sendReceipts(alpha, receiptOf(mallory.Key, sent.ID, "reviewer@mallory", "read", 1<<52))[0], "duplicate")
-	testkit.NoError(t, beta.db.Write(context.Background(), func(t *tx) error { return t.Exec("UPDATE peers SET addr = ?", alpha.addr) }))
-	testkit.NoError(t, alpha.db.Write(context.Background(), func(t *tx) error {
+	testkit.NoError(t, beta.db.Write(context.Background(), func(t *hostdb.Tx) error { return t.Exec("UPDATE peers SET addr = ?", alpha.addr) }))
+	testkit.NoError(t, alpha.db.Write(context.Background(), func(t *hostdb.Tx) error {
 		return t.Exec("UPDATE peers SET addr = ?, lan_failures = 0 WHERE fold = 'beta'", beta.addr)
 	}))
 	settle(alpha, beta)

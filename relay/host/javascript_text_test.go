@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/client"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -128,11 +129,11 @@ func TestLoneSurrogatesSurviveQuarantine(t *testing.T) {
 	alpha, beta := w.host("alpha"), w.host("beta")
 	id, doc := cutEnvelope(alpha, beta)
 	item := client.PulledItem{Seq: 1, Kind: wire.KindEnvelope, ID: id, Sender: alpha.Key().String(), Wire: doc, WireOK: true}
-	testkit.NoError(t, beta.db.Write(t.Context(), func(t *tx) error {
+	testkit.NoError(t, beta.db.Write(t.Context(), func(t *hostdb.Tx) error {
 		return beta.receiveItem(t, &session{url: w.relay.url}, item, &RelayReport{})
 	}))
 	q := testkit.Must(beta.Quarantined(t.Context(), 1))
-	testkit.Equal(t, "reason", q.Reason, resultNotPaired)
+	testkit.Equal(t, "reason", q.Reason, hostdb.NotPaired)
 	testkit.Equal(t, "wire", string(q.Wire), string(doc))
 	pair(alpha, beta, false)
 	beta.tick()

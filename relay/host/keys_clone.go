@@ -34,10 +34,10 @@ func (s *session) detectClone(ctx context.Context, you *client.You) error {
 func (s *session) checkAck(ctx context.Context, acked int64) error {
 	relayKey, hostKey := s.relayKey.String(), s.self.PublicKey().String()
 	var gap, cloned bool
-	err := s.db.WriteIf(ctx, func(t *tx) (bool, error) {
+	err := s.db.WriteIf(ctx, func(t *hostdb.Tx) (bool, error) {
 		f, err := hostdb.LoadFetched(t)
 		return acked > f.Seq || f.RelayKey != relayKey || f.HostKey != hostKey || f.Epoch != s.epoch, err
-	}, func(t *tx) error {
+	}, func(t *hostdb.Tx) error {
 		return hostdb.UpdateFetched(t, func(f *hostdb.Fetched) error {
 			r, err := hostdb.LoadRelay(t, s.url)
 			if err != nil {
@@ -87,7 +87,7 @@ func (h *Host) ClearClone(ctx context.Context) error {
 	if err := h.updateLostKeys(ctx, clearLostKey); err != nil {
 		return err
 	}
-	return h.db.Write(ctx, func(t *tx) error {
+	return h.db.Write(ctx, func(t *hostdb.Tx) error {
 		return hostdb.UpdateFetched(t, func(f *hostdb.Fetched) error {
 			if f.GapAt == 0 {
 				return nil

@@ -150,7 +150,7 @@ func TestStartingOverIsNoClone(t *testing.T) {
 	alpha.send(beta, "s")
 	alpha.runOnce()
 	testkit.Equal(t, "received", beta.relayPassOnly().Received, 1)
-	testkit.NoError(t, beta.db.Write(t.Context(), func(t *tx) error { return hostdb.StartOver(t, w.relay.url) }))
+	testkit.NoError(t, beta.db.Write(t.Context(), func(t *hostdb.Tx) error { return hostdb.StartOver(t, w.relay.url) }))
 	beta.tick()
 	beta.wantCloneCheck(LevelOK)
 }

@@ -24,7 +24,7 @@ var ErrIdentityLost = errors.New("the relay did not move this host to its new ke
 // lossByReason maps the reasons in a relay's refusal of a key to the losses that they report.
 var lossByReason = map[string]hostdb.Loss{wire.ReasonKeyRotated: hostdb.LossRotated, wire.ReasonKeyRevoked: hostdb.LossRevoked}
 
-func (e *env) lostKeys(t *tx) ([]hostdb.LostKey, error) {
+func (e *env) lostKeys(t *hostdb.Tx) ([]hostdb.LostKey, error) {
 	keys, err := e.self.Keyring().PublicKeys()
 	if err != nil {
 		return nil, err
@@ -33,11 +33,11 @@ func (e *env) lostKeys(t *tx) ([]hostdb.LostKey, error) {
 }
 
 // updateLostKeys calls update for each key that this home has lost, in one transaction.
-func (e *env) updateLostKeys(ctx context.Context, update func(*tx, hostdb.LostKey) error) error {
-	return e.db.WriteIf(ctx, func(t *tx) (bool, error) {
+func (e *env) updateLostKeys(ctx context.Context, update func(*hostdb.Tx, hostdb.LostKey) error) error {
+	return e.db.WriteIf(ctx, func(t *hostdb.Tx) (bool, error) {
 		lost, err := e.lostKeys(t)
 		return len(lost) > 0, err
-	}, func(t *tx) error {
+	}, func(t *hostdb.Tx) error {
 		lost, err := e.lostKeys(t)
 		if err != nil {
 			return err
@@ -64,7 +64,7 @@ func (e *env) checkIdentity(ctx context.Context) error {
 }
 
 // recordLostKey stores a loss and alerts the owner, unless it is known already.
-func (s *session) recordLostKey(t *tx, l hostdb.LostKey) error {
+func (s *session) recordLostKey(t *hostdb.Tx, l hostdb.LostKey) error {
 	keys, err := s.self.Keyring().PublicKeys()
 	if err != nil {
 		return err
@@ -99,7 +99,7 @@ func isDoubtful(l hostdb.LostKey) bool {
 // returns the session's failure.
 func (s *session) handleRevokedKey(ctx context.Context, failure *relayError) error {
 	l := hostdb.LostKey{Key: s.hostKey.Public(), Loss: cmp.Or(lossByReason[failure.reason], hostdb.LossUnexplained)}
-	if err := s.db.Write(ctx, func(t *tx) error { return s.recordLostKey(t, l) }); err != nil {
+	if err := s.db.Write(ctx, func(t *hostdb.Tx) error { return s.recordLostKey(t, l) }); err != nil {
 		return err
 	}
 	return failure
@@ -143,7 +143,7 @@ func (s *session) lookUpOwnKeys(ctx context.Context) error {
 		default:
 			continue
 		}
-		return s.db.Write(ctx, func(t *tx) error { return s.recordLostKey(t, l) })
+		return s.db.Write(ctx, func(t *hostdb.Tx) error { return s.recordLostKey(t, l) })
 	}
 	return s.dropDoubtfulLosses(ctx)
 }
@@ -153,7 +153,7 @@ func (s *session) dropDoubtfulLosses(ctx context.Context) error {
 	if strings.HasPrefix(s.published.version, "0.7.") { // it serves rotations, but reports no revocations
 		return nil
 	}
-	return s.updateLostKeys(ctx, func(t *tx, l hostdb.LostKey) error {
+	return s.updateLostKeys(ctx, func(t *hostdb.Tx, l hostdb.LostKey) error {
 		if !isDoubtful(l) {
 			return nil
 		}
@@ -162,7 +162,7 @@ func (s *session) dropDoubtfulLosses(ctx context.Context) error {
 }
 
 // clearLostKey ends Doctor's report of l.
-func clearLostKey(t *tx, l hostdb.LostKey) error {
+func clearLostKey(t *hostdb.Tx, l hostdb.LostKey) error {
 	if l.Cleared {
 		return nil
 	}

@@ -30,7 +30,7 @@ func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 	var tags []string
 	for page, tries := 0, 0; ; {
 		var keys, former []wire.PublicKey
-		err := s.db.Read(ctx, func(t *tx) (err error) {
+		err := s.db.Read(ctx, func(t *hostdb.Tx) (err error) {
 			keys, former, err = hostdb.LookupKeys(t)
 			return err
 		})
@@ -97,10 +97,10 @@ func (h *Host) Rotate(ctx context.Context, records [][]byte) (results []string, 
 
 // rotatePeer pins a peer's new keys if its pinned key signed the rotation record. The old
 // key is kept to verify mail that it signed.
-func (h *Host) rotatePeer(t *tx, record []byte) (string, error) {
+func (h *Host) rotatePeer(t *hostdb.Tx, record []byte) (string, error) {
 	r, err := wire.ParseRotation(record)
 	if errors.Is(err, wire.ErrBadSignature) {
-		return resultBadSignature, nil
+		return hostdb.BadSignature, nil
 	}
 	if err != nil {
 		return "rejected:malformed", nil
@@ -110,7 +110,7 @@ func (h *Host) rotatePeer(t *tx, record []byte) (string, error) {
 	case err != nil:
 		return "", err
 	case p == nil:
-		return resultNotPaired, nil
+		return hostdb.NotPaired, nil
 	case p.Key == r.NewPub:
 		return "rotated", nil
 	case p.Key != r.OldPub:

@@ -16,9 +16,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// KeysFile is the name of the file in a home that has the host's private keys.
-const KeysFile = hostdir.KeysFile
-
 // Rotated is the result of RotateKey.
 type Rotated struct {
 	Fingerprint string `json:"fingerprint"`
@@ -55,7 +52,7 @@ func (h *Host) RotateKey(ctx context.Context) (Rotated, error) {
 	}
 	h.crashPoint("rotate:renamed")
 	// A key that was lost stays lost. This precedes the reload, after which it is not current.
-	err = h.updateLostKeys(ctx, func(t *tx, l hostdb.LostKey) error {
+	err = h.updateLostKeys(ctx, func(t *hostdb.Tx, l hostdb.LostKey) error {
 		l.Next = cmp.Or(l.Next, k.Key.Public())
 		return l.Save(t)
 	})
@@ -66,7 +63,7 @@ func (h *Host) RotateKey(ctx context.Context) (Rotated, error) {
 		return Rotated{}, err
 	}
 	out := Rotated{Fingerprint: k.Key.Public().Fingerprint(), Resumed: resumed}
-	err = h.db.Read(ctx, func(t *tx) (err error) {
+	err = h.db.Read(ctx, func(t *hostdb.Tx) (err error) {
 		out.Peers, err = hostdb.CountUnawarePeers(t, k.Key.Public())
 		if err == nil {
 			out.Warning, err = rotationWarning(t, h.relayURL())
@@ -80,7 +77,7 @@ func (h *Host) RotateKey(ctx context.Context) (Rotated, error) {
 // checkRotationBacklog refuses a rotation that would drop a record that the relay still needs.
 func (h *Host) checkRotationBacklog(ctx context.Context) error {
 	url := h.relayURL()
-	unsent, err := h.db.ReadValue(ctx, func(t *tx) ([]string, error) { return hostdb.RotationRefusals(t, url) })
+	unsent, err := h.db.ReadValue(ctx, func(t *hostdb.Tx) ([]string, error) { return hostdb.RotationRefusals(t, url) })
 	if url != "" && len(unsent) >= hostdir.MaxRotations {
 		return fmt.Errorf("the relay has not accepted this host's last %s, and %s can hold no more: run agentmbx doctor", display.Plural(len(unsent), "rotation"), hostdir.KeysFile)
 	}
@@ -100,7 +97,7 @@ func (h *Host) ConfirmRotation(ctx context.Context) (warning string, err error) 
 	if failure != nil && !errors.Is(failure, ErrRelayUnusable) && !errors.Is(failure, ErrNotEnrolled) {
 		return "", fmt.Errorf("sending it to the relay was interrupted: %w", failure)
 	}
-	refusals, err := h.db.ReadValue(ctx, func(t *tx) ([]string, error) {
+	refusals, err := h.db.ReadValue(ctx, func(t *hostdb.Tx) ([]string, error) {
 		return hostdb.RotationRefusals(t, h.relayURL())
 	})
 	if err != nil || len(refusals) == 0 {
@@ -116,7 +113,7 @@ func (h *Host) ConfirmRotation(ctx context.Context) (warning string, err error) 
 	return "the relay has not accepted the new key yet (" + cause + "), so copies of the old key may still work: run agentmbx doctor after the daemon's next sync", nil
 }
 
-func rotationWarning(t *tx, url string) (string, error) {
+func rotationWarning(t *hostdb.Tx, url string) (string, error) {
 	l, err := hostdb.LoadLink(t, url)
 	if l.IsOlderRelay() {
 		return "the relay is too old to pass on the new key: mail with each peer waits until you share a LAN once or the relay is upgraded", err
@@ -163,11 +160,11 @@ func (h *Host) queueRotations(ctx context.Context) error {
 	if err := homefile.SyncDir(h.opts.Home); err != nil {
 		return err
 	}
-	return h.db.Write(ctx, func(t *tx) error { return hostdb.QueueRotations(t, missing, chain) })
+	return h.db.Write(ctx, func(t *hostdb.Tx) error { return hostdb.QueueRotations(t, missing, chain) })
 }
 
 // dueRotations returns the peers to which a rotation should be announced now.
-func (lt *lanTransport) dueRotations(t *tx) ([]string, error) {
+func (lt *lanTransport) dueRotations(t *hostdb.Tx) ([]string, error) {
 	if lt.off.Load() {
 		return nil, nil
 	}
@@ -178,7 +175,7 @@ func (lt *lanTransport) announceTo(ctx context.Context, hostID string) error {
 	var p *hostdb.Peer
 	var keys, records [][]byte
 	attempts := 0
-	err := lt.db.Read(ctx, func(t *tx) (err error) {
+	err := lt.db.Read(ctx, func(t *hostdb.Tx) (err error) {
 		if p, err = hostdb.FindPeer(t, hostID); err != nil {
 			return err
 		}
@@ -202,7 +199,7 @@ func (lt *lanTransport) announceTo(ctx context.Context, hostID string) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return lt.db.Write(ctx, func(t *tx) error {
+	return lt.db.Write(ctx, func(t *hostdb.Tx) error {
 		for i, k := range keys {
 			result := resultAt(results, i)
 			if i < len(results) && slices.Contains(results[i:], "rotated") {

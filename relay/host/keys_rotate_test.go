@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
@@ -121,7 +122,7 @@ func TestARotationReleasesItsOwnMailOnly(t *testing.T) {
 	for _, sender := range []wire.PublicKey{mallory.Key(), alpha.Key()} {
 		msg := mallory.send(beta, "as alpha")
 		var env wire.Envelope
-		testkit.NoError(t, mallory.db.Read(ctx, func(t *tx) (err error) {
+		testkit.NoError(t, mallory.db.Read(ctx, func(t *hostdb.Tx) (err error) {
 			env, err = loadEnvelope(t, msg)
 			return err
 		}))

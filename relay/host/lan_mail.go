@@ -52,7 +52,7 @@ func (lt *lanTransport) postponeRelayed(ctx context.Context, rows []outboxRow) (
 	if len(failed) == 0 {
 		return others, nil
 	}
-	return others, lt.db.Write(ctx, func(t *tx) error { return postponeMail(t, errRelayOnly, failed...) })
+	return others, lt.db.Write(ctx, func(t *hostdb.Tx) error { return postponeMail(t, errRelayOnly, failed...) })
 }
 
 // sendMailTo sends a peer its due rows, and the mail that must arrive before them.
@@ -62,7 +62,7 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 	}
 	var p *hostdb.Peer
 	var messages []outboxRow
-	err = lt.db.Read(ctx, func(t *tx) (err error) {
+	err = lt.db.Read(ctx, func(t *hostdb.Tx) (err error) {
 		if p, err = hostdb.FindPeer(t, hostID); err != nil || p == nil || p.Paused {
 			return err
 		}
@@ -85,7 +85,7 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 		if lt.now().Sub(started) > maxTimePerPeer {
 			break // the rest stays due, so that the peer's receipts are not held up
 		}
-		next, err := lt.db.ReadValue(ctx, func(t *tx) ([]outboxRow, error) { return lt.orderForLAN(t, messages, after) })
+		next, err := lt.db.ReadValue(ctx, func(t *hostdb.Tx) ([]outboxRow, error) { return lt.orderForLAN(t, messages, after) })
 		if err != nil {
 			return report, err
 		}
@@ -122,7 +122,7 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 	if cause == nil {
 		return report, lt.recordContact(ctx, p)
 	}
-	err = lt.db.Write(ctx, func(t *tx) error {
+	err = lt.db.Write(ctx, func(t *hostdb.Tx) error {
 		if err := postponeMail(t, cause, messages...); err != nil {
 			return err
 		}
@@ -152,7 +152,7 @@ func (lt *lanTransport) sealBatch(ctx context.Context, messages []outboxRow, enc
 			if row.early {
 				continue // its own attempts report the cause
 			}
-			if err = lt.db.Write(ctx, func(t *tx) error { return postponeMail(t, cause, row) }); err == nil {
+			if err = lt.db.Write(ctx, func(t *hostdb.Tx) error { return postponeMail(t, cause, row) }); err == nil {
 				report.Failed++
 				continue
 			}
@@ -177,7 +177,7 @@ func sealError(err error) error { return fmt.Errorf("%w: %w", errSeal, err) }
 // applyResults removes the messages from the outbox according to the peer's results. A
 // missing or unknown result counts as a rejection, and the sender is alerted.
 func (lt *lanTransport) applyResults(ctx context.Context, p *hostdb.Peer, messages []outboxRow, results []lan.Result) (report LANReport, err error) {
-	err = lt.db.Write(ctx, func(t *tx) error {
+	err = lt.db.Write(ctx, func(t *hostdb.Tx) error {
 		for i, l := range messages {
 			// A receipt may have overtaken this response.
 			waiting, err := hostdb.InOutbox(t, l.msg, l.hostID)
@@ -243,7 +243,7 @@ func (lt *lanTransport) fetchEncKey(ctx context.Context, p *hostdb.Peer) (wire.E
 		return wire.EncPublicKey{}, err
 	}
 	if wire.FoldName(host) != p.HostID || !p.Key.Verify(wire.EncKeyV1Payload(host, enc), sig) {
-		err := lt.db.Write(ctx, func(t *tx) error {
+		err := lt.db.Write(ctx, func(t *hostdb.Tx) error {
 			return hostdb.Audit(t, "enc_key.rejected", p.Name+": "+errBadEncKey.Error())
 		})
 		return wire.EncPublicKey{}, errors.Join(errBadEncKey, err)
@@ -251,7 +251,7 @@ func (lt *lanTransport) fetchEncKey(ctx context.Context, p *hostdb.Peer) (wire.E
 	if enc == p.EncKey {
 		return enc, nil
 	}
-	return enc, lt.db.Write(ctx, func(t *tx) error {
+	return enc, lt.db.Write(ctx, func(t *hostdb.Tx) error {
 		// Match the host key too, because the peer may have rotated it during the request.
 		n, err := hostdb.PinEncKey(t, p, enc)
 		if err != nil || n == 0 {
@@ -262,7 +262,7 @@ func (lt *lanTransport) fetchEncKey(ctx context.Context, p *hostdb.Peer) (wire.E
 }
 
 // postponeMail schedules a retry for messages that neither the relay nor the LAN delivered.
-func postponeMail(t *tx, cause error, messages ...outboxRow) error {
+func postponeMail(t *hostdb.Tx, cause error, messages ...outboxRow) error {
 	for _, m := range messages {
 		if err := m.postpone(t, cause); err != nil {
 			return err

@@ -36,7 +36,7 @@ func scanReceipt(hostID string, scan func(...any) error) (pendingReceipt, error)
 
 // postponeAfter records a failed attempt and schedules a retry. If the peer does not
 // support receipts, the retry is in an hour.
-func (r pendingReceipt) postponeAfter(t *tx, cause error) error {
+func (r pendingReceipt) postponeAfter(t *hostdb.Tx, cause error) error {
 	wait := hostdb.RetryDelay(r.attempts)
 	f, reason := r.combinedFailure(cause)
 	if isUnsupported(cause) {
@@ -49,7 +49,7 @@ var errNoReceiptResult = errors.New("the host's response has no result for this 
 
 func (lt *lanTransport) sendReceiptsTo(ctx context.Context, hostID string, due []pendingReceipt) (report ReceiptReport, err error) {
 	var all []pendingReceipt // receipts that the relay has not accepted in this tick
-	p, err := lt.db.ReadValue(ctx, func(t *tx) (*hostdb.Peer, error) {
+	p, err := lt.db.ReadValue(ctx, func(t *hostdb.Tx) (*hostdb.Peer, error) {
 		for _, o := range due {
 			if queued, err := o.IsQueued(t); err != nil {
 				return nil, err
@@ -82,7 +82,7 @@ func (lt *lanTransport) sendReceiptsTo(ctx context.Context, hostID string, due [
 	if ctx.Err() != nil {
 		return report, ctx.Err()
 	}
-	err = lt.db.Write(ctx, func(t *tx) error {
+	err = lt.db.Write(ctx, func(t *hostdb.Tx) error {
 		for i, o := range all {
 			result := resultAt(results, i)
 			switch after, rejected := strings.CutPrefix(result, "rejected:"); {

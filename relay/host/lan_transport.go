@@ -59,7 +59,7 @@ func (lt *lanTransport) saveListenAddr(ctx context.Context, addr string) error {
 	if err != nil || old == addr {
 		return err
 	}
-	return lt.db.Write(ctx, func(t *tx) error { return hostdb.SetFact(t, hostdb.LANAddrFact, addr) })
+	return lt.db.Write(ctx, func(t *hostdb.Tx) error { return hostdb.SetFact(t, hostdb.LANAddrFact, addr) })
 }
 
 func (lt *lanTransport) savedListenAddr(ctx context.Context) (string, error) {
@@ -135,7 +135,7 @@ func (lt *lanTransport) recordContact(ctx context.Context, p *hostdb.Peer) error
 	if p.LANFailures == 0 && !p.LANFailed && lt.isRecent(p.SeenAt) {
 		return nil
 	}
-	return lt.db.Write(ctx, func(t *tx) error {
+	return lt.db.Write(ctx, func(t *hostdb.Tx) error {
 		if p.LANFailures > 0 { // the peer is back
 			if err := hostdb.RetryPeer(t, p.HostID); err != nil {
 				return err
@@ -147,7 +147,7 @@ func (lt *lanTransport) recordContact(ctx context.Context, p *hostdb.Peer) error
 
 // recordLANFailure counts consecutive requests that could not connect or timed out, and
 // switches to the peer's other address if one is known.
-func recordLANFailure(t *tx, p *hostdb.Peer, cause error) error {
+func recordLANFailure(t *hostdb.Tx, p *hostdb.Peer, cause error) error {
 	if errors.Is(cause, errLANOff) {
 		return nil
 	}

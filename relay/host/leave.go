@@ -35,7 +35,7 @@ func (h *Host) PlanLeave(ctx context.Context) (Departure, error) {
 	return h.db.ReadValue(ctx, h.planDeparture)
 }
 
-func (h *Host) planDeparture(t *tx) (d Departure, err error) {
+func (h *Host) planDeparture(t *hostdb.Tx) (d Departure, err error) {
 	peers, errPeers := hostdb.AllPeers(t)
 	g, errGroups := hostdb.LoadGroups(t)
 	queued, atRelay, errMail := hostdb.CountOnItsWay(t)
@@ -90,7 +90,7 @@ func (x *relayExit) depart(ctx context.Context, hasPeers, force bool) (d Departu
 	}
 	outcome, problem := x.endEnrolment(ctx)
 	if outcome == EnrolmentEnded {
-		if err := x.db.Write(ctx, func(t *tx) error { return hostdb.EndEnrolment(t, x.url) }); err != nil {
+		if err := x.db.Write(ctx, func(t *hostdb.Tx) error { return hostdb.EndEnrolment(t, x.url) }); err != nil {
 			return d, err
 		}
 	}
@@ -106,7 +106,7 @@ func (h *Host) removeAllPeers(ctx context.Context, notified []string) (d Departu
 	if _, _, err := h.CancelPairing(ctx); err != nil {
 		return d, err
 	}
-	err = h.commitTrust(ctx, func(t *tx, p *hostdb.Pairings, g *group.State) (err error) {
+	err = h.commitTrust(ctx, func(t *hostdb.Tx, p *hostdb.Pairings, g *group.State) (err error) {
 		if d, err = h.planDeparture(t); err != nil {
 			return err
 		}
@@ -149,7 +149,7 @@ func (h *Host) newLeaveNotice(p Peer) *controlMail {
 
 // applyLeave removes the sender of a verified notice. It ignores one that a former key signed,
 // or that is older than the pairing.
-func (h *Host) applyLeave(t *tx, from *hostdb.Peer, notice wire.Envelope) error {
+func (h *Host) applyLeave(t *hostdb.Tx, from *hostdb.Peer, notice wire.Envelope) error {
 	origin, err := hostdb.OriginOf(t, from)
 	if err != nil {
 		return err
@@ -169,7 +169,7 @@ const briefMembership = 24 * time.Hour
 
 // closeRoutineNotice acks the notice of a host that was a peer only as a member of a group, and only
 // briefly. Mail that it had not confirmed causes its own alerts.
-func closeRoutineNotice(t *tx, from *hostdb.Peer, origin hostdb.Origin, notice wire.Envelope) error {
+func closeRoutineNotice(t *hostdb.Tx, from *hostdb.Peer, origin hostdb.Origin, notice wire.Envelope) error {
 	g, err := hostdb.LoadGroups(t)
 	if err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -199,7 +200,7 @@ func TestJobThatStopsItsTaskAndLeavesCausesNoAlert(t *testing.T) {
 			job.wantLeave(false, EnrolmentEnded)
 			runRounds(worker, home)
 			wantGroup(home, worker)
-			testkit.Equal(t, "the task's ack", testkit.Must(worker.Agent("reviewer").Read(t.Context(), id)).Did, stoppedBySender)
+			testkit.Equal(t, "the task's ack", testkit.Must(worker.Agent("reviewer").Read(t.Context(), id)).Did, hostdb.StoppedBySender)
 			testkit.Equal(t, "open mail", len(testkit.Must(worker.Inbox(t.Context(), "reviewer", "", false, 10))), 0)
 			testkit.Equal(t, "warnings", len(checksOf(worker.doctor(), LevelWarn, "sending")), 0)
 		})

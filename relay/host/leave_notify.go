@@ -64,7 +64,7 @@ func (x *relayExit) pushNotices(ctx context.Context, match func(Peer) bool) erro
 		return err
 	}
 	peers = slices.DeleteFunc(peers, func(p Peer) bool { return !match(p) || slices.Contains(x.notified, p.Name) })
-	requests, err := x.db.ReadValue(ctx, func(t *tx) ([]*controlMail, error) { return x.unsentRequests(t, peers) })
+	requests, err := x.db.ReadValue(ctx, func(t *hostdb.Tx) ([]*controlMail, error) { return x.unsentRequests(t, peers) })
 	if err != nil || len(peers) == 0 {
 		return err
 	}
@@ -87,7 +87,7 @@ func (x *relayExit) pushNotices(ctx context.Context, match func(Peer) bool) erro
 }
 
 // unsentRequests returns the requests for some peers that are due, and for which no command is waiting.
-func (x *relayExit) unsentRequests(t *tx, peers []Peer) (mail []*controlMail, err error) {
+func (x *relayExit) unsentRequests(t *hostdb.Tx, peers []Peer) (mail []*controlMail, err error) {
 	queries, _, err := hostdb.Queries(t)
 	if err != nil {
 		return nil, err

@@ -39,7 +39,7 @@ func (h *Host) warnOfLostReceipts(err error) {
 
 // loadLastReceipts returns up to hostdb.MaxDue receipts for each peer, whether or not they were due.
 func (h *Host) loadLastReceipts(ctx context.Context, peers ...*hostdb.Peer) ([]pendingReceipt, error) {
-	return h.db.WriteValue(ctx, func(t *tx) (receipts []pendingReceipt, err error) {
+	return h.db.WriteValue(ctx, func(t *hostdb.Tx) (receipts []pendingReceipt, err error) {
 		for _, p := range peers {
 			if err := hostdb.MakeReceiptsDue(t, p.HostID); err != nil {
 				return nil, err

@@ -159,7 +159,7 @@ func (x *relayExit) confirmNotEnrolled(ctx context.Context, caller client.Caller
 	if !refusal.Date.IsZero() && x.now().Sub(refusal.Date).Abs() > wire.HopSkew {
 		return errors.New("the relay's clock differs from this host's: correct the clock that is wrong")
 	}
-	unsent, err := x.db.ReadValue(ctx, func(t *tx) ([]string, error) { return hostdb.RotationRefusals(t, x.url) })
+	unsent, err := x.db.ReadValue(ctx, func(t *hostdb.Tx) ([]string, error) { return hostdb.RotationRefusals(t, x.url) })
 	if len(unsent) > 0 {
 		return errors.New("the relay has not accepted this host's key rotation")
 	}

@@ -26,7 +26,7 @@ func (x *relayExit) pushLastResends(ctx context.Context, peers []*hostdb.Peer) {
 
 // loadDueResends queues the next portion of the mail that is due for a resend, and returns the due rows that a relay has accepted before.
 func (h *Host) loadDueResends(ctx context.Context, peers []*hostdb.Peer) ([]outboxRow, error) {
-	return h.db.WriteValue(ctx, func(t *tx) (rows []outboxRow, err error) {
+	return h.db.WriteValue(ctx, func(t *hostdb.Tx) (rows []outboxRow, err error) {
 		if _, err := hostdb.ResendDue(t, t.Now); err != nil {
 			return nil, err
 		}

@@ -53,7 +53,7 @@ func (h *Host) AddMailbox(ctx context.Context, name string, roles []string) erro
 			return fmt.Errorf("role %q: %w", r, ErrBadName)
 		}
 	}
-	return h.db.Write(ctx, func(t *tx) error { return hostdb.AddMailbox(t, name, roles) })
+	return h.db.Write(ctx, func(t *hostdb.Tx) error { return hostdb.AddMailbox(t, name, roles) })
 }
 
 // Mailboxes lists this host's mailboxes.
@@ -84,7 +84,7 @@ func (h *Host) listMail(ctx context.Context, mailbox, after string, filter hostd
 	if err := h.catchUpOnRemovals(ctx); err != nil {
 		return nil, err
 	}
-	return h.db.ReadValue(ctx, func(t *tx) ([]Message, error) {
+	return h.db.ReadValue(ctx, func(t *hostdb.Tx) ([]Message, error) {
 		from, err := positionAfter(t, mailbox, after)
 		if err != nil {
 			return nil, err
@@ -94,7 +94,7 @@ func (h *Host) listMail(ctx context.Context, mailbox, after string, filter hostd
 }
 
 // loadSummaries returns up to limit of a mailbox's messages after a position, without bodies.
-func loadSummaries(t *tx, mailbox string, after int64, filter hostdb.MailFilter, limit int) ([]Message, error) {
+func loadSummaries(t *hostdb.Tx, mailbox string, after int64, filter hostdb.MailFilter, limit int) ([]Message, error) {
 	msgs := []Message{}
 	err := hostdb.EachDelivery(t, mailbox, after, filter, limit, func(d hostdb.Delivery) error {
 		m, err := messageIn(t, d)
@@ -106,7 +106,7 @@ func loadSummaries(t *tx, mailbox string, after int64, filter hostdb.MailFilter,
 }
 
 // positionAfter returns the position of the message id in a mailbox, or 0 if id is empty.
-func positionAfter(t *tx, mailbox, id string) (int64, error) {
+func positionAfter(t *hostdb.Tx, mailbox, id string) (int64, error) {
 	if id == "" {
 		return 0, nil
 	}
@@ -145,7 +145,7 @@ func (h *Host) markDelivery(ctx context.Context, mailbox, id, state, note, did s
 	if wire.UTF16Len(note) > 500 || wire.UTF16Len(did) > 200 {
 		return Message{}, false, fmt.Errorf("%w: --note must be at most 500 characters, and --did at most 200", ErrBadMail)
 	}
-	err = h.db.WriteIf(ctx, func(t *tx) (needed bool, err error) {
+	err = h.db.WriteIf(ctx, func(t *hostdb.Tx) (needed bool, err error) {
 		if m, _, err = loadDelivery(t, mailbox, id); err != nil {
 			return false, err
 		}
@@ -155,7 +155,7 @@ func (h *Host) markDelivery(ctx context.Context, mailbox, id, state, note, did s
 			}
 		}
 		return stateRank[state] > stateRank[m.State], nil
-	}, func(t *tx) (err error) {
+	}, func(t *hostdb.Tx) (err error) {
 		m, changed, err = h.advanceDelivery(t, mailbox, id, state, note, did)
 		return err
 	})
@@ -167,7 +167,7 @@ func (h *Host) markDelivery(ctx context.Context, mailbox, id, state, note, did s
 
 // loadDelivery returns a message in a mailbox, and the ID of the host that sent it. The message
 // may be unreadable.
-func loadDelivery(t *tx, mailbox, id string) (m Message, origin string, err error) {
+func loadDelivery(t *hostdb.Tx, mailbox, id string) (m Message, origin string, err error) {
 	d, found, err := hostdb.FindDelivery(t, id, mailbox)
 	if err != nil {
 		return Message{}, "", err
@@ -185,7 +185,7 @@ func loadDelivery(t *tx, mailbox, id string) (m Message, origin string, err erro
 // advanceDelivery raises a delivery to state and, in the same transaction, queues a receipt
 // for the sending host. It changes nothing if the delivery is already in that state or a
 // later one.
-func (h *Host) advanceDelivery(t *tx, mailbox, id, state, note, did string) (m Message, changed bool, err error) {
+func (h *Host) advanceDelivery(t *hostdb.Tx, mailbox, id, state, note, did string) (m Message, changed bool, err error) {
 	m, origin, err := loadDelivery(t, mailbox, id)
 	if err != nil || stateRank[state] <= stateRank[m.State] {
 		return m, false, err
@@ -221,7 +221,7 @@ func (h *Host) advanceDelivery(t *tx, mailbox, id, state, note, did string) (m M
 
 // storeMessage stores an envelope with its plaintext body under id, and delivers it to the
 // mailboxes. origin is the ID of the sending host, or "" for this host.
-func (h *Host) storeMessage(t *tx, id string, e wire.Envelope, opened []byte, origin string, mailboxes []string, overRelay bool) error {
+func (h *Host) storeMessage(t *hostdb.Tx, id string, e wire.Envelope, opened []byte, origin string, mailboxes []string, overRelay bool) error {
 	err := hostdb.InsertMessage(t, id, origin, e, opened)
 	if err != nil {
 		return err
@@ -249,16 +249,16 @@ func (h *Host) storeMessage(t *tx, id string, e wire.Envelope, opened []byte, or
 // alertAddress returns the sender of this host's own alerts.
 func (e *env) alertAddress() string { return "agentmbx@" + e.self.Name() }
 
-func (h *Host) storeAlert(t *tx, mailbox, subject, body string) error {
+func (h *Host) storeAlert(t *hostdb.Tx, mailbox, subject, body string) error {
 	return h.storeAlertInThread(t, mailbox, "", subject, body)
 }
 
-func (h *Host) storeAlertInThread(t *tx, mailbox, thread, subject, body string) error {
+func (h *Host) storeAlertInThread(t *hostdb.Tx, mailbox, thread, subject, body string) error {
 	_, err := h.storeAlertWithID(t, mailbox, thread, subject, body)
 	return err
 }
 
-func (h *Host) storeAlertWithID(t *tx, mailbox, thread, subject, body string) (id string, err error) {
+func (h *Host) storeAlertWithID(t *hostdb.Tx, mailbox, thread, subject, body string) (id string, err error) {
 	e := wire.Envelope{
 		V: 3, ID: wire.NewID(time.UnixMilli(t.Now)), TS: wire.FormatTime(time.UnixMilli(t.Now)), From: h.alertAddress(),
 		To: []string{mailbox + "@" + h.Name()}, Kind: "alert", Subject: wire.TruncateUTF16(display.Line(subject), 200), Body: body,
@@ -277,7 +277,7 @@ func emptyMeta() wire.Meta {
 
 // MailboxesWith returns the names of the local mailboxes that hold the message id.
 func (h *Host) MailboxesWith(ctx context.Context, id string) (boxes []string, err error) {
-	return h.db.ReadValue(ctx, func(t *tx) ([]string, error) {
+	return h.db.ReadValue(ctx, func(t *hostdb.Tx) ([]string, error) {
 		return hostdb.MailboxesWith(t, id)
 	})
 }
@@ -309,7 +309,7 @@ func (h *Host) RemoveMailbox(ctx context.Context, name, moveTo string) (messages
 	case moveTo:
 		return 0, fmt.Errorf("%w: move its mail to a different mailbox", ErrMailboxInUse)
 	}
-	err = h.db.Write(ctx, func(t *tx) error {
+	err = h.db.Write(ctx, func(t *hostdb.Tx) error {
 		for _, box := range []string{name, cmp.Or(moveTo, name)} {
 			found, err := hostdb.MailboxExists(t, box)
 			if err != nil {
@@ -341,7 +341,7 @@ func (h *Host) RemoveMailbox(ctx context.Context, name, moveTo string) (messages
 	return messages, err
 }
 
-func (h *Host) prunedMailboxes(t *tx, e wire.Envelope, origin string) ([]string, error) {
+func (h *Host) prunedMailboxes(t *hostdb.Tx, e wire.Envelope, origin string) ([]string, error) {
 	boxes, known, err := hostdb.PrunedMailboxes(t, e.ID, origin)
 	if err != nil || known {
 		return boxes, err

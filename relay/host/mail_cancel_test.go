@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -100,7 +101,7 @@ func TestCancelledTaskIsStopped(t *testing.T) {
 			then()
 			runRounds(alpha)
 			runRounds(beta, alpha)
-			testkit.Equal(t, "did", testkit.Must(beta.Read(t.Context(), "reviewer", task)).Did, stoppedBySender)
+			testkit.Equal(t, "did", testkit.Must(beta.Read(t.Context(), "reviewer", task)).Did, hostdb.StoppedBySender)
 			testkit.Equal(t, "stored queries", alpha.queries(), 0)
 		})
 	}
@@ -125,7 +126,7 @@ func TestCancelOfAReplacementStopsItsOriginal(t *testing.T) {
 	alpha.replaceExpiredMail()
 	alpha.cancelAll()
 	runRounds(alpha, beta)
-	testkit.Equal(t, "did", testkit.Must(beta.Read(t.Context(), "reviewer", original)).Did, stoppedBySender)
+	testkit.Equal(t, "did", testkit.Must(beta.Read(t.Context(), "reviewer", original)).Did, hostdb.StoppedBySender)
 }
 
 //test:slow

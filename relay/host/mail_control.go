@@ -140,7 +140,7 @@ func (ps *pusher) pushControlBatch(ctx context.Context, batch []outgoingItem) er
 }
 
 // applyControl acts on a peer's verified control mail that is for no mailbox.
-func (h *Host) applyControl(t *tx, from *hostdb.Peer, kind string, body []byte) error {
+func (h *Host) applyControl(t *hostdb.Tx, from *hostdb.Peer, kind string, body []byte) error {
 	switch kind {
 	case controlRequest:
 		return h.receiveRequest(t, from, body)
@@ -152,7 +152,7 @@ func (h *Host) applyControl(t *tx, from *hostdb.Peer, kind string, body []byte) 
 	return nil
 }
 
-func (h *Host) receiveGroupMail(t *tx, from *hostdb.Peer, kind string, body []byte) error {
+func (h *Host) receiveGroupMail(t *hostdb.Tx, from *hostdb.Peer, kind string, body []byte) error {
 	if from.Paused { // Resume asks for the lists again
 		return nil
 	}

@@ -15,7 +15,7 @@ import (
 // from the relay. A receipt that was due earlier is really missing. After an hour of
 // failing to read the relay's queue to its end, the host stops waiting and uses the current
 // time.
-func (rt *relayTransport) receiptsThrough(t *tx) (int64, error) {
+func (rt *relayTransport) receiptsThrough(t *hostdb.Tx) (int64, error) {
 	url := rt.relayURL()
 	l, err := hostdb.LoadLink(t, url)
 	if url == "" || l.BehindSteps == maxBehindSteps {
@@ -28,12 +28,12 @@ func (rt *relayTransport) receiptsThrough(t *tx) (int64, error) {
 // most ticks it writes nothing.
 func (h *Host) enforceDeadlines(ctx context.Context, started int64, report *Report) error {
 	var fetchedUntil int64
-	return h.db.WriteIf(ctx, func(t *tx) (_ bool, err error) {
+	return h.db.WriteIf(ctx, func(t *hostdb.Tx) (_ bool, err error) {
 		if fetchedUntil, err = h.relay.receiptsThrough(t); err != nil {
 			return false, err
 		}
 		return hostdb.AnyDeadlinePassed(t, fetchedUntil)
-	}, func(t *tx) (err error) {
+	}, func(t *hostdb.Tx) (err error) {
 		if err := hostdb.ResetFutureTimes(t); err != nil {
 			return err
 		}
@@ -56,7 +56,7 @@ func (h *Host) enforceDeadlines(ctx context.Context, started int64, report *Repo
 // expireUnconfirmed gives up on mail that a relay accepted but the recipient did not
 // confirm by the deadline. It does not rely on the relay, which cannot report mail that it
 // has lost. Mail that was just requeued gets that attempt first.
-func (h *Host) expireUnconfirmed(t *tx, fetchedUntil int64) (n int, err error) {
+func (h *Host) expireUnconfirmed(t *hostdb.Tx, fetchedUntil int64) (n int, err error) {
 	rows, err := hostdb.PastDeadline(t, fetchedUntil, maxWireLife)
 	if err != nil {
 		return 0, err
@@ -70,7 +70,7 @@ func (h *Host) expireUnconfirmed(t *tx, fetchedUntil int64) (n int, err error) {
 	return n, nil
 }
 
-func (h *Host) markUnconfirmed(t *tx, msg, hostID string, recipients []byte) error {
+func (h *Host) markUnconfirmed(t *hostdb.Tx, msg, hostID string, recipients []byte) error {
 	if kept, err := hostdb.KeepHandedOver(t, msg, hostID); err != nil || kept {
 		return err
 	}
@@ -99,7 +99,7 @@ func (h *Host) markUnconfirmed(t *tx, msg, hostID string, recipients []byte) err
 // applyExpiryNotice handles a relay's notice that a message expired or was discarded.
 // The notice must be signed by the pinned relay key, and applies only to mail that the
 // relay accepted for that target.
-func (h *Host) applyExpiryNotice(t *tx, relay wire.PublicKey, itemID string, raw []byte) (result string, err error) {
+func (h *Host) applyExpiryNotice(t *hostdb.Tx, relay wire.PublicKey, itemID string, raw []byte) (result string, err error) {
 	n, err := wire.ParseExpiryNotice(raw, relay)
 	if err != nil || n.ID() != itemID {
 		return "rejected:bad expiry notice", nil
@@ -119,7 +119,7 @@ func (h *Host) applyExpiryNotice(t *tx, relay wire.PublicKey, itemID string, raw
 	return resultAccepted, nil
 }
 
-func (h *Host) markExpired(t *tx, msg, hostID string) error {
+func (h *Host) markExpired(t *hostdb.Tx, msg, hostID string) error {
 	uncertain, err := hostdb.MayHaveArrived(t, msg, hostID)
 	if err != nil || uncertain { // an earlier copy may have arrived, so the deadline decides
 		return err
@@ -132,7 +132,7 @@ func (h *Host) markExpired(t *tx, msg, hostID string) error {
 
 // applyDiscard ends the route of a message that the relay's operator discarded, so that it is
 // never resent. It leaves the alert to reportDiscards.
-func applyDiscard(t *tx, n wire.ExpiryNotice) error {
+func applyDiscard(t *hostdb.Tx, n wire.ExpiryNotice) error {
 	r, found, err := hostdb.FindDiscarded(t, n)
 	if err != nil || !found {
 		return err
@@ -150,7 +150,7 @@ func applyDiscard(t *tx, n wire.ExpiryNotice) error {
 // reportDiscards stores one alert in each mailbox for all its discards since the last call.
 func (h *Host) reportDiscards(ctx context.Context) error {
 	const maxListed = 20
-	return h.db.WriteIf(ctx, hostdb.AnyDiscards, func(t *tx) error {
+	return h.db.WriteIf(ctx, hostdb.AnyDiscards, func(t *hostdb.Tx) error {
 		byMailbox, err := hostdb.TakeDiscards(t)
 		if err != nil {
 			return err

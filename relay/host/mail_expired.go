@@ -41,7 +41,7 @@ func replacedIDs(tags []string) (ids []string) {
 // ExpiredMail returns the view's mail that expired at the relay and that [Host.Resend] can replace
 // with new messages, oldest first. None of it is in [View.FailedMail].
 func (v View) ExpiredMail(ctx context.Context) ([]Waiting, error) {
-	return v.host.db.ReadValue(ctx, func(t *tx) (list []Waiting, err error) {
+	return v.host.db.ReadValue(ctx, func(t *hostdb.Tx) (list []Waiting, err error) {
 		routes, err := hostdb.AllExpired(t)
 		if err != nil {
 			return nil, err
@@ -70,7 +70,7 @@ func byMessage(mail []Waiting) (runs [][]Waiting) {
 }
 
 // keepReplaceable returns those copies of one message that a new message may replace, each once.
-func (h *Host) keepReplaceable(t *tx, copies []Waiting) (kept []Waiting, err error) {
+func (h *Host) keepReplaceable(t *hostdb.Tx, copies []Waiting) (kept []Waiting, err error) {
 	obstacles, err := h.obstaclesToResend(t, copies[0].ID)
 	for _, w := range copies {
 		if obstacle, found := obstacles[w.Host]; found && obstacle == "" {
@@ -89,7 +89,7 @@ func (v View) ExplainNoResend(ctx context.Context, id string) (map[string]string
 }
 
 // obstaclesToResend is ExplainNoResend in a transaction.
-func (h *Host) obstaclesToResend(t *tx, id string) (map[string]string, error) {
+func (h *Host) obstaclesToResend(t *hostdb.Tx, id string) (map[string]string, error) {
 	routes, err := hostdb.RoutesOf(t, id)
 	if err != nil {
 		return nil, err
@@ -118,7 +118,7 @@ func (h *Host) obstaclesToResend(t *tx, id string) (map[string]string, error) {
 	return obstacles, nil
 }
 
-func (h *Host) obstacleOfRoute(t *tx, id string, r hostdb.Route, cancelledAt time.Time) (string, error) {
+func (h *Host) obstacleOfRoute(t *hostdb.Tx, id string, r hostdb.Route, cancelledAt time.Time) (string, error) {
 	switch {
 	case r.State == "confirmed", r.State == "handed-over":
 		return r.Host + " has received it", nil
@@ -146,7 +146,7 @@ func (h *Host) obstacleOfRoute(t *tx, id string, r hostdb.Route, cancelledAt tim
 }
 
 // explainExpired adds the replacement or the next step to the error of each expired route of m.
-func (h *Host) explainExpired(t *tx, m *SentMessage) error {
+func (h *Host) explainExpired(t *hostdb.Tx, m *SentMessage) error {
 	if !slices.ContainsFunc(m.Routes, func(r Route) bool { return r.Relay == "expired" }) {
 		return nil
 	}
@@ -166,7 +166,7 @@ func (h *Host) explainExpired(t *tx, m *SentMessage) error {
 }
 
 // replaceExpired queues one replacement for copies of a message, and returns those that were still eligible.
-func (h *Host) replaceExpired(t *tx, copies []Waiting) ([]Waiting, error) {
+func (h *Host) replaceExpired(t *hostdb.Tx, copies []Waiting) ([]Waiting, error) {
 	copies, err := h.keepReplaceable(t, copies)
 	if err != nil || len(copies) == 0 {
 		return nil, err
@@ -189,7 +189,7 @@ func (h *Host) replaceExpired(t *tx, copies []Waiting) ([]Waiting, error) {
 }
 
 // storeReplacement stores a replacement for e, without routes or local deliveries.
-func (h *Host) storeReplacement(t *tx, e wire.Envelope, copies []Waiting) (newID string, err error) {
+func (h *Host) storeReplacement(t *hostdb.Tx, e wire.Envelope, copies []Waiting) (newID string, err error) {
 	oldID, mailbox := e.ID, senderMailbox(e.From)
 	peers := make([]*hostdb.Peer, len(copies))
 	for i, w := range copies {
@@ -212,7 +212,7 @@ func (h *Host) storeReplacement(t *tx, e wire.Envelope, copies []Waiting) (newID
 }
 
 // cancelReplacement runs when a host confirms a message. It ends the attempts to send it a replacement.
-func cancelReplacement(t *tx, id, hostID string) error {
+func cancelReplacement(t *hostdb.Tx, id, hostID string) error {
 	newID, err := hostdb.ReplacementOf(t, id, hostID)
 	if err != nil || newID == "" {
 		return err
@@ -230,7 +230,7 @@ func cancelReplacement(t *tx, id, hostID string) error {
 
 // ackIfRepeated acks a peer's new message in those of boxes that have had a message that it replaces.
 // It confirms that message again, because its receipt may have expired too.
-func (h *Host) ackIfRepeated(t *tx, id string, e wire.Envelope, origin string, boxes []string, overRelay bool) error {
+func (h *Host) ackIfRepeated(t *hostdb.Tx, id string, e wire.Envelope, origin string, boxes []string, overRelay bool) error {
 	replaced := slices.DeleteFunc(replacedIDs(e.Meta.Tags), func(earlier string) bool { return earlier == e.ID })
 	original := e
 	for _, original.ID = range replaced[:min(len(replaced), maxReplacedChecks)] {
@@ -254,7 +254,7 @@ func (h *Host) ackIfRepeated(t *tx, id string, e wire.Envelope, origin string, b
 }
 
 // mailboxesThatHad returns the local ID of a peer's message and the mailboxes that received it, even if it was pruned.
-func mailboxesThatHad(t *tx, sentID, origin string) (id string, boxes []string, err error) {
+func mailboxesThatHad(t *hostdb.Tx, sentID, origin string) (id string, boxes []string, err error) {
 	id, known, err := hostdb.LocalMessageID(t, sentID, origin)
 	if err != nil || !known {
 		return "", nil, err
@@ -267,7 +267,7 @@ func mailboxesThatHad(t *tx, sentID, origin string) (id string, boxes []string, 
 }
 
 // currentRoute returns the ID and route of the message that has replaced r, or else id and r.
-func currentRoute(t *tx, id string, r Route) (string, Route, error) {
+func currentRoute(t *hostdb.Tx, id string, r Route) (string, Route, error) {
 	if r.ResentAs == "" || r.State != "undelivered" {
 		return id, r, nil
 	}
@@ -279,7 +279,7 @@ func currentRoute(t *tx, id string, r Route) (string, Route, error) {
 }
 
 // firstReply is hostdb.FirstReply for a message and its replacements.
-func firstReply(t *tx, id, mailbox string) (string, error) {
+func firstReply(t *hostdb.Tx, id, mailbox string) (string, error) {
 	ids, err := hostdb.WithReplacements(t, id)
 	if err != nil {
 		return "", err
@@ -294,7 +294,7 @@ func firstReply(t *tx, id, mailbox string) (string, error) {
 
 // relatedTasks returns the other messages that have the same task as m, with their routes to m's hosts:
 // its replacements, and the messages that it replaces if they have arrived after all.
-func (h *Host) relatedTasks(t *tx, m SentMessage) (related []SentMessage, err error) {
+func (h *Host) relatedTasks(t *hostdb.Tx, m SentMessage) (related []SentMessage, err error) {
 	ids, err := hostdb.WithReplacements(t, m.ID)
 	if err != nil {
 		return nil, err

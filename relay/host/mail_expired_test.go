@@ -200,7 +200,7 @@ func TestNoticeFromALaterEpochIsNoProof(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := relayOnlyPair(w)
 	id := alpha.sendByRelay(beta, "task")
-	testkit.NoError(t, alpha.db.Write(t.Context(), func(t *tx) error {
+	testkit.NoError(t, alpha.db.Write(t.Context(), func(t *hostdb.Tx) error {
 		if err := hostdb.SetEpoch(t, w.relay.url, "later"); err != nil {
 			return err
 		}
@@ -214,7 +214,7 @@ func TestNoticeFromALaterEpochIsNoProof(t *testing.T) {
 func TestCancellationAlsoCoversTheCopiesThatHadExpired(t *testing.T) {
 	alpha, _, id := newExpiredTask(t)
 	pair(alpha, alpha.w.host("gamma"), false)
-	testkit.NoError(t, alpha.db.Write(t.Context(), func(t *tx) error { return hostdb.QueueMail(t, id, "gamma", []string{"owner@gamma"}) }))
+	testkit.NoError(t, alpha.db.Write(t.Context(), func(t *hostdb.Tx) error { return hostdb.QueueMail(t, id, "gamma", []string{"owner@gamma"}) }))
 	testkit.Equal(t, "eligible before", len(alpha.expiredMail()), 1)
 	alpha.cancelAll()
 	testkit.Equal(t, "eligible after", len(alpha.expiredMail()), 0)

@@ -155,7 +155,7 @@ func wireID(id string) string {
 }
 
 // messageIn returns the fields of a Message that do not come from its envelope.
-func messageIn(t *tx, d hostdb.Delivery) (m Message, err error) {
+func messageIn(t *hostdb.Tx, d hostdb.Delivery) (m Message, err error) {
 	m = Message{ID: d.Msg, Mailbox: d.Mailbox, StoredAt: d.StoredAt, State: d.State, Note: d.Note, Did: d.Did}
 	if m.SenderRemoved, m.SenderPaused, err = hostdb.IsWithheld(t, d.Msg); err != nil {
 		return m, err

@@ -20,7 +20,7 @@ import (
 
 // newMessageID returns an ID that sorts after all mail on its way to peers, even if that was
 // sent in the same millisecond or the clock has been set back.
-func newMessageID(t *tx, peers []*hostdb.Peer) (string, error) {
+func newMessageID(t *hostdb.Tx, peers []*hostdb.Peer) (string, error) {
 	at := t.Now
 	for _, p := range peers {
 		last, err := hostdb.LastOnItsWay(t, p.HostID)
@@ -46,7 +46,7 @@ func inSendOrder(rows []outboxRow) []outboxRow {
 
 // orderForRelay returns a peer's due rows in order, with the other due rows that must go before
 // them, and marks those that have to wait. It returns nothing while another job has such a row.
-func (d *dispatcher) orderForRelay(t *tx, due []outboxRow, limit int) ([]outboxRow, error) {
+func (d *dispatcher) orderForRelay(t *hostdb.Tx, due []outboxRow, limit int) ([]outboxRow, error) {
 	if len(due) == 0 {
 		return nil, nil
 	}
@@ -74,7 +74,7 @@ func (d *dispatcher) orderForRelay(t *tx, due []outboxRow, limit int) ([]outboxR
 
 // dueInLine returns up to limit due rows from the start of the line that ends with last. next is
 // the first row that it leaves out, if any.
-func dueInLine(t *tx, last outboxRow, limit int) (due []outboxRow, next *outboxRow, err error) {
+func dueInLine(t *hostdb.Tx, last outboxRow, limit int) (due []outboxRow, next *outboxRow, err error) {
 	err = hostdb.EachInLine(t, last.hostID, last.msg, func() bool { return next == nil }, func(scan func(...any) error) error {
 		r, err := scanMail(last.hostID, scan)
 		if r.early || len(due) == limit {
@@ -88,7 +88,7 @@ func dueInLine(t *tx, last outboxRow, limit int) (due []outboxRow, next *outboxR
 }
 
 // dueOverQuota divides the rows up to last that did not fit a quota into at most limit due rows, and the rest.
-func dueOverQuota(t *tx, last outboxRow, limit int) (due []outboxRow, rest []blocker, err error) {
+func dueOverQuota(t *hostdb.Tx, last outboxRow, limit int) (due []outboxRow, rest []blocker, err error) {
 	err = hostdb.EachOverQuota(t, last.hostID, last.msg, func(scan func(...any) error) error {
 		r, err := scanMail(last.hostID, scan)
 		if r.early || len(due) == limit {
@@ -164,7 +164,7 @@ func settleBehind(rows []outboxRow) {
 
 // orderForLAN returns the next messages to send to a peer after the ID after: those of due,
 // which is in order, and the earlier ones in the outbox that may use the LAN.
-func (lt *lanTransport) orderForLAN(t *tx, due []outboxRow, after string) ([]outboxRow, error) {
+func (lt *lanTransport) orderForLAN(t *hostdb.Tx, due []outboxRow, after string) ([]outboxRow, error) {
 	last := due[len(due)-1]
 	earlier, err := hostdb.QueuedBetween(t, last.hostID, after, last.msg, lt.takesRelayedMail())
 	rows := slices.Clone(due)

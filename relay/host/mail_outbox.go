@@ -30,7 +30,7 @@ func scanMail(hostID string, scan func(...any) error) (outboxRow, error) {
 	return r, err
 }
 
-func recordRelayError(t *tx, r *outboxRow, f hostdb.Fault, reason string) error {
+func recordRelayError(t *hostdb.Tx, r *outboxRow, f hostdb.Fault, reason string) error {
 	r.setRelayError(f, reason)
 	return hostdb.SetOutboxError(t, r.msg, r.hostID, reason)
 }
@@ -40,7 +40,7 @@ func recordRelayError(t *tx, r *outboxRow, f hostdb.Fault, reason string) error 
 const maxPushBackoff = 5 * time.Minute
 
 // postpone schedules the row's retry. cause is why the LAN did not deliver it.
-func (r outboxRow) postpone(t *tx, cause error) error {
+func (r outboxRow) postpone(t *hostdb.Tx, cause error) error {
 	f, reason := r.combinedFailure(cause)
 	if r.waitsFor != "" && f == r.fault {
 		return hostdb.PostponeBehind(t, r.msg, r.hostID, r.waitsFor, f)
@@ -59,7 +59,7 @@ func (r outboxRow) postpone(t *tx, cause error) error {
 
 // markUndelivered ends a route as undelivered and alerts the sender. relayState is the
 // final state of the relay's copy, if there is one.
-func (h *Host) markUndelivered(t *tx, msg, hostID, relayState, reason string) error {
+func (h *Host) markUndelivered(t *hostdb.Tx, msg, hostID, relayState, reason string) error {
 	if kept, err := hostdb.KeepHandedOver(t, msg, hostID); err != nil || kept {
 		return err
 	}
@@ -80,14 +80,14 @@ func (h *Host) markUndelivered(t *tx, msg, hostID, relayState, reason string) er
 	return h.reportRouteFailure(t, msg, p.Name, "Undelivered", reason)
 }
 
-func (h *Host) reportRouteFailure(t *tx, msg, host, what, reason string) error {
+func (h *Host) reportRouteFailure(t *hostdb.Tx, msg, host, what, reason string) error {
 	if err := hostdb.SetRouteError(t, msg, wire.FoldName(host), reason); err != nil {
 		return err
 	}
 	return h.alertSender(t, msg, host, what, reason)
 }
 
-func (h *Host) alertSender(t *tx, msg, to, what, reason string) error {
+func (h *Host) alertSender(t *hostdb.Tx, msg, to, what, reason string) error {
 	sender, subject, err := hostdb.SenderAndSubject(t, msg)
 	if err != nil {
 		return err
@@ -113,7 +113,7 @@ func senderMailbox(sender string) string {
 // expireOutbox gives up on rows that were older than hostdb.OutboxLife when the tick
 // started and whose last attempt failed. Mail that a relay once accepted has its own
 // deadline.
-func (h *Host) expireOutbox(t *tx, started int64) (n int, err error) {
+func (h *Host) expireOutbox(t *hostdb.Tx, started int64) (n int, err error) {
 	rows, err := hostdb.ExhaustedMail(t, started)
 	if err != nil {
 		return 0, err
@@ -135,7 +135,7 @@ var errUnreadable = errors.New("cannot read the message from host.db")
 var errNotQueued = errors.New("the message is no longer queued")
 
 // load is loadEnvelope for a row that is about to be sent. It may return errNotQueued.
-func (r outboxRow) load(t *tx) (wire.Envelope, error) {
+func (r outboxRow) load(t *hostdb.Tx) (wire.Envelope, error) {
 	if queued, err := hostdb.InOutbox(t, r.msg, r.hostID); err != nil || !queued {
 		return wire.Envelope{}, cmp.Or(err, errNotQueued)
 	}
@@ -147,7 +147,7 @@ func (r outboxRow) load(t *tx) (wire.Envelope, error) {
 
 // loadEnvelope loads a message that this host sent. It returns errUnreadable if the message
 // is missing or malformed.
-func loadEnvelope(t *tx, msg string) (wire.Envelope, error) {
+func loadEnvelope(t *hostdb.Tx, msg string) (wire.Envelope, error) {
 	env, found, err := hostdb.Envelope(t, msg)
 	if err != nil {
 		return wire.Envelope{}, err

@@ -170,7 +170,7 @@ func TestPrunedIDsDoNotExpire(t *testing.T) {
 	pruned := w.clock.Now()
 
 	again := func() (result string) {
-		testkit.NoError(t, beta.db.Write(context.Background(), func(t *tx) (err error) {
+		testkit.NoError(t, beta.db.Write(context.Background(), func(t *hostdb.Tx) (err error) {
 			_, result, err = beta.receiveEnvelope(t, raw, "alpha", false)
 			return err
 		}))
@@ -270,7 +270,7 @@ func TestNoBytesAreKeptOfWhatWasConfirmedMeanwhile(t *testing.T) {
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 	w.relay.on("GET", "/v2/relay/enc-key", func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
-		testkit.NoError(t, alpha.db.Write(context.Background(), func(tx *tx) error {
+		testkit.NoError(t, alpha.db.Write(context.Background(), func(tx *hostdb.Tx) error {
 			return hostdb.EndRoute(tx, msg, "beta", "settled", "confirmed")
 		}))
 		relay.ServeHTTP(out, in)

@@ -76,7 +76,7 @@ func (h *Host) Prune(ctx context.Context, age time.Duration) (Pruned, error) {
 }
 
 func (h *Host) pruneMail(ctx context.Context, p PruneOptions) (out Pruned, err error) {
-	plan, err := h.db.ReadValue(ctx, func(t *tx) (hostdb.PrunePlan, error) {
+	plan, err := h.db.ReadValue(ctx, func(t *hostdb.Tx) (hostdb.PrunePlan, error) {
 		return hostdb.PlanPrune(t, h.now().Add(-p.Age).UnixMilli(), p.Unfinished)
 	})
 	if err != nil {

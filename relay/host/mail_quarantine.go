@@ -41,7 +41,7 @@ type Quarantined struct {
 
 // quarantineItem stores a rejected item, unless the same item from the same sender is
 // already in quarantine.
-func (h *Host) quarantineItem(t *tx, s *session, it client.PulledItem, reason string) error {
+func (h *Host) quarantineItem(t *hostdb.Tx, s *session, it client.PulledItem, reason string) error {
 	raw := it.Wire
 	if !it.WireOK {
 		raw = it.Raw
@@ -79,7 +79,7 @@ func claimedHost(kind string, raw []byte) string {
 // checkQuarantineSpace returns a *relayError if the quarantine is full.
 func (rt *relayTransport) checkQuarantineSpace(ctx context.Context) error {
 	var n, bytes int64
-	err := rt.db.Read(ctx, func(t *tx) (err error) {
+	err := rt.db.Read(ctx, func(t *hostdb.Tx) (err error) {
 		n, bytes, err = hostdb.QuarantineSize(t)
 		return err
 	})
@@ -94,7 +94,7 @@ func (rt *relayTransport) checkQuarantineSpace(ctx context.Context) error {
 
 // Quarantine returns up to limit quarantined items with IDs greater than after, oldest first.
 func (h *Host) Quarantine(ctx context.Context, after int64, limit int) (list []Quarantined, err error) {
-	rows, err := h.db.ReadValue(ctx, func(t *tx) ([]hostdb.Quarantined, error) { return hostdb.ListQuarantined(t, after, limit) })
+	rows, err := h.db.ReadValue(ctx, func(t *hostdb.Tx) ([]hostdb.Quarantined, error) { return hostdb.ListQuarantined(t, after, limit) })
 	list = make([]Quarantined, len(rows))
 	for i, q := range rows {
 		list[i] = Quarantined(q)
@@ -104,10 +104,10 @@ func (h *Host) Quarantine(ctx context.Context, after int64, limit int) (list []Q
 
 // Quarantined returns one quarantined item, including its raw bytes.
 func (h *Host) Quarantined(ctx context.Context, id int64) (q Quarantined, err error) {
-	return h.db.ReadValue(ctx, func(t *tx) (Quarantined, error) { return getQuarantined(t, id) })
+	return h.db.ReadValue(ctx, func(t *hostdb.Tx) (Quarantined, error) { return getQuarantined(t, id) })
 }
 
-func getQuarantined(t *tx, id int64) (Quarantined, error) {
+func getQuarantined(t *hostdb.Tx, id int64) (Quarantined, error) {
 	q, found, err := hostdb.FindQuarantined(t, id)
 	if err == nil && !found {
 		err = fmt.Errorf("%d: %w", id, ErrNotQuarantined)
@@ -119,10 +119,10 @@ func getQuarantined(t *tx, id int64) (Quarantined, error) {
 // passes, it is applied and removed. Otherwise it stays, with the result as its new reason.
 func (h *Host) RetryQuarantined(ctx context.Context, id int64) (result string, err error) {
 	defer h.requestTick()
-	return h.db.WriteValue(ctx, func(t *tx) (string, error) { return h.retryItem(t, id) })
+	return h.db.WriteValue(ctx, func(t *hostdb.Tx) (string, error) { return h.retryItem(t, id) })
 }
 
-func (h *Host) retryItem(t *tx, id int64) (result string, err error) {
+func (h *Host) retryItem(t *hostdb.Tx, id int64) (result string, err error) {
 	q, err := getQuarantined(t, id)
 	if err != nil {
 		return "", err
@@ -147,7 +147,7 @@ func (h *Host) retryItem(t *tx, id int64) (result string, err error) {
 
 // DiscardQuarantined deletes a quarantined item permanently.
 func (h *Host) DiscardQuarantined(ctx context.Context, id int64) error {
-	return h.db.Write(ctx, func(t *tx) error {
+	return h.db.Write(ctx, func(t *hostdb.Tx) error {
 		q, err := getQuarantined(t, id)
 		if err != nil {
 			return err
@@ -156,7 +156,7 @@ func (h *Host) DiscardQuarantined(ctx context.Context, id int64) error {
 	})
 }
 
-func removeQuarantined(t *tx, q Quarantined, event, reason string) error {
+func removeQuarantined(t *hostdb.Tx, q Quarantined, event, reason string) error {
 	if err := hostdb.DeleteQuarantined(t, q.ID); err != nil {
 		return err
 	}
@@ -164,7 +164,7 @@ func removeQuarantined(t *tx, q Quarantined, event, reason string) error {
 }
 
 // releaseQuarantined retries up to limit releasable items, and counts those that it accepts.
-func (h *Host) releaseQuarantined(t *tx, limit int) (accepted int, err error) {
+func (h *Host) releaseQuarantined(t *hostdb.Tx, limit int) (accepted int, err error) {
 	ids, err := hostdb.Releasable(t, limit)
 	if err != nil {
 		return 0, err
@@ -183,10 +183,10 @@ func (h *Host) releaseQuarantined(t *tx, limit int) (accepted int, err error) {
 
 // retryQuarantine is releaseQuarantined in a transaction of its own.
 func (h *Host) retryQuarantine(ctx context.Context) (accepted int, err error) {
-	err = h.db.WriteIf(ctx, func(t *tx) (bool, error) {
+	err = h.db.WriteIf(ctx, func(t *hostdb.Tx) (bool, error) {
 		ids, err := hostdb.Releasable(t, 1)
 		return len(ids) > 0, err
-	}, func(t *tx) (err error) {
+	}, func(t *hostdb.Tx) (err error) {
 		accepted, err = h.releaseQuarantined(t, maxQuarantineRetries)
 		return err
 	})

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -19,7 +20,7 @@ func mailFromUnpairedHost(t *testing.T, w *world) (beta, gamma *testHost, msg st
 	beta.relayPassOnly()
 	msg = gamma.sendByRelay(beta, "hello")
 	testkit.Equal(t, "quarantined", beta.relayPassOnly().Quarantined, 1)
-	testkit.Equal(t, "reason", beta.quarantineReason(), resultNotPaired)
+	testkit.Equal(t, "reason", beta.quarantineReason(), hostdb.NotPaired)
 	testkit.Equal(t, "still wanted by the relay", w.relay.queued(beta), 0)
 	return beta, gamma, msg
 }
@@ -45,12 +46,12 @@ func TestQuarantineIsRetriedOncePaired(t *testing.T) {
 func TestQuarantineIsNotRetriedUnderAnotherName(t *testing.T) {
 	w := newWorld(t)
 	beta, gamma, _ := mailFromUnpairedHost(t, w)
-	testkit.NoError(t, beta.db.Write(t.Context(), func(tx *tx) error { return beta.addPeer(tx, "delta", gamma.Key(), "", deadAddr) }))
+	testkit.NoError(t, beta.db.Write(t.Context(), func(tx *hostdb.Tx) error { return beta.addPeer(tx, "delta", gamma.Key(), "", deadAddr) }))
 	for range 3 {
 		testkit.Equal(t, "retried", beta.tick().Retried, 0)
 	}
 	testkit.Equal(t, "tried at all", beta.queryValue[int64]("SELECT max(retried_at) FROM quarantine"), 0)
-	testkit.Equal(t, "reason", beta.quarantineReason(), resultNotPaired)
+	testkit.Equal(t, "reason", beta.quarantineReason(), hostdb.NotPaired)
 	testkit.Equal(t, "inbox", beta.inbox(), 0)
 }
 
@@ -92,7 +93,7 @@ func TestRetriesAreBounded(t *testing.T) {
 	beta.pin(gamma, deadAddr)
 	for i := range 150 {
 		beta.sql(`INSERT INTO quarantine (relay, epoch, seq, kind, item_id, sender, claims, reason, wire, at) VALUES ('r', 'e', ?, 'envelope', ?, ?, 'gamma', ?, x'7b7d', 1)`,
-			i, fmt.Sprint(i), gamma.Key().String(), resultNotPaired)
+			i, fmt.Sprint(i), gamma.Key().String(), hostdb.NotPaired)
 	}
 	for _, want := range []int64{100, 150, 150} {
 		beta.tick()
@@ -114,7 +115,7 @@ func TestQuarantineByHand(t *testing.T) {
 	testkit.Equal(t, "beta can open it", beta.opens(q.Wire), true)
 	testkit.Equal(t, "bytes", q.Bytes, int64(len(q.Wire)))
 
-	testkit.Equal(t, "tried again", testkit.Must(beta.RetryQuarantined(ctx, q.ID)), resultNotPaired)
+	testkit.Equal(t, "tried again", testkit.Must(beta.RetryQuarantined(ctx, q.ID)), hostdb.NotPaired)
 	testkit.Equal(t, "kept", beta.count("quarantine"), 1)
 	beta.pin(gamma, deadAddr)
 	testkit.Equal(t, "tried once paired", testkit.Must(beta.RetryQuarantined(ctx, q.ID)), "accepted")
@@ -144,6 +145,6 @@ func TestFailedRetryKeepsDoctorUnhealthy(t *testing.T) {
 	alpha.send(beta, "signed by the new key")
 	runRounds(alpha, beta)
 	held := testkit.Must(beta.Quarantine(t.Context(), 0, 10))
-	testkit.Equal(t, "retry", testkit.Must(beta.RetryQuarantined(t.Context(), held[0].ID)), resultBadSignature)
+	testkit.Equal(t, "retry", testkit.Must(beta.RetryQuarantined(t.Context(), held[0].ID)), hostdb.BadSignature)
 	hasCheck(t, beta.doctor(), LevelFail, "receiving", "unknown key")
 }

@@ -29,7 +29,7 @@ const (
 // queueReceipt signs a receipt for a delivery of the message id and queues it for origin,
 // the sending host. If overRelay is set because the message came through a relay, the
 // receipt may use the relay without trying the LAN first.
-func (h *Host) queueReceipt(t *tx, id, origin string, r wire.Receipt, mailbox string, overRelay bool) error {
+func (h *Host) queueReceipt(t *hostdb.Tx, id, origin string, r wire.Receipt, mailbox string, overRelay bool) error {
 	seq, err := hostdb.NextReceiptSeq(t)
 	if err != nil {
 		return err
@@ -50,7 +50,7 @@ func (h *Host) queueReceipt(t *tx, id, origin string, r wire.Receipt, mailbox st
 // queueLaterReceipt is queueReceipt for a state after "delivered". The receipt replaces earlier
 // ones that are still queued. Unless it is "acked", it waits for readReceiptDelay, so that
 // "acked" can replace it in turn.
-func (h *Host) queueLaterReceipt(t *tx, id, origin string, r wire.Receipt, mailbox string) error {
+func (h *Host) queueLaterReceipt(t *hostdb.Tx, id, origin string, r wire.Receipt, mailbox string) error {
 	queued, err := hostdb.QueuedReceipts(t, origin, r)
 	if err != nil {
 		return err
@@ -86,7 +86,7 @@ func isReplaceable(queued []byte, state string) bool {
 
 // isSenderPaired reports whether the peer with the ID origin is the host that sent m. A machine
 // that has taken over its name must not get receipts and notes for mail that it never sent.
-func isSenderPaired(t *tx, m Message, origin string) (bool, error) {
+func isSenderPaired(t *hostdb.Tx, m Message, origin string) (bool, error) {
 	p, err := hostdb.FindPeer(t, origin)
 	if err != nil || p == nil {
 		return false, err
@@ -110,7 +110,7 @@ const signedByAnother = "receipt is not signed by the sending host"
 
 // handleRefusedReceipt signs a receipt again if the relay rejected it for being signed with
 // a former key. Otherwise it records the reason.
-func (h *Host) handleRefusedReceipt(t *tx, pending pendingReceipt, refusal string) error {
+func (h *Host) handleRefusedReceipt(t *hostdb.Tx, pending pendingReceipt, refusal string) error {
 	r, err := wire.CheckReceipt(pending.wire)
 	if err != nil || !strings.HasPrefix(refusal, signedByAnother) || r.SignedBy(h.Key()) {
 		return pending.SetError(t, pending.relayError)
@@ -132,7 +132,7 @@ func (h *Host) handleRefusedReceipt(t *tx, pending pendingReceipt, refusal strin
 // confirmAgain queues new receipts for a duplicate message, whose sender evidently did not
 // get the first ones. They must be new, because the relay would drop the earlier ones as
 // duplicates.
-func (h *Host) confirmAgain(t *tx, id string, e wire.Envelope, origin string, overRelay bool) error {
+func (h *Host) confirmAgain(t *hostdb.Tx, id string, e wire.Envelope, origin string, overRelay bool) error {
 	boxes, receipts, err := hostdb.DeliveryStates(t, id)
 	if err == nil && len(boxes) == 0 {
 		boxes, err = h.prunedMailboxes(t, e, origin)
@@ -151,7 +151,7 @@ func (h *Host) confirmAgain(t *tx, id string, e wire.Envelope, origin string, ov
 
 // ensureReceiptQueued queues a receipt from a mailbox. If one is already queued, it makes
 // that one due instead, so that duplicate messages do not grow the queue.
-func (h *Host) ensureReceiptQueued(t *tx, id, origin string, r wire.Receipt, mailbox string, overRelay bool) error {
+func (h *Host) ensureReceiptQueued(t *hostdb.Tx, id, origin string, r wire.Receipt, mailbox string, overRelay bool) error {
 	r.Msg, r.Recipient = wireID(id), mailbox+"@"+h.Name()
 	n, err := hostdb.RetryReceipts(t, origin, r, overRelay)
 	if err != nil || n > 0 {
@@ -162,7 +162,7 @@ func (h *Host) ensureReceiptQueued(t *tx, id, origin string, r wire.Receipt, mai
 
 // Receipts implements lan.Node. It applies the delivery receipts that a peer sent over the LAN.
 func (h *Host) Receipts(ctx context.Context, from lan.Peer, receipts [][]byte) (results []string, err error) {
-	return applyAll(ctx, h.db, receipts, func(t *tx, raw []byte) (string, error) { return h.acceptReceipt(t, raw, from.Name) })
+	return applyAll(ctx, h.db, receipts, func(t *hostdb.Tx, raw []byte) (string, error) { return h.acceptReceipt(t, raw, from.Name) })
 }
 
 // compareReceipt returns -1, 0 or 1 if r is older than, the same as or newer than a stored receipt.
@@ -174,7 +174,7 @@ func compareReceipt(r wire.Receipt, state string, seq int64) int {
 // one, or the same state and a higher sequence number. caller is the peer that sent it over
 // the LAN, or "" if it came from a relay. A receipt from either transport completes the
 // message's route to that host.
-func (h *Host) acceptReceipt(t *tx, raw []byte, caller string) (result string, err error) {
+func (h *Host) acceptReceipt(t *hostdb.Tx, raw []byte, caller string) (result string, err error) {
 	r, err := wire.CheckReceipt(raw)
 	if err != nil {
 		return "rejected:invalid receipt", nil
@@ -185,7 +185,7 @@ func (h *Host) acceptReceipt(t *tx, raw []byte, caller string) (result string, e
 	case err != nil:
 		return "", err
 	case p == nil:
-		return resultNotPaired, nil
+		return hostdb.NotPaired, nil
 	case caller != "" && wire.FoldName(caller) != p.HostID:
 		return "rejected:recipient at another host", nil
 	}
@@ -194,7 +194,7 @@ func (h *Host) acceptReceipt(t *tx, raw []byte, caller string) (result string, e
 		return "", err
 	}
 	if !slices.ContainsFunc(keys, r.SignedBy) {
-		return resultBadSignature, nil
+		return hostdb.BadSignature, nil
 	}
 	found, err := hostdb.HasRoute(t, r.Msg, p.HostID)
 	if err != nil {

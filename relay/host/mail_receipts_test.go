@@ -38,7 +38,7 @@ func (h *testHost) routeState(msg string) string {
 // pendingReceipts returns the states of the unsent receipts, in order.
 func (h *testHost) pendingReceipts() (states []string) {
 	h.w.t.Helper()
-	testkit.NoError(h.w.t, h.db.Read(context.Background(), func(t *tx) error {
+	testkit.NoError(h.w.t, h.db.Read(context.Background(), func(t *hostdb.Tx) error {
 		return t.Each("SELECT wire FROM receipts_out ORDER BY seq", nil, func(scan func(...any) error) error {
 			var b []byte
 			err := scan(&b)
@@ -165,7 +165,7 @@ func TestReceiptVerification(t *testing.T) {
 
 	// Over a relay, the receipt itself names the confirming host. The message never went to
 	// gamma, so gamma cannot confirm it.
-	testkit.NoError(t, alpha.db.Write(ctx, func(tx *tx) error {
+	testkit.NoError(t, alpha.db.Write(ctx, func(tx *hostdb.Tx) error {
 		got, err := alpha.acceptReceipt(tx, wire.MakeReceipt(gamma.self.Keyring().Key, wire.Receipt{
 			Msg: msg, Recipient: "reviewer@gamma", State: "acked", At: w.clock.Now(), Seq: 1,
 		}), "")
@@ -305,7 +305,7 @@ func TestAReceiptKeepsItsBytes(t *testing.T) {
 	again := func(what string) {
 		t.Helper()
 		env := alpha.queryValue[[]byte]("SELECT wire FROM wires WHERE msg = ?", msg)
-		testkit.NoError(t, beta.db.Write(ctx, func(tx *tx) error {
+		testkit.NoError(t, beta.db.Write(ctx, func(tx *hostdb.Tx) error {
 			_, result, err := beta.receiveEnvelope(tx, env, "", true)
 			testkit.Equal(t, what, result, "duplicate")
 			return err
@@ -334,7 +334,7 @@ func TestAReceiptKeepsItsBytes(t *testing.T) {
 	testkit.NoError(t, rotateAt(alpha, beta))
 	alpha.sql("UPDATE peers SET lan_failures = 0, addr = ?", beta.addr)
 	beta.sql("UPDATE peers SET lan_failures = 0, addr = ?", alpha.addr)
-	testkit.NoError(t, beta.db.Write(ctx, func(tx *tx) error { return hostdb.RequeueReceipts(tx, "true") }))
+	testkit.NoError(t, beta.db.Write(ctx, func(tx *hostdb.Tx) error { return hostdb.RequeueReceipts(tx, "true") }))
 	beta.sql("UPDATE receipts_out SET relay = 0")
 	if got := pendingBytes(); !bytes.Equal(got, second) {
 		t.Errorf("for the LAN: got %s; want %s", got, second)

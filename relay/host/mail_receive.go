@@ -13,19 +13,17 @@ import (
 
 // Results of receiving an envelope or a receipt. All other results begin with "rejected:".
 const (
-	resultAccepted     = "accepted"
-	resultDuplicate    = "duplicate"
-	resultStale        = "stale"
-	resultControl      = "control" // control mail for no mailbox
-	resultNotPaired    = hostdb.NotPaired
-	resultUnreadable   = "rejected:unreadable item"
-	resultBadSignature = hostdb.BadSignature
+	resultAccepted   = "accepted"
+	resultDuplicate  = "duplicate"
+	resultStale      = "stale"
+	resultControl    = "control" // control mail for no mailbox
+	resultUnreadable = "rejected:unreadable item"
 )
 
 // Envelopes implements lan.Node. It stores the mail that a peer sent over the LAN.
 func (h *Host) Envelopes(ctx context.Context, from lan.Peer, envelopes [][]byte) (results []lan.Result, err error) {
 	for chunk := range slices.Chunk(envelopes, h.itemsPerTx) {
-		stored, err := applyAll(ctx, h.db, chunk, func(t *tx, raw []byte) (lan.Result, error) {
+		stored, err := applyAll(ctx, h.db, chunk, func(t *hostdb.Tx, raw []byte) (lan.Result, error) {
 			id, result, err := h.receiveEnvelope(t, raw, from.Name, false)
 			return lan.Result{ID: id, Result: result}, err
 		})
@@ -38,8 +36,8 @@ func (h *Host) Envelopes(ctx context.Context, from lan.Peer, envelopes [][]byte)
 	return results, nil
 }
 
-func applyAll[R any](ctx context.Context, d *hostdb.DB, docs [][]byte, apply func(t *tx, raw []byte) (R, error)) ([]R, error) {
-	return d.WriteValue(ctx, func(t *tx) (results []R, err error) {
+func applyAll[R any](ctx context.Context, d *hostdb.DB, docs [][]byte, apply func(t *hostdb.Tx, raw []byte) (R, error)) ([]R, error) {
+	return d.WriteValue(ctx, func(t *hostdb.Tx) (results []R, err error) {
 		for _, raw := range docs {
 			result, err := apply(t, raw)
 			if err != nil {
@@ -55,7 +53,7 @@ func applyAll[R any](ctx context.Context, d *hostdb.DB, docs [][]byte, apply fun
 // checks is fixed: the first failure is the result. caller is the peer that made the LAN
 // request; for relayed mail it is "", and the envelope is checked against the host that it
 // names as sender. An error means that there is no result and nothing is stored.
-func (h *Host) receiveEnvelope(t *tx, raw []byte, caller string, overRelay bool) (id, result string, err error) {
+func (h *Host) receiveEnvelope(t *hostdb.Tx, raw []byte, caller string, overRelay bool) (id, result string, err error) {
 	e, err := wire.ParseEnvelope(raw)
 	if err != nil {
 		return extractID(raw), "rejected:" + err.Error(), nil
@@ -72,7 +70,7 @@ func (h *Host) receiveEnvelope(t *tx, raw []byte, caller string, overRelay bool)
 	case p == nil && e.Meta.Control != "": // its sender repeats it if it matters, so it needs no quarantine
 		return e.ID, resultStale, nil
 	case p == nil:
-		return e.ID, resultNotPaired, nil
+		return e.ID, hostdb.NotPaired, nil
 	case wire.FoldName(host) != p.HostID || e.Sig == nil || wire.FoldName(e.Sig.Host) != p.HostID:
 		return e.ID, "rejected:sender host mismatch", nil
 	case !wire.ValidAgentName(name):
@@ -87,7 +85,7 @@ func (h *Host) receiveEnvelope(t *tx, raw []byte, caller string, overRelay bool)
 			h.relay.requestRotationLookup()
 			return e.ID, resultStale, nil
 		}
-		return e.ID, resultBadSignature, nil
+		return e.ID, hostdb.BadSignature, nil
 	}
 	body, err := h.decryptBody(raw)
 	if errors.Is(err, wire.ErrNotSealed) {
@@ -144,7 +142,7 @@ func (h *Host) decryptBody(raw []byte) (body []byte, err error) {
 	return body, err
 }
 
-func (h *Host) storeEnvelope(t *tx, e wire.Envelope, raw, body []byte, p *hostdb.Peer, overRelay bool) (string, error) {
+func (h *Host) storeEnvelope(t *hostdb.Tx, e wire.Envelope, raw, body []byte, p *hostdb.Peer, overRelay bool) (string, error) {
 	id, known, err := hostdb.LocalMessageID(t, e.ID, p.HostID)
 	if err != nil {
 		return "", err
@@ -188,7 +186,7 @@ func (h *Host) isLocalAddress(addr string) bool {
 // localRecipients returns the local mailboxes that an envelope is addressed to.
 // name@thishost always matches. A bare name matches only if the mailbox was created locally
 // and the sender did not mean a mailbox on its own host.
-func (h *Host) localRecipients(t *tx, e wire.Envelope) (boxes []string, err error) {
+func (h *Host) localRecipients(t *hostdb.Tx, e wire.Envelope) (boxes []string, err error) {
 	p := routePlan{}
 	for _, to := range e.To {
 		name, host, at := wire.SplitAddress(to)

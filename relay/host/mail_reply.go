@@ -26,7 +26,7 @@ func (h *Host) reply(ctx context.Context, mailbox, id, state string, d Draft) (S
 		stops = !own
 	}
 	defer h.requestTick()
-	return h.db.WriteValue(ctx, func(t *tx) (Sent, error) {
+	return h.db.WriteValue(ctx, func(t *hostdb.Tx) (Sent, error) {
 		s, err := h.storeReply(t, mailbox, id, state, d)
 		if err != nil || !stops || s.Repeated {
 			return s, err
@@ -40,7 +40,7 @@ func isProgressNote(d Draft, state string) bool { return d.Kind == "status" && s
 // storeReply sends a reply and raises the message to state. For StateAcked, it sends nothing if
 // the mailbox has already replied to the message and acked it, or if the sender is no longer
 // paired. A progress note does not count as the final reply.
-func (h *Host) storeReply(t *tx, mailbox, id, state string, d Draft) (Sent, error) {
+func (h *Host) storeReply(t *hostdb.Tx, mailbox, id, state string, d Draft) (Sent, error) {
 	m, changed, err := h.advanceDelivery(t, mailbox, id, state, "", "")
 	if err := cmp.Or(err, m.checkReadable()); err != nil {
 		return Sent{}, err
@@ -55,7 +55,7 @@ func (h *Host) storeReply(t *tx, mailbox, id, state string, d Draft) (Sent, erro
 		isRepeat := earlier.ID != "" && !followsNote
 		if err != nil || isRepeat {
 			s := Sent{ID: earlier.ID, Local: earlier.Local, Hosts: earlier.Hosts, Repeated: true}
-			if m.Did == stoppedBySender {
+			if m.Did == hostdb.StoppedBySender {
 				s.Warnings = []string{"the sender has stopped this task, and needs no answer"}
 			}
 			return s, err
@@ -76,7 +76,7 @@ func (h *Host) storeReply(t *tx, mailbox, id, state string, d Draft) (Sent, erro
 }
 
 // requestStop makes a worker stop the command that it is running for a message.
-func requestStop(t *tx, mailbox, id string) error {
+func requestStop(t *hostdb.Tx, mailbox, id string) error {
 	fact := hostdb.StopsOf(id, mailbox)
 	stops, err := fact.Load(t)
 	if err != nil {
@@ -93,7 +93,7 @@ func (a Agent) StopRequests(ctx context.Context, id string) (int, error) {
 
 // checkFormerPeer returns a result with NotSent if the host that sent m is no longer paired, even
 // if another machine has its name now.
-func checkFormerPeer(t *tx, m Message) (Sent, error) {
+func checkFormerPeer(t *hostdb.Tx, m Message) (Sent, error) {
 	d, _, err := hostdb.FindDelivery(t, m.ID, m.Mailbox)
 	if err != nil || d.Origin == "" {
 		return Sent{}, err

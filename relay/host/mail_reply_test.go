@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -38,7 +39,7 @@ func TestFailedReplyChangesNothing(t *testing.T) {
 	alpha, beta := relayOnlyPair(w)
 	ctx := t.Context()
 	id := testkit.Must(beta.Inbox(ctx, "reviewer", "", false, 1))[0].ID
-	testkit.NoError(t, beta.db.Write(ctx, func(t *tx) error { return beta.storeAlert(t, "owner", "s", "b") }))
+	testkit.NoError(t, beta.db.Write(ctx, func(t *hostdb.Tx) error { return beta.storeAlert(t, "owner", "s", "b") }))
 	alert := testkit.Must(beta.Inbox(ctx, "owner", "", false, 1))[0].ID
 	testkit.Must(beta.Remove(ctx, alpha.Name()))
 	before := dumpDatabase(beta)

@@ -205,7 +205,7 @@ func TestOnlyTheNewestReceiptsAreReplayed(t *testing.T) {
 	alpha := w.host("alpha")
 	alpha.sql(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?)
 		INSERT INTO receipts_sent SELECT i, 'owner@alpha', iif(i = 1, 'gamma', 'beta'), i, x'00', 0, NULL FROM n`, hostdb.MaxReplayed+10)
-	testkit.NoError(t, alpha.db.Write(t.Context(), func(t *tx) error { return hostdb.StartOver(t, w.relay.url) }))
+	testkit.NoError(t, alpha.db.Write(t.Context(), func(t *hostdb.Tx) error { return hostdb.StartOver(t, w.relay.url) }))
 	testkit.Equal(t, "queued", alpha.count("receipts_out"), hostdb.MaxReplayed+1)
 	testkit.Equal(t, "oldest for beta", alpha.queryValue[int]("SELECT min(seq) FROM receipts_out WHERE fold = 'beta'"), 11)
 }
@@ -214,7 +214,7 @@ func TestConflictAfterAHandoverHasADeadline(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := relayOnlyPair(w)
 	msg := alpha.sendByRelay(beta, "hello")
-	testkit.NoError(t, alpha.db.Write(t.Context(), func(t *tx) error { return hostdb.MarkHandedOver(t, msg, "beta") }))
+	testkit.NoError(t, alpha.db.Write(t.Context(), func(t *hostdb.Tx) error { return hostdb.MarkHandedOver(t, msg, "beta") }))
 	w.clock.Advance(hostdb.FirstResend)
 	runRounds(alpha)
 	testkit.Contains(t, "cause", alpha.firstRoute(msg).Error, "conflict")

@@ -13,9 +13,9 @@ import (
 // signed it and this host has already processed it. An ID alone proves nothing, because anyone can reuse it.
 
 // hasReturned reports whether an item that was rejected with the given result has been processed before.
-func hasReturned(t *tx, it client.PulledItem, result string) (bool, error) {
+func hasReturned(t *hostdb.Tx, it client.PulledItem, result string) (bool, error) {
 	switch {
-	case result != resultNotPaired && result != resultBadSignature:
+	case result != hostdb.NotPaired && result != hostdb.BadSignature:
 		return false, nil
 	case it.Kind == wire.KindReceipt:
 		return receiptHasReturned(t, it.Wire)
@@ -23,7 +23,7 @@ func hasReturned(t *tx, it client.PulledItem, result string) (bool, error) {
 	return envelopeHasReturned(t, it.Wire)
 }
 
-func envelopeHasReturned(t *tx, raw []byte) (bool, error) {
+func envelopeHasReturned(t *hostdb.Tx, raw []byte) (bool, error) {
 	e, err := wire.ParseEnvelope(raw)
 	if err != nil {
 		return false, err // receiveEnvelope has parsed it
@@ -42,7 +42,7 @@ func envelopeHasReturned(t *tx, raw []byte) (bool, error) {
 	return slices.ContainsFunc(keys, func(k wire.PublicKey) bool { return isSignedBy(e, raw, k) }), err
 }
 
-func receiptHasReturned(t *tx, raw []byte) (bool, error) {
+func receiptHasReturned(t *hostdb.Tx, raw []byte) (bool, error) {
 	r, err := wire.CheckReceipt(raw)
 	if err != nil {
 		return false, err // acceptReceipt has parsed it
@@ -57,7 +57,7 @@ func receiptHasReturned(t *tx, raw []byte) (bool, error) {
 }
 
 // isKnownReceipt reports whether r would change nothing, even if its host were paired.
-func isKnownReceipt(t *tx, r wire.Receipt, hostID string) (bool, error) {
+func isKnownReceipt(t *hostdb.Tx, r wire.Receipt, hostID string) (bool, error) {
 	if pruned, err := hostdb.WasSentAndPruned(t, r.Msg); err != nil || pruned {
 		return pruned, err
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -115,5 +116,5 @@ func TestStrangerThatReusesAnIDIsQuarantined(t *testing.T) {
 		items[i].Wire = testkit.Must(wire.Seal(e, worker.self.Keyring().Enc.Public(), stranger, job.Name()))
 	}
 	testkit.Equal(t, "quarantined", worker.receiveAgain(items...).Quarantined, len(items))
-	testkit.Equal(t, "for the right reason", worker.queryValue[int64]("SELECT count(*) FROM quarantine WHERE reason = ?", resultNotPaired), int64(len(items)))
+	testkit.Equal(t, "for the right reason", worker.queryValue[int64]("SELECT count(*) FROM quarantine WHERE reason = ?", hostdb.NotPaired), int64(len(items)))
 }

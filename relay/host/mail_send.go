@@ -86,14 +86,14 @@ func (h *Host) Send(ctx context.Context, d Draft) (s Sent, err error) {
 	if err := d.CheckLimits(); err != nil {
 		return Sent{}, err
 	}
-	s, err = h.db.WriteValue(ctx, func(t *tx) (Sent, error) { return h.queueMessage(t, d) })
+	s, err = h.db.WriteValue(ctx, func(t *hostdb.Tx) (Sent, error) { return h.queueMessage(t, d) })
 	if err == nil {
 		h.requestTick()
 	}
 	return s, err
 }
 
-func (h *Host) queueMessage(t *tx, d Draft) (Sent, error) {
+func (h *Host) queueMessage(t *hostdb.Tx, d Draft) (Sent, error) {
 	plan, err := h.planRoutes(t, d)
 	if err != nil {
 		return Sent{}, err
@@ -180,7 +180,7 @@ func explainShapeError(shape *wire.ShapeError) error {
 	return fmt.Errorf("%w: its %s is too large or malformed", ErrBadMail, shape.What)
 }
 
-func (h *Host) composeEnvelope(t *tx, d Draft, plan routePlan) wire.Envelope {
+func (h *Host) composeEnvelope(t *hostdb.Tx, d Draft, plan routePlan) wire.Envelope {
 	now := time.UnixMilli(t.Now)
 	e := wire.Envelope{
 		V: 3, TS: wire.FormatTime(now), From: d.From + "@" + h.Name(), To: plan.to,
@@ -221,7 +221,7 @@ type routePlan struct {
 }
 
 // planRoutes is resolveRecipients, but fails if a group's members may be left out.
-func (h *Host) planRoutes(t *tx, d Draft) (routePlan, error) {
+func (h *Host) planRoutes(t *hostdb.Tx, d Draft) (routePlan, error) {
 	plan, err := h.resolveRecipients(t, d)
 	if !plan.dependsOnMembers(err) {
 		return plan, err
@@ -248,7 +248,7 @@ func (p routePlan) dependsOnMembers(err error) bool {
 
 // resolveRecipients resolves every recipient to local mailboxes and specific peers. Relays
 // never resolve names.
-func (h *Host) resolveRecipients(t *tx, d Draft) (routePlan, error) {
+func (h *Host) resolveRecipients(t *hostdb.Tx, d Draft) (routePlan, error) {
 	p := routePlan{local: []string{}, recipients: map[string][]string{}}
 	var peers []*hostdb.Peer
 	everyPeer := func(to string) error {
@@ -309,7 +309,7 @@ func (h *Host) resolveRecipients(t *tx, d Draft) (routePlan, error) {
 }
 
 // checkBareName refuses the name of a host, unless a peer is known to have such a mailbox.
-func (h *Host) checkBareName(t *tx, name string) error {
+func (h *Host) checkBareName(t *hostdb.Tx, name string) error {
 	hint, err := h.explainHostName(t, name)
 	if err != nil || hint == "" {
 		return err
@@ -321,7 +321,7 @@ func (h *Host) checkBareName(t *tx, name string) error {
 }
 
 // explainHostName suggests an address if name is that of this host or a peer. Otherwise it returns "".
-func (h *Host) explainHostName(t *tx, name string) (string, error) {
+func (h *Host) explainHostName(t *hostdb.Tx, name string) (string, error) {
 	if !wire.ValidHostName(name) {
 		return "", nil
 	}
@@ -336,7 +336,7 @@ func (h *Host) explainHostName(t *tx, name string) (string, error) {
 	return fmt.Sprintf("%s is a host: did you mean owner@%[1]s?", host), nil
 }
 
-func (h *Host) resolveAddress(t *tx, p *routePlan, to, name, host string) error {
+func (h *Host) resolveAddress(t *hostdb.Tx, p *routePlan, to, name, host string) error {
 	if name == "" || !wire.ValidHostName(host) {
 		return fmt.Errorf("%w: %q is not an address: use name@host", ErrBadMail, display.Line(to))
 	}
@@ -367,7 +367,7 @@ func (p *routePlan) addHost(peer *hostdb.Peer, to string) {
 	p.recipients[peer.HostID] = append(p.recipients[peer.HostID], to)
 }
 
-func (p *routePlan) addRole(t *tx, role string) error {
+func (p *routePlan) addRole(t *hostdb.Tx, role string) error {
 	names, err := hostdb.MailboxesWithRole(t, role)
 	if len(names) == 0 {
 		p.unmatched = append(p.unmatched, "role:"+role)
@@ -378,7 +378,7 @@ func (p *routePlan) addRole(t *tx, role string) error {
 	return err
 }
 
-func (p *routePlan) addLocal(t *tx, find func(*tx, string) ([]string, error), name string) error {
+func (p *routePlan) addLocal(t *hostdb.Tx, find func(*hostdb.Tx, string) ([]string, error), name string) error {
 	names, err := find(t, name)
 	for _, name := range names {
 		p.addMailbox(name)

@@ -55,7 +55,7 @@ type Confirmation struct {
 
 // SentMail returns a message that this host sent.
 func (h *Host) SentMail(ctx context.Context, id string) (m SentMessage, err error) {
-	err = h.db.Read(ctx, func(t *tx) error {
+	err = h.db.Read(ctx, func(t *hostdb.Tx) error {
 		env, at, found, err := hostdb.OwnMessage(t, id)
 		if err != nil {
 			return err
@@ -74,10 +74,10 @@ func (h *Host) SentMail(ctx context.Context, id string) (m SentMessage, err erro
 
 // SentMails returns the newest mail that went to other hosts, newest first, without bodies.
 func (h *Host) SentMails(ctx context.Context, limit int) (ms []SentMessage, err error) {
-	return h.db.ReadValue(ctx, func(t *tx) ([]SentMessage, error) { return h.View().newestSent(t, "", limit) })
+	return h.db.ReadValue(ctx, func(t *hostdb.Tx) ([]SentMessage, error) { return h.View().newestSent(t, "", limit) })
 }
 
-func (v View) newestSent(t *tx, before string, limit int) ([]SentMessage, error) {
+func (v View) newestSent(t *hostdb.Tx, before string, limit int) ([]SentMessage, error) {
 	ids, err := v.scope.NewestSent(t, before, limit)
 	if err != nil {
 		return nil, err
@@ -98,7 +98,7 @@ func (v View) newestSent(t *tx, before string, limit int) ([]SentMessage, error)
 }
 
 // loadProgress loads the state of the message m.ID at each of its destinations.
-func (h *Host) loadProgress(t *tx, m *SentMessage) error {
+func (h *Host) loadProgress(t *hostdb.Tx, m *SentMessage) error {
 	boxes, states, err := hostdb.DeliveryStates(t, m.ID)
 	if err != nil {
 		return err
@@ -140,7 +140,7 @@ func (h *Host) loadProgress(t *tx, m *SentMessage) error {
 
 // explainQueued returns the error of a queued route. It adds the cause if the stored error is only
 // a symptom, such as a missing encryption key.
-func explainQueued(t *tx, r Route) (string, error) {
+func explainQueued(t *hostdb.Tx, r Route) (string, error) {
 	p, err := hostdb.PeerOrGone(t, wire.FoldName(r.Host))
 	if err != nil {
 		return "", err
@@ -245,9 +245,9 @@ func (h *Host) Resend(ctx context.Context, mail []Waiting, progress func(done in
 	return h.changeMail(ctx, mail, progress, h.resendBatch)
 }
 
-func (h *Host) changeMail(ctx context.Context, mail []Waiting, progress func(int), change func(*tx, []Waiting) ([]Waiting, error)) (changed []Waiting, err error) {
+func (h *Host) changeMail(ctx context.Context, mail []Waiting, progress func(int), change func(*hostdb.Tx, []Waiting) ([]Waiting, error)) (changed []Waiting, err error) {
 	for batch := range slices.Chunk(mail, hostdb.MaxDue) { // lets a daemon write in between
-		done, err := h.db.WriteValue(ctx, func(t *tx) ([]Waiting, error) { return change(t, batch) })
+		done, err := h.db.WriteValue(ctx, func(t *hostdb.Tx) ([]Waiting, error) { return change(t, batch) })
 		if err != nil {
 			return changed, err
 		}
@@ -257,7 +257,7 @@ func (h *Host) changeMail(ctx context.Context, mail []Waiting, progress func(int
 	return changed, nil
 }
 
-func (h *Host) resendBatch(t *tx, batch []Waiting) (done []Waiting, err error) {
+func (h *Host) resendBatch(t *hostdb.Tx, batch []Waiting) (done []Waiting, err error) {
 	var expired []Waiting
 	for _, planned := range batch {
 		if planned.Expired {
@@ -280,7 +280,7 @@ func (h *Host) resendBatch(t *tx, batch []Waiting) (done []Waiting, err error) {
 	return done, hostdb.Audit(t, "mail.resent", display.Plural(len(done), "message"))
 }
 
-func cancelBatch(t *tx, batch []Waiting) (done []Waiting, err error) {
+func cancelBatch(t *hostdb.Tx, batch []Waiting) (done []Waiting, err error) {
 	for _, planned := range batch {
 		current, err := hostdb.FindWaiting(t, planned.ID, planned.hostID)
 		if err != nil {

@@ -24,7 +24,7 @@ const (
 
 // reportUnknown queues a report of the recipients that matched none of boxes, if the sender
 // asked for one.
-func (h *Host) reportUnknown(t *tx, id string, e wire.Envelope, origin string, boxes []string, overRelay bool) error {
+func (h *Host) reportUnknown(t *hostdb.Tx, id string, e wire.Envelope, origin string, boxes []string, overRelay bool) error {
 	if !e.Meta.ReportUnknown {
 		return nil
 	}
@@ -51,7 +51,7 @@ func isUnknownReport(r wire.Receipt) bool {
 	return r.State == StateDelivered && strings.HasPrefix(r.Recipient, unknownMailbox+"@") && strings.HasPrefix(r.Note, unknownNote)
 }
 
-func (h *Host) applyUnknownReport(t *tx, r wire.Receipt, p *hostdb.Peer) (result string, err error) {
+func (h *Host) applyUnknownReport(t *hostdb.Tx, r wire.Receipt, p *hostdb.Peer) (result string, err error) {
 	e, err := loadEnvelope(t, r.Msg)
 	if errors.Is(err, errUnreadable) {
 		return resultStale, nil
@@ -81,7 +81,7 @@ func (h *Host) applyUnknownReport(t *tx, r wire.Receipt, p *hostdb.Peer) (result
 	return resultAccepted, h.checkNames(t, r.Msg, 0)
 }
 
-func (h *Host) checkNamesDue(t *tx, fetchedUntil int64) error {
+func (h *Host) checkNamesDue(t *hostdb.Tx, fetchedUntil int64) error {
 	msgs, err := hostdb.NameChecksDue(t, fetchedUntil)
 	for _, msg := range slices.Compact(msgs) {
 		if err == nil {
@@ -93,7 +93,7 @@ func (h *Host) checkNamesDue(t *tx, fetchedUntil int64) error {
 
 // checkNames runs checkName for each unresolved name of a message, and schedules another
 // check for those that stay undecided. fetchedUntil is the result of receiptsThrough.
-func (h *Host) checkNames(t *tx, msg string, fetchedUntil int64) error {
+func (h *Host) checkNames(t *hostdb.Tx, msg string, fetchedUntil int64) error {
 	names, err := hostdb.UncheckedNames(t, msg)
 	if err != nil {
 		return err
@@ -112,7 +112,7 @@ func (h *Host) checkNames(t *tx, msg string, fetchedUntil int64) error {
 
 // checkName alerts the sender if every host has seen the message and none has
 // delivered it to name.
-func (h *Host) checkName(t *tx, msg, name string, fetchedUntil int64) (decided bool, err error) {
+func (h *Host) checkName(t *hostdb.Tx, msg, name string, fetchedUntil int64) (decided bool, err error) {
 	// A receipt does not say which role it is for, so any receipt counts for a
 	// role unless its host reports that role as unknown.
 	outcomes, err := hostdb.NameOutcomes(t, msg, name, fetchedUntil)

@@ -14,7 +14,7 @@ const maxNamedMailboxes = 20
 
 // withholdMail keeps a removed host's open mail from workers, alerts the owner, and returns the
 // number of messages. The alert quotes none of them, because an agent may be reading it.
-func (h *Host) withholdMail(t *tx, from hostdb.RemovedHost) (int64, error) {
+func (h *Host) withholdMail(t *hostdb.Tx, from hostdb.RemovedHost) (int64, error) {
 	n, mailboxes, err := hostdb.Withhold(t, from)
 	if err != nil || n == 0 {
 		return 0, err
@@ -44,7 +44,7 @@ func (h *Host) catchUpOnRemovals(ctx context.Context) error {
 	return h.db.WriteIf(ctx, hostdb.AnyUnappliedRemovals, h.applyOlderRemovals)
 }
 
-func (h *Host) applyOlderRemovals(t *tx) error {
+func (h *Host) applyOlderRemovals(t *hostdb.Tx) error {
 	removed, err := hostdb.UnappliedRemovals(t)
 	if err != nil {
 		return err

@@ -132,7 +132,7 @@ func TestOlderVersionsRemovalWithholdsMail(t *testing.T) {
 			alpha, lost, next := w.host("alpha"), w.host("Beta"), w.host("beta")
 			pair(alpha, lost, true)
 			task := lost.assign(alpha)
-			testkit.NoError(t, alpha.db.Write(t.Context(), func(tx *tx) error {
+			testkit.NoError(t, alpha.db.Write(t.Context(), func(tx *hostdb.Tx) error {
 				testkit.NoError(t, hostdb.DeletePeer(tx, "beta"))
 				return hostdb.Audit(tx, event, "Beta "+lost.Key().Fingerprint())
 			}))

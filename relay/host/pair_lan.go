@@ -51,7 +51,7 @@ func (h *Host) NewPairToken(ctx context.Context, life time.Duration) (token stri
 		return "", err
 	}
 	key := h.pairingKey(plain)
-	return token, h.db.Write(ctx, func(t *tx) error {
+	return token, h.db.Write(ctx, func(t *hostdb.Tx) error {
 		if err := hostdb.DeleteExpiredTokens(t); err != nil {
 			return err
 		}
@@ -100,7 +100,7 @@ func (h *Host) Seen(ctx context.Context, from lan.Peer, addr string, at time.Tim
 	if nothingNew && h.lan.isRecent(p.SeenAt) {
 		return
 	}
-	err = h.db.Write(ctx, func(t *tx) error {
+	err = h.db.Write(ctx, func(t *hostdb.Tx) error {
 		if moved {
 			if err := hostdb.SetSeenAddr(t, p.HostID, from.Key, addr); err != nil {
 				return err
@@ -136,7 +136,7 @@ func (lt *lanTransport) recordIfNewest(hostID string, at time.Time) bool {
 // Join implements lan.Node. It pairs with a host that knows one of this host's tokens, and
 // deletes the token in the same transaction.
 func (h *Host) Join(ctx context.Context, j lan.Join) (mac string, err error) {
-	err = h.db.Write(ctx, func(t *tx) error {
+	err = h.db.Write(ctx, func(t *hostdb.Tx) error {
 		if err := hostdb.DeleteExpiredTokens(t); err != nil {
 			return err
 		}
@@ -199,7 +199,7 @@ func (h *Host) EncKey(ctx context.Context) (wire.EncPublicKey, string, error) {
 
 // Unpair implements lan.Node. It removes a peer that has removed this host.
 func (h *Host) Unpair(ctx context.Context, from lan.Peer) error {
-	return h.db.Write(ctx, func(t *tx) error {
+	return h.db.Write(ctx, func(t *hostdb.Tx) error {
 		p, err := hostdb.FindPeer(t, wire.FoldName(from.Name))
 		if err != nil || p == nil {
 			return err
@@ -229,7 +229,7 @@ func (h *Host) JoinPeer(ctx context.Context, addr, token, own string) (name stri
 	}
 	// Check for conflicts first. Otherwise the token would be spent and only the other host
 	// would be paired.
-	err = h.db.Read(ctx, func(t *tx) error {
+	err = h.db.Read(ctx, func(t *hostdb.Tx) error {
 		_, err := h.checkPairable(t, wire.FoldName(hello.Host), hello.HostKey)
 		return err
 	})
@@ -251,7 +251,7 @@ func (h *Host) JoinPeer(ctx context.Context, addr, token, own string) (name stri
 	if wire.FoldName(host) != wire.FoldName(hello.Host) || !wire.CheckPairingMAC(key, wire.PairAccept, transcript, mac) {
 		return "", ErrUnproven
 	}
-	err = h.commitTrust(ctx, func(t *tx, p *hostdb.Pairings, _ *group.State) error {
+	err = h.commitTrust(ctx, func(t *hostdb.Tx, p *hostdb.Pairings, _ *group.State) error {
 		p.KeepPairing(hello.Host)
 		return h.addPeer(t, hello.Host, hello.HostKey, hello.OwnerKey, addr)
 	})

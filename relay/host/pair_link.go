@@ -86,7 +86,7 @@ func (h *Host) offerLink(ctx context.Context, o LinkOptions) (wire.Link, error) 
 	}
 	self := wire.NewLinkHost(h.Name(), h.Key(), h.now().Add(o.Life+time.Second-1))
 	var first hostdb.PairOffer
-	err = h.commitTrust(ctx, func(t *tx, p *hostdb.Pairings, g *group.State) (err error) {
+	err = h.commitTrust(ctx, func(t *hostdb.Tx, p *hostdb.Pairings, g *group.State) (err error) {
 		self.Uses = o.GroupUses
 		if o.Replace != "" {
 			if first.ReplacedKey, err = prepareReplacement(t, g, self, o.Replace); err != nil {
@@ -118,7 +118,7 @@ func (h *Host) offerLink(ctx context.Context, o LinkOptions) (wire.Link, error) 
 	} else if err != nil {
 		return wire.Link{}, err
 	}
-	err = h.commitTrust(ctx, func(t *tx, p *hostdb.Pairings, g *group.State) error {
+	err = h.commitTrust(ctx, func(t *hostdb.Tx, p *hostdb.Pairings, g *group.State) error {
 		if err := checkSpace(t, p, g, self); err != nil { // another process may have made a link
 			return err
 		}
@@ -133,7 +133,7 @@ func (h *Host) offerLink(ctx context.Context, o LinkOptions) (wire.Link, error) 
 
 // prepareReplacement makes link one that replaces a peer. It returns that peer's key, or zero if
 // it was removed earlier.
-func prepareReplacement(t *tx, g *group.State, link *wire.LinkHost, name string) (key wire.PublicKey, err error) {
+func prepareReplacement(t *hostdb.Tx, g *group.State, link *wire.LinkHost, name string) (key wire.PublicKey, err error) {
 	p, errPeer := hostdb.FindPeer(t, wire.FoldName(name))
 	former, errFormer := hostdb.LoadFormerPeer(t, wire.FoldName(name))
 	if err := errors.Join(errPeer, errFormer); err != nil {
@@ -161,7 +161,7 @@ func prepareReplacement(t *tx, g *group.State, link *wire.LinkHost, name string)
 }
 
 // checkSpace returns an error if the relay's slots or the group could not hold a new link's hosts.
-func checkSpace(t *tx, p *hostdb.Pairings, g *group.State, link *wire.LinkHost) error {
+func checkSpace(t *hostdb.Tx, p *hostdb.Pairings, g *group.State, link *wire.LinkHost) error {
 	links, space := p.OpenLinks(t.Now), g.Own.Space()
 	for _, o := range p.Offers {
 		if o.IsOpen(t.Now) && o.IsForNewMember() {
@@ -219,7 +219,7 @@ func slotsOf(offers []hostdb.PairOffer) (slots []wire.PairSlot) {
 
 // CancelPairing makes every unused link and token invalid, and returns how many there were.
 func (h *Host) CancelPairing(ctx context.Context) (links, tokens int, err error) {
-	err = h.commitTrust(ctx, func(t *tx, p *hostdb.Pairings, g *group.State) error {
+	err = h.commitTrust(ctx, func(t *hostdb.Tx, p *hostdb.Pairings, g *group.State) error {
 		links = cancelLinks(t, p, g, func(hostdb.PairLink) bool { return true })
 		if err := hostdb.DeleteExpiredTokens(t); err != nil {
 			return err
@@ -233,7 +233,7 @@ func (h *Host) CancelPairing(ctx context.Context) (links, tokens int, err error)
 
 // cancelLinks closes the links that match, and returns how many were open. It removes their unused
 // serials from the group, so that restoring this home cannot make the members accept them.
-func cancelLinks(t *tx, p *hostdb.Pairings, g *group.State, match func(hostdb.PairLink) bool) int {
+func cancelLinks(t *hostdb.Tx, p *hostdb.Pairings, g *group.State, match func(hostdb.PairLink) bool) int {
 	before := p.OpenLinks(t.Now)
 	for i, o := range p.Offers {
 		if !o.Reply.IsZero() || o.Excess || !match(o.PairLink) {
@@ -248,22 +248,22 @@ func cancelLinks(t *tx, p *hostdb.Pairings, g *group.State, match func(hostdb.Pa
 }
 
 // changeTrust applies change to the stored links and groups, which decide who becomes a peer.
-func (h *Host) changeTrust(t *tx, change func(*hostdb.Pairings, *group.State) error) error {
+func (h *Host) changeTrust(t *hostdb.Tx, change func(*hostdb.Pairings, *group.State) error) error {
 	return hostdb.ChangePairings(t, func(p *hostdb.Pairings) error {
 		return h.changeGroups(t, func(g *group.State) error { return change(p, g) })
 	})
 }
 
 // commitTrust is changeTrust in a transaction of its own.
-func (h *Host) commitTrust(ctx context.Context, change func(*tx, *hostdb.Pairings, *group.State) error) error {
-	return h.db.Write(ctx, func(t *tx) error {
+func (h *Host) commitTrust(ctx context.Context, change func(*hostdb.Tx, *hostdb.Pairings, *group.State) error) error {
+	return h.db.Write(ctx, func(t *hostdb.Tx) error {
 		return h.changeTrust(t, func(p *hostdb.Pairings, g *group.State) error { return change(t, p, g) })
 	})
 }
 
 // checkLinkedPeer reports whether a host is already paired, possibly under a later key. It
 // returns ErrTaken if the name or key belongs to another host.
-func (h *Host) checkLinkedPeer(t *tx, name string, key wire.PublicKey) (paired bool, err error) {
+func (h *Host) checkLinkedPeer(t *hostdb.Tx, name string, key wire.PublicKey) (paired bool, err error) {
 	p, err := hostdb.PeerWithKey(t, key)
 	if err != nil {
 		return false, err

@@ -20,7 +20,7 @@ const (
 
 // reportLinkEvents stores one alert for all uses and refusals of links since the last one.
 func (h *Host) reportLinkEvents(ctx context.Context) error {
-	return h.db.WriteIf(ctx, func(t *tx) (bool, error) {
+	return h.db.WriteIf(ctx, func(t *hostdb.Tx) (bool, error) {
 		pending, err := hostdb.LoadLinkEvents(t)
 		if err != nil || len(pending.Events) == 0 {
 			return false, err
@@ -30,7 +30,7 @@ func (h *Host) reportLinkEvents(ctx context.Context) error {
 			return false, err
 		}
 		return p.OpenOffers(t.Now) == 0 || h.now().Sub(time.UnixMilli(pending.AlertedAt)).Abs() >= linkAlertInterval, nil
-	}, func(t *tx) error {
+	}, func(t *hostdb.Tx) error {
 		pending, err := hostdb.LoadLinkEvents(t)
 		if err != nil || len(pending.Events) == 0 {
 			return err
@@ -50,7 +50,7 @@ func (h *Host) reportLinkEvents(ctx context.Context) error {
 
 // takeOverLinkAlert acks the last alert if it is unread and unclaimed, so that alerts do not pile up,
 // and returns what the next one must repeat. Only hosts that are no longer members lose their lines.
-func takeOverLinkAlert(t *tx, last hostdb.LinkAlert) (next hostdb.LinkAlert, err error) {
+func takeOverLinkAlert(t *hostdb.Tx, last hostdb.LinkAlert) (next hostdb.LinkAlert, err error) {
 	d, found, err := hostdb.FindDelivery(t, last.ID, "owner")
 	if err != nil || !found {
 		return next, err

@@ -89,7 +89,7 @@ func (h *Host) joinLink(ctx context.Context, link wire.Link) (confirmed bool, er
 		join.PairLink, join.Uses = h.pairLinkOf(link.Host), link.Host.Uses
 	}
 	// This check comes first, so that a useless link does not spend its invite.
-	done, err := h.db.ReadValue(ctx, func(t *tx) (bool, error) { return h.checkJoin(t, &join) })
+	done, err := h.db.ReadValue(ctx, func(t *hostdb.Tx) (bool, error) { return h.checkJoin(t, &join) })
 	if err != nil {
 		return false, err
 	}
@@ -101,7 +101,7 @@ func (h *Host) joinLink(ctx context.Context, link wire.Link) (confirmed bool, er
 		confirmed, err := s.startJoin(ctx, join)
 		return confirmed, s.markOutage(err)
 	}
-	id, err := h.db.WriteValue(ctx, func(t *tx) (string, error) { return hostdb.MarkLinkUsed(t, join.Digest) })
+	id, err := h.db.WriteValue(ctx, func(t *hostdb.Tx) (string, error) { return hostdb.MarkLinkUsed(t, join.Digest) })
 	if err != nil || link.Host == nil {
 		return false, err
 	}
@@ -124,7 +124,7 @@ func (h *Host) connectForLink(ctx context.Context, link wire.Link, done bool) (s
 
 // checkJoin returns the refusals that need no relay, and reports whether the link's work is done.
 // If a request is pending, it sets join.Use.
-func (h *Host) checkJoin(t *tx, join *hostdb.PairJoin) (done bool, err error) {
+func (h *Host) checkJoin(t *hostdb.Tx, join *hostdb.PairJoin) (done bool, err error) {
 	used, err := hostdb.WasLinkUsed(t, join.Digest)
 	if err != nil || join.Host == "" {
 		return used, err
@@ -196,7 +196,7 @@ func (s *session) startJoin(ctx context.Context, join hostdb.PairJoin) (confirme
 		return false, err
 	}
 	refused := result != "" && result != wire.PairAccepted
-	err = h.commitTrust(context.WithoutCancel(ctx), func(t *tx, p *hostdb.Pairings, g *group.State) error {
+	err = h.commitTrust(context.WithoutCancel(ctx), func(t *hostdb.Tx, p *hostdb.Pairings, g *group.State) error {
 		if !refused {
 			if err := h.saveJoin(t, p, join); err != nil || result == "" {
 				return err
@@ -228,7 +228,7 @@ func (s *session) fetchFirstList(ctx context.Context) error {
 	return err
 }
 
-func (h *Host) saveJoin(t *tx, p *hostdb.Pairings, join hostdb.PairJoin) error {
+func (h *Host) saveJoin(t *hostdb.Tx, p *hostdb.Pairings, join hostdb.PairJoin) error {
 	paired, err := h.checkLinkedPeer(t, join.Host, join.HostKey)
 	if err == nil && !paired {
 		join.PairedAt, err = t.Now, h.addPeer(t, join.Host, join.HostKey, "", "")
@@ -315,7 +315,7 @@ func (s *session) sendRequest(ctx context.Context, key wire.LinkKey) (wire.PairR
 
 // syncJoin repeats the request for a link that this host has used, until there is a reply.
 func (s *session) syncJoin(ctx context.Context, join hostdb.PairJoin) error {
-	peer, err := s.db.ReadValue(ctx, func(t *tx) (*hostdb.Peer, error) { return hostdb.PeerWithKey(t, join.HostKey) })
+	peer, err := s.db.ReadValue(ctx, func(t *hostdb.Tx) (*hostdb.Peer, error) { return hostdb.PeerWithKey(t, join.HostKey) })
 	if err != nil {
 		return err
 	}
@@ -326,7 +326,7 @@ func (s *session) syncJoin(ctx context.Context, join hostdb.PairJoin) error {
 		}
 	}
 	h := s.transport.host
-	return h.commitTrust(ctx, func(t *tx, p *hostdb.Pairings, g *group.State) error {
+	return h.commitTrust(ctx, func(t *hostdb.Tx, p *hostdb.Pairings, g *group.State) error {
 		return h.endJoin(t, p, g, join.LinkKey, result)
 	})
 }
@@ -334,7 +334,7 @@ func (s *session) syncJoin(ctx context.Context, join hostdb.PairJoin) error {
 // endJoin applies the result in a verified reply. If result is "", there will be no reply. The
 // pairing then stays, because the other host may have accepted it, and a relay must not be
 // able to end it by withholding the reply.
-func (h *Host) endJoin(t *tx, p *hostdb.Pairings, g *group.State, link wire.LinkKey, result string) error {
+func (h *Host) endJoin(t *hostdb.Tx, p *hostdb.Pairings, g *group.State, link wire.LinkKey, result string) error {
 	if result == wire.PairTaken {
 		if err := hostdb.SetFact(t, hostdb.RefusedNameFact, h.Name()); err != nil {
 			return err

@@ -90,7 +90,7 @@ func (s *session) proveLinkURL(ctx context.Context, c *client.Client) (wire.Move
 	if proof.URL, err = ParseRelayURL(proof.URL); err != nil { // a public URL need not be canonical
 		return proof, fmt.Errorf("the relay's public URL is %w", err)
 	}
-	return proof, s.db.Read(ctx, func(t *tx) error {
+	return proof, s.db.Read(ctx, func(t *hostdb.Tx) error {
 		newest, errFact := hostdb.Fact(t, s.newestMoveFact())
 		begun, errMove := hostdb.LoadMove(t)
 		there, errRelay := hostdb.LoadRelay(t, proof.URL)

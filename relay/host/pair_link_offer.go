@@ -59,7 +59,7 @@ func (s *session) syncPairings(ctx context.Context) error {
 	if failure != nil {
 		s.log.Warn("pairing through the relay is delayed; will retry", "relay", s.url, "err", failure)
 	}
-	return s.transport.host.commitTrust(ctx, func(_ *tx, p *hostdb.Pairings, _ *group.State) error {
+	return s.transport.host.commitTrust(ctx, func(_ *hostdb.Tx, p *hostdb.Pairings, _ *group.State) error {
 		p.Problem = problem
 		return nil
 	})
@@ -79,7 +79,7 @@ func (s *session) admitNewPeers(ctx context.Context) error {
 
 // currentOffers returns the stored offers. If an accepted host has been removed since, its reply
 // becomes a refusal, so that it does not take itself to be paired.
-func currentOffers(t *tx) ([]hostdb.PairOffer, error) {
+func currentOffers(t *hostdb.Tx) ([]hostdb.PairOffer, error) {
 	p, err := hostdb.LoadPairings(t)
 	if err != nil {
 		return nil, err
@@ -165,7 +165,7 @@ func (s *session) publishReplies(ctx context.Context, decided []wire.LinkKey) er
 
 // decideRequest stores the reply to the verified request in a slot, if it is the slot's first.
 func (h *Host) decideRequest(ctx context.Context, key wire.LinkKey, slot wire.PairSlot) error {
-	return h.commitTrust(ctx, func(t *tx, p *hostdb.Pairings, g *group.State) error {
+	return h.commitTrust(ctx, func(t *hostdb.Tx, p *hostdb.Pairings, g *group.State) error {
 		i := slices.IndexFunc(p.Offers, func(o hostdb.PairOffer) bool { return o.LinkKey == key })
 		if i < 0 || !p.Offers[i].Reply.IsZero() { // another process was faster
 			return nil
@@ -190,7 +190,7 @@ func (h *Host) decideRequest(ctx context.Context, key wire.LinkKey, slot wire.Pa
 // linkDecision is the transaction in which a host decides on one request.
 type linkDecision struct {
 	host     *Host
-	t        *tx
+	t        *hostdb.Tx
 	pairings *hostdb.Pairings
 	groups   *group.State
 	offer    hostdb.PairOffer

@@ -12,11 +12,11 @@ import (
 // returns at once if the hosts that the recipients in to resolve to cannot depend on that. The error
 // is ErrNoMail after w.Timeout, and matches ErrLinkRefused if this host is not admitted.
 func (h *Host) WaitForMembers(ctx context.Context, to []string, w Wait) error {
-	awaited, err := h.db.ReadValue(ctx, func(t *tx) ([]string, error) { return h.listsNeededFor(t, to) })
+	awaited, err := h.db.ReadValue(ctx, func(t *hostdb.Tx) ([]string, error) { return h.listsNeededFor(t, to) })
 	if err != nil || len(awaited) == 0 {
 		return err
 	}
-	return h.waitUntil(ctx, w, func(t *tx) (bool, error) {
+	return h.waitUntil(ctx, w, func(t *hostdb.Tx) (bool, error) {
 		missing, err := h.listsNeededFor(t, to)
 		if err != nil || len(missing) > 0 {
 			return false, err
@@ -28,14 +28,14 @@ func (h *Host) WaitForMembers(ctx context.Context, to []string, w Wait) error {
 // WaitForJoins waits until the host of every link that this host has used has replied. The error is
 // ErrNoMail after w.Timeout.
 func (h *Host) WaitForJoins(ctx context.Context, w Wait) error {
-	return h.waitUntil(ctx, w, func(t *tx) (bool, error) {
+	return h.waitUntil(ctx, w, func(t *hostdb.Tx) (bool, error) {
 		p, err := hostdb.LoadPairings(t)
 		return err == nil && len(p.Joins) == 0, err
 	})
 }
 
 // checkAdmitted returns ErrLinkRefused if a join with one of the introducers has ended without a membership.
-func checkAdmitted(t *tx, introducers []string) error {
+func checkAdmitted(t *hostdb.Tx, introducers []string) error {
 	p, errPairings := hostdb.LoadPairings(t)
 	g, errGroups := hostdb.LoadGroups(t)
 	if err := errors.Join(errPairings, errGroups); err != nil {
@@ -51,7 +51,7 @@ func checkAdmitted(t *tx, introducers []string) error {
 
 // listsNeededFor returns the introducers whose first member list has not arrived, if a list could
 // add a host to those that the recipients resolve to.
-func (h *Host) listsNeededFor(t *tx, to []string) ([]string, error) {
+func (h *Host) listsNeededFor(t *hostdb.Tx, to []string) ([]string, error) {
 	introducers, err := missingLists(t)
 	if err != nil || len(introducers) == 0 || len(to) == 0 {
 		return nil, err
@@ -68,7 +68,7 @@ func (h *Host) listsNeededFor(t *tx, to []string) ([]string, error) {
 
 // missingLists returns the introducers of the groups that this host is joining, or has joined
 // without receiving a list yet.
-func missingLists(t *tx) (introducers []string, err error) {
+func missingLists(t *hostdb.Tx) (introducers []string, err error) {
 	p, errPairings := hostdb.LoadPairings(t)
 	g, errGroups := hostdb.LoadGroups(t)
 	if err := errors.Join(errPairings, errGroups); err != nil {

@@ -23,7 +23,7 @@ func (s *session) markWithdrawn(ctx context.Context, decided []wire.LinkKey, slo
 	if len(withdrawn) == 0 {
 		return nil
 	}
-	return s.db.Write(ctx, func(t *tx) error {
+	return s.db.Write(ctx, func(t *hostdb.Tx) error {
 		return hostdb.ChangePairings(t, func(p *hostdb.Pairings) error {
 			for i, o := range p.Offers {
 				if o.Reply.Result == wire.PairAccepted && slices.Contains(withdrawn, o.LinkKey) {
@@ -40,10 +40,10 @@ func (s *session) markWithdrawn(ctx context.Context, decided []wire.LinkKey, slo
 func (h *Host) forgetWithdrawn(ctx context.Context) error {
 	drained := h.relay.drained.get().UnixMilli()
 	isDue := func(o hostdb.PairOffer) bool { return o.WithdrawnAt != 0 && o.WithdrawnAt < drained }
-	return h.db.WriteIf(ctx, func(t *tx) (bool, error) {
+	return h.db.WriteIf(ctx, func(t *hostdb.Tx) (bool, error) {
 		p, err := hostdb.LoadPairings(t)
 		return err == nil && slices.ContainsFunc(p.Offers, isDue), err
-	}, func(t *tx) error {
+	}, func(t *hostdb.Tx) error {
 		var keys []wire.PublicKey
 		err := hostdb.ChangePairings(t, func(p *hostdb.Pairings) error {
 			for i, o := range p.Offers {
@@ -61,7 +61,7 @@ func (h *Host) forgetWithdrawn(ctx context.Context) error {
 	})
 }
 
-func (h *Host) forgetIfSilent(t *tx, key wire.PublicKey) error {
+func (h *Host) forgetIfSilent(t *hostdb.Tx, key wire.PublicKey) error {
 	p, err := hostdb.PeerWithKey(t, key)
 	if err != nil || p == nil || p.SeenAt != 0 {
 		return err

@@ -40,7 +40,7 @@ var ErrTaken = errors.New("the host name or key is already in use")
 
 // addPeer pairs a host directly. Pairing again with the same name and key updates the address.
 // Any other collision returns ErrTaken.
-func (h *Host) addPeer(t *tx, name string, key wire.PublicKey, ownerKey, addr string) error {
+func (h *Host) addPeer(t *hostdb.Tx, name string, key wire.PublicKey, ownerKey, addr string) error {
 	hostID := wire.FoldName(name)
 	p, err := h.checkPairable(t, hostID, key)
 	switch {
@@ -59,7 +59,7 @@ func (h *Host) addPeer(t *tx, name string, key wire.PublicKey, ownerKey, addr st
 
 // checkPairable returns ErrTaken if the name or key conflicts with another host. Otherwise
 // it returns the existing peer, or nil if the host is new.
-func (h *Host) checkPairable(t *tx, hostID string, key wire.PublicKey) (*hostdb.Peer, error) {
+func (h *Host) checkPairable(t *hostdb.Tx, hostID string, key wire.PublicKey) (*hostdb.Peer, error) {
 	if hostID == h.self.HostID() || key == h.Key() {
 		return nil, fmt.Errorf("%w by this host: pair with a host that has a different name and key", ErrTaken)
 	}
@@ -83,7 +83,7 @@ func (h *Host) Peers(ctx context.Context) (peers []Peer, err error) {
 	return h.db.ReadValue(ctx, listPeers)
 }
 
-func listPeers(t *tx) ([]Peer, error) {
+func listPeers(t *hostdb.Tx) ([]Peer, error) {
 	pairings, errPairings := hostdb.LoadPairings(t)
 	groups, errGroups := hostdb.LoadGroups(t)
 	rows, errPeers := hostdb.AllPeers(t)
@@ -128,7 +128,7 @@ func describeRevoked(name string) string {
 // recordRevocation marks the peer that has or had key, and leaves the alert to reportRevocations.
 // The pairing stays, because a relay has no authority over it.
 func (h *Host) recordRevocation(ctx context.Context, key wire.PublicKey) error {
-	return h.db.Write(ctx, func(t *tx) error {
+	return h.db.Write(ctx, func(t *hostdb.Tx) error {
 		p, err := hostdb.PeerWithKey(t, key)
 		if err != nil || p == nil || p.Revoked {
 			return err
@@ -143,7 +143,7 @@ func (h *Host) recordRevocation(ctx context.Context, key wire.PublicKey) error {
 // reportRevocations alerts the owner once to each revoked peer. It runs after mail is received,
 // because a member list or a notice that was waiting may have removed or replaced that peer.
 func (h *Host) reportRevocations(ctx context.Context) error {
-	return h.db.WriteIf(ctx, hostdb.AnyNewlyRevoked, func(t *tx) error {
+	return h.db.WriteIf(ctx, hostdb.AnyNewlyRevoked, func(t *hostdb.Tx) error {
 		peers, err := hostdb.TakeNewlyRevoked(t)
 		if err != nil {
 			return err

@@ -31,7 +31,7 @@ func (s *session) pauseStolen(ctx context.Context, report []byte) error {
 		s.log.Warn("ignoring an invalid report of stolen hosts", "relay", s.url, "err", err)
 		return nil
 	}
-	return s.db.Write(ctx, func(t *tx) error {
+	return s.db.Write(ctx, func(t *hostdb.Tx) error {
 		hosts, err := hostdb.KnownHosts(t)
 		if err != nil {
 			return err
@@ -46,7 +46,7 @@ func (s *session) pauseStolen(ctx context.Context, report []byte) error {
 }
 
 // applyThefts pauses k if one of thefts is about it, and the owner has not overruled that one.
-func (h *Host) applyThefts(t *tx, k hostdb.KnownHost, thefts []wire.Theft) error {
+func (h *Host) applyThefts(t *hostdb.Tx, k hostdb.KnownHost, thefts []wire.Theft) error {
 	pause, wasPaused, err := hostdb.LoadPause(t, k)
 	if err != nil {
 		return err
@@ -88,7 +88,7 @@ func (h *Host) applyThefts(t *tx, k hostdb.KnownHost, thefts []wire.Theft) error
 func describePairing(k hostdb.KnownHost) string { return k.Name + " " + k.Keys[0].Fingerprint() }
 
 // deferLeave keeps a paused peer's request to end the pairing until Resume.
-func deferLeave(t *tx, p *hostdb.Peer, event string) error {
+func deferLeave(t *hostdb.Tx, p *hostdb.Peer, event string) error {
 	pause, _, err := hostdb.LoadPause(t, p.Known())
 	if err != nil {
 		return err
@@ -106,7 +106,7 @@ type Resumption struct {
 // Resume ends the pause of a host that the relay has reported as stolen. That report cannot pause it again.
 func (h *Host) Resume(ctx context.Context, name string) (Resumption, error) {
 	defer h.requestTick()
-	return h.db.WriteValue(ctx, func(t *tx) (r Resumption, err error) {
+	return h.db.WriteValue(ctx, func(t *hostdb.Tx) (r Resumption, err error) {
 		hosts, err := hostdb.PausedHosts(t)
 		if err != nil {
 			return r, err
@@ -132,7 +132,7 @@ func (h *Host) Resume(ctx context.Context, name string) (Resumption, error) {
 }
 
 // endPause ends the pause of one pairing, and reports whether that pairing remains.
-func (h *Host) endPause(t *tx, k hostdb.KnownHost) (released int64, paired bool, err error) {
+func (h *Host) endPause(t *hostdb.Tx, k hostdb.KnownHost) (released int64, paired bool, err error) {
 	pause, _, err := hostdb.LoadPause(t, k)
 	if err != nil {
 		return 0, false, err

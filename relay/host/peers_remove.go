@@ -52,7 +52,7 @@ func (h *Host) remove(ctx context.Context, name string, keepLinks bool) (r Remov
 	if isPaired {
 		h.notifyOverLAN(ctx, p)
 	}
-	err = h.commitTrust(ctx, func(t *tx, pairings *hostdb.Pairings, g *group.State) (err error) {
+	err = h.commitTrust(ctx, func(t *hostdb.Tx, pairings *hostdb.Pairings, g *group.State) (err error) {
 		if isPaired {
 			r, err = h.removeIfPaired(t, pairings, g, p)
 		} else {
@@ -66,7 +66,7 @@ func (h *Host) remove(ctx context.Context, name string, keepLinks bool) (r Remov
 	return r, err
 }
 
-func (h *Host) removeIfPaired(t *tx, pairings *hostdb.Pairings, g *group.State, p *hostdb.Peer) (Removal, error) {
+func (h *Host) removeIfPaired(t *hostdb.Tx, pairings *hostdb.Pairings, g *group.State, p *hostdb.Peer) (Removal, error) {
 	current, err := hostdb.PeerWithKey(t, p.Key) // it may have rotated its key, or been replaced
 	if err != nil || current == nil {
 		return Removal{}, cmp.Or(err, fmt.Errorf("%s: %w", p.Name, ErrNoPeer))
@@ -76,7 +76,7 @@ func (h *Host) removeIfPaired(t *tx, pairings *hostdb.Pairings, g *group.State, 
 
 // removeDeparted removes a host that is no longer paired, because a thief can send tasks and then
 // leave. It returns ErrNoPeer if that changes nothing.
-func (h *Host) removeDeparted(t *tx, g *group.State, name string) (r Removal, err error) {
+func (h *Host) removeDeparted(t *hostdb.Tx, g *group.State, name string) (r Removal, err error) {
 	notPaired := fmt.Errorf("%s: %w", display.Line(name), ErrNoPeer)
 	if !wire.ValidHostName(name) { // this host's own mail has the origin ""
 		return r, notPaired
@@ -106,7 +106,7 @@ func (h *Host) removeDeparted(t *tx, g *group.State, name string) (r Removal, er
 }
 
 // expelDeparted withholds the mail of a host that has left, but not that of a later peer with its name.
-func (h *Host) expelDeparted(t *tx, former hostdb.FormerPeer) (withheld int64, err error) {
+func (h *Host) expelDeparted(t *hostdb.Tx, former hostdb.FormerPeer) (withheld int64, err error) {
 	removed := hostdb.RemovedHost{HostID: wire.FoldName(former.Name), Until: hostdb.AnyTime}
 	successor, err := hostdb.FindPeer(t, removed.HostID)
 	if err != nil {
@@ -135,7 +135,7 @@ func (h *Host) notifyOverLAN(ctx context.Context, p *hostdb.Peer) bool {
 }
 
 // removePeer removes a peer that the owner no longer trusts. The caller cancels the group links.
-func (h *Host) removePeer(t *tx, pairings *hostdb.Pairings, g *group.State, p *hostdb.Peer, event string) (r Removal, err error) {
+func (h *Host) removePeer(t *hostdb.Tx, pairings *hostdb.Pairings, g *group.State, p *hostdb.Peer, event string) (r Removal, err error) {
 	peers, err := listPeers(t)
 	if err != nil {
 		return r, err
@@ -168,7 +168,7 @@ func (h *Host) removePeer(t *tx, pairings *hostdb.Pairings, g *group.State, p *h
 }
 
 // expelPeer is like dropPeer, and also withholds the peer's open mail.
-func (h *Host) expelPeer(t *tx, p *hostdb.Peer, event string) (sent Abandoned, withheld int64, err error) {
+func (h *Host) expelPeer(t *hostdb.Tx, p *hostdb.Peer, event string) (sent Abandoned, withheld int64, err error) {
 	if sent, err = h.dropPeer(t, p, event); err != nil {
 		return sent, 0, err
 	}
@@ -177,7 +177,7 @@ func (h *Host) expelPeer(t *tx, p *hostdb.Peer, event string) (sent Abandoned, w
 }
 
 // forgetPeer removes a peer at its own request. Its open mail stays available.
-func (h *Host) forgetPeer(t *tx, p *hostdb.Peer, event string) error {
+func (h *Host) forgetPeer(t *hostdb.Tx, p *hostdb.Peer, event string) error {
 	if p.Paused {
 		return deferLeave(t, p, event)
 	}
@@ -210,7 +210,7 @@ func (h *Host) forgetPeer(t *tx, p *hostdb.Peer, event string) error {
 
 // cancelRepliesToStopped cancels the replies to the tasks that a leaving peer has stopped. Otherwise
 // every cancelled CI job would cause an alert here, and a warning in doctor.
-func cancelRepliesToStopped(t *tx, p *hostdb.Peer) error {
+func cancelRepliesToStopped(t *hostdb.Tx, p *hostdb.Peer) error {
 	replies, err := hostdb.WaitingForStopped(t, p.HostID)
 	if err == nil && len(replies) > 0 {
 		_, err = cancelBatch(t, waitingMail(replies))
@@ -220,7 +220,7 @@ func cancelRepliesToStopped(t *tx, p *hostdb.Peer) error {
 
 // dropPeer deletes a peer. It gives up on outstanding mail to the peer, alerts the senders,
 // and discards the receipts queued for the peer.
-func (h *Host) dropPeer(t *tx, p *hostdb.Peer, event string) (mail Abandoned, err error) {
+func (h *Host) dropPeer(t *hostdb.Tx, p *hostdb.Peer, event string) (mail Abandoned, err error) {
 	if err := h.applyOlderRemovals(t); err != nil { // MarkRemovalsApplied below covers them too
 		return mail, err
 	}

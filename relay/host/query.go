@@ -86,7 +86,7 @@ func (h *Host) askPeers(ctx context.Context, queries []*peerQuery, w Wait) error
 		return nil
 	}
 	w.Timeout = cmp.Or(w.Timeout, defaultQueryTimeout)
-	err := h.db.Write(ctx, func(t *tx) (err error) {
+	err := h.db.Write(ctx, func(t *hostdb.Tx) (err error) {
 		for _, q := range queries {
 			q.request.ID = wire.NewID(h.now())
 			q.stored = hostdb.NewQuery(t, q.peer, q.request.ID, w.Timeout+time.Minute)
@@ -103,13 +103,13 @@ func (h *Host) askPeers(ctx context.Context, queries []*peerQuery, w Wait) error
 		return err
 	}
 	h.requestTick()
-	errWait := h.waitUntil(ctx, w, func(t *tx) (bool, error) { return reloadQueries(t, queries) })
+	errWait := h.waitUntil(ctx, w, func(t *hostdb.Tx) (bool, error) { return reloadQueries(t, queries) })
 	if errors.Is(errWait, ErrNoMail) {
 		errWait = nil
 	}
 	daemonRuns, errDaemon := hostdir.DaemonRuns(h.opts.Home)
 	canReceive := daemonRuns || h.relayURL() != ""
-	return errors.Join(errWait, errDaemon, h.db.Write(context.WithoutCancel(ctx), func(t *tx) error {
+	return errors.Join(errWait, errDaemon, h.db.Write(context.WithoutCancel(ctx), func(t *hostdb.Tx) error {
 		_, err := reloadQueries(t, queries)
 		for _, q := range queries {
 			q.failure = q.readResponse(canReceive)
@@ -121,7 +121,7 @@ func (h *Host) askPeers(ctx context.Context, queries []*peerQuery, w Wait) error
 
 // endWait deletes the request, unless it is to stop tasks and is on its way. A restore of the relay
 // could bring such tasks back without it.
-func (q *peerQuery) endWait(t *tx) error {
+func (q *peerQuery) endWait(t *hostdb.Tx) error {
 	if q.request.Type != queryStop || !q.stored.Sent || q.stored.Response != nil {
 		return q.stored.Delete(t)
 	}
@@ -129,7 +129,7 @@ func (q *peerQuery) endWait(t *tx) error {
 }
 
 // reloadQueries updates the stored state of queries, and reports whether all have a response.
-func reloadQueries(t *tx, queries []*peerQuery) (complete bool, err error) {
+func reloadQueries(t *hostdb.Tx, queries []*peerQuery) (complete bool, err error) {
 	complete = true
 	for _, q := range queries {
 		stored, err := q.stored.Reload(t)
@@ -188,7 +188,7 @@ func queryID(body []byte) string {
 }
 
 // receiveResponse ends a request, and stores the response if a command is waiting for it.
-func receiveResponse(t *tx, from *hostdb.Peer, body []byte) error {
+func receiveResponse(t *hostdb.Tx, from *hostdb.Peer, body []byte) error {
 	awaited := hostdb.Query{ID: queryID(body), HostID: from.HostID}
 	kept := awaited
 	kept.Unattended, kept.Sent = true, true
@@ -208,7 +208,7 @@ func receiveResponse(t *tx, from *hostdb.Peer, body []byte) error {
 
 // receiveRequest acts on a peer's request, and queues the response unless that peer is paused.
 // A repeated request gets the same result.
-func (h *Host) receiveRequest(t *tx, from *hostdb.Peer, body []byte) error {
+func (h *Host) receiveRequest(t *hostdb.Tx, from *hostdb.Peer, body []byte) error {
 	var request queryRequest
 	if queryID(body) == "" || wire.Decode(body, &request) != nil {
 		return hostdb.Audit(t, "peer.request_refused", from.Name+": the request is malformed")

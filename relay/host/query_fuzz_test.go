@@ -19,7 +19,7 @@ func FuzzQueryBody(f *testing.F) {
 	_, beta := newWorld(f).pairedHosts(false)
 	task := beta.sendLocal("owner", "reviewer", Draft{})
 	awaited := peerQuery{request: queryRequest{ID: task, Type: queryStop, Tasks: []string{id, task}}}
-	testkit.NoError(f, beta.db.Write(f.Context(), func(x *tx) error {
+	testkit.NoError(f, beta.db.Write(f.Context(), func(x *hostdb.Tx) error {
 		awaited.peer = testkit.Must(hostdb.FindPeer(x, "alpha"))
 		awaited.stored = hostdb.NewQuery(x, awaited.peer, task, time.Hour)
 		awaited.stored.Body = testkit.Must(wire.Marshal(awaited.request))
@@ -34,7 +34,7 @@ func FuzzQueryBody(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		q, body := awaited, []byte(strings.ReplaceAll(text, id, task))
-		testkit.ErrorIs(t, "the transaction", beta.db.Write(t.Context(), func(x *tx) error {
+		testkit.ErrorIs(t, "the transaction", beta.db.Write(t.Context(), func(x *hostdb.Tx) error {
 			testkit.NoError(t, beta.applyControl(x, q.peer, controlRequest, body), beta.applyControl(x, q.peer, controlResponse, body))
 			state := testkit.Must(x.Value[string]("SELECT state FROM deliveries WHERE msg = ?", task))
 			testkit.Equal(t, "the local task", state, "delivered")

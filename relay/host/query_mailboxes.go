@@ -71,7 +71,7 @@ func (q *peerQuery) mailboxListing() (MailboxListing, error) {
 }
 
 // listMailboxes returns the response to a peer's queryMailboxes.
-func listMailboxes(t *tx) (queryResponse, error) {
+func listMailboxes(t *hostdb.Tx) (queryResponse, error) {
 	if off, err := hostdb.IsListingOff(t); err != nil || off {
 		return queryResponse{Refusal: refusalDeclined}, err
 	}
@@ -79,7 +79,7 @@ func listMailboxes(t *tx) (queryResponse, error) {
 }
 
 // addressableMailboxes lists the mailboxes that * reaches, so it reveals none that peers' mail has created.
-func addressableMailboxes(t *tx) (r queryResponse, err error) {
+func addressableMailboxes(t *hostdb.Tx) (r queryResponse, err error) {
 	r.Mailboxes = []PeerMailbox{}
 	boxes, all, err := hostdb.ListedMailboxes(t, maxListedMailboxes)
 	roleCount := 0
@@ -102,5 +102,5 @@ func (h *Host) ListsMailboxes(ctx context.Context) (bool, error) {
 
 // SetListsMailboxes sets the result of [Host.ListsMailboxes].
 func (h *Host) SetListsMailboxes(ctx context.Context, lists bool) error {
-	return h.db.Write(ctx, func(t *tx) error { return hostdb.SetListingOff(t, !lists) })
+	return h.db.Write(ctx, func(t *hostdb.Tx) error { return hostdb.SetListingOff(t, !lists) })
 }

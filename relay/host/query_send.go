@@ -38,7 +38,7 @@ func (d *dispatcher) startQueries(ctx context.Context) error {
 	}
 	var due []hostdb.Query
 	anyExpired := false
-	err := d.db.Read(ctx, func(t *tx) (err error) {
+	err := d.db.Read(ctx, func(t *hostdb.Tx) (err error) {
 		var queries []hostdb.Query
 		queries, anyExpired, err = hostdb.Queries(t)
 		for _, q := range queries {
@@ -75,7 +75,7 @@ type outgoingQuery struct {
 func (h *Host) sendQueries(ctx context.Context, due []hostdb.Query) error {
 	s, relayProblem := h.relay.sessionForQueries()
 	var attempts []*outgoingQuery
-	err := h.db.Read(ctx, func(t *tx) error {
+	err := h.db.Read(ctx, func(t *hostdb.Tx) error {
 		for _, q := range due {
 			p, err := q.Peer(t)
 			if err != nil {
@@ -107,7 +107,7 @@ func (h *Host) sendQueries(ctx context.Context, due []hostdb.Query) error {
 	if err := pushQueries(ctx, s, relayProblem, attempts); err != nil {
 		return err
 	}
-	return h.db.Write(ctx, func(t *tx) error {
+	return h.db.Write(ctx, func(t *hostdb.Tx) error {
 		for _, q := range attempts {
 			if err := q.record(t); err != nil {
 				return err
@@ -208,7 +208,7 @@ func pushQueries(ctx context.Context, s *session, problem string, attempts []*ou
 }
 
 // record stores the result of the attempt, unless the query has ended meanwhile.
-func (q *outgoingQuery) record(t *tx) error {
+func (q *outgoingQuery) record(t *hostdb.Tx) error {
 	stored, err := q.Reload(t)
 	if err != nil || stored == nil {
 		return err

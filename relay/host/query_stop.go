@@ -21,8 +21,6 @@ const (
 	OutcomeUnknown      = "unknown"
 )
 
-const stoppedBySender = hostdb.StoppedBySender
-
 // notInterrupted is the note of that ack if the task's agent could not be interrupted.
 const notInterrupted = "its agent was not interrupted"
 
@@ -34,7 +32,7 @@ type stopEffect struct {
 
 // addAck includes the ack of one of a host's mailboxes.
 func (e *stopEffect) addAck(did, note string) {
-	if did == stoppedBySender {
+	if did == hostdb.StoppedBySender {
 		e.outcome = OutcomeStopped
 		e.uninterrupted = e.uninterrupted || note == notInterrupted
 	}
@@ -67,7 +65,7 @@ func (s *TaskStop) setEffect(e stopEffect) {
 // It includes the messages with which [Host.Resend] has replaced them, and prevents further ones.
 // A w.Timeout of zero means 30 seconds. If an ID is unknown or is not that of a task, nothing changes.
 func (v View) StopTasks(ctx context.Context, ids []string, w Wait) ([]TaskStop, error) {
-	plan, err := v.host.db.WriteValue(ctx, func(t *tx) (*stopPlan, error) { return v.beginStop(t, ids) })
+	plan, err := v.host.db.WriteValue(ctx, func(t *hostdb.Tx) (*stopPlan, error) { return v.beginStop(t, ids) })
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +76,7 @@ func (v View) StopTasks(ctx context.Context, ids []string, w Wait) ([]TaskStop, 
 }
 
 // beginStop stops what this host can stop of some tasks, and plans the requests for the rest.
-func (v View) beginStop(t *tx, ids []string) (*stopPlan, error) {
+func (v View) beginStop(t *hostdb.Tx, ids []string) (*stopPlan, error) {
 	tasks, err := v.loadTasks(t, ids)
 	if err != nil {
 		return nil, err
@@ -94,7 +92,7 @@ func (v View) beginStop(t *tx, ids []string) (*stopPlan, error) {
 
 // PlanStop returns the messages and hosts for which StopTasks would return results, without outcomes.
 func (v View) PlanStop(ctx context.Context, ids []string) (planned []TaskStop, err error) {
-	err = v.host.db.Read(ctx, func(t *tx) error {
+	err = v.host.db.Read(ctx, func(t *hostdb.Tx) error {
 		tasks, err := v.loadTasks(t, ids)
 		for _, m := range tasks {
 			if len(m.Local) > 0 {
@@ -110,7 +108,7 @@ func (v View) PlanStop(ctx context.Context, ids []string) (planned []TaskStop, e
 }
 
 // loadTasks returns sent tasks with their destinations, and without duplicates.
-func (v View) loadTasks(t *tx, ids []string) (tasks []SentMessage, err error) {
+func (v View) loadTasks(t *hostdb.Tx, ids []string) (tasks []SentMessage, err error) {
 	if len(ids) > MaxStoppedTasks {
 		return nil, fmt.Errorf("%w: stop at most %d tasks at once", ErrBadMail, MaxStoppedTasks)
 	}
@@ -169,7 +167,7 @@ type stopPlan struct {
 }
 
 // add stops what this host can stop of a message, and plans the requests for the rest.
-func (p *stopPlan) add(t *tx, m SentMessage) error {
+func (p *stopPlan) add(t *hostdb.Tx, m SentMessage) error {
 	if len(m.Local) > 0 {
 		effect, err := p.host.stopTask(t, m.ID)
 		if err != nil {
@@ -187,7 +185,7 @@ func (p *stopPlan) add(t *tx, m SentMessage) error {
 	return nil
 }
 
-func (p *stopPlan) addRoute(t *tx, m SentMessage, r Route) error {
+func (p *stopPlan) addRoute(t *hostdb.Tx, m SentMessage, r Route) error {
 	hostID := wire.FoldName(r.Host)
 	result := TaskStop{ID: m.ID, Subject: m.Subject, Host: r.Host}
 	result.setEffect(effectInReceipts(m, r))
@@ -214,7 +212,7 @@ func (p *stopPlan) addRoute(t *tx, m SentMessage, r Route) error {
 }
 
 // cancelForStop cancels a route if it is waiting, and reports whether it has certainly reached no mailbox.
-func cancelForStop(t *tx, id string, r Route) (unreached bool, err error) {
+func cancelForStop(t *hostdb.Tx, id string, r Route) (unreached bool, err error) {
 	hostID := wire.FoldName(r.Host)
 	if r.State == "queued" || r.State == "relay-accepted" {
 		cancelled, err := cancelBatch(t, []Waiting{{ID: id, hostID: hostID}})
@@ -243,7 +241,7 @@ func effectInReceipts(m SentMessage, r Route) stopEffect {
 	return effect
 }
 
-func (p *stopPlan) queryFor(t *tx, hostID string) (*peerQuery, error) {
+func (p *stopPlan) queryFor(t *hostdb.Tx, hostID string) (*peerQuery, error) {
 	if i := slices.IndexFunc(p.queries, func(q *peerQuery) bool { return q.peer.HostID == hostID }); i >= 0 {
 		return p.queries[i], nil
 	}
@@ -254,7 +252,7 @@ func (p *stopPlan) queryFor(t *tx, hostID string) (*peerQuery, error) {
 }
 
 // applyResponses completes the results. It ends the routes of undelivered tasks, and so any wait for their replies.
-func (p *stopPlan) applyResponses(t *tx) error {
+func (p *stopPlan) applyResponses(t *hostdb.Tx) error {
 	for _, q := range p.queries {
 		failure := stopFailure(q)
 		for n, i := range p.asked[q] {
@@ -295,7 +293,7 @@ func isTaskList(ids []string) bool {
 }
 
 // stopTasksOf stops tasks at the request of a peer. It looks them up as that peer's mail, so it can reach no other.
-func (h *Host) stopTasksOf(t *tx, from *hostdb.Peer, ids []string) (r queryResponse, err error) {
+func (h *Host) stopTasksOf(t *hostdb.Tx, from *hostdb.Peer, ids []string) (r queryResponse, err error) {
 	for _, id := range ids {
 		effect, err := h.stopTaskOf(t, from, id)
 		if err != nil {
@@ -309,7 +307,7 @@ func (h *Host) stopTasksOf(t *tx, from *hostdb.Peer, ids []string) (r queryRespo
 	return r, nil
 }
 
-func (h *Host) stopTaskOf(t *tx, from *hostdb.Peer, sentID string) (stopEffect, error) {
+func (h *Host) stopTaskOf(t *hostdb.Tx, from *hostdb.Peer, sentID string) (stopEffect, error) {
 	id, known, err := hostdb.LocalMessageID(t, sentID, from.HostID)
 	if err != nil {
 		return stopEffect{}, err
@@ -326,7 +324,7 @@ func (h *Host) stopTaskOf(t *tx, from *hostdb.Peer, sentID string) (stopEffect, 
 }
 
 // stopTask closes a message in each mailbox that has not finished it.
-func (h *Host) stopTask(t *tx, id string) (stopEffect, error) {
+func (h *Host) stopTask(t *hostdb.Tx, id string) (stopEffect, error) {
 	boxes, err := hostdb.MailboxesWith(t, id)
 	if err != nil {
 		return stopEffect{}, err
@@ -348,7 +346,7 @@ func (h *Host) stopTask(t *tx, id string) (stopEffect, error) {
 // stopDelivery acks a message and stops the work on it, unless the mailbox has finished it or it is no
 // task. A task that has had a reply is finished unless a worker is still running it, and gets no
 // second reply. It returns the message as it then is.
-func (h *Host) stopDelivery(t *tx, mailbox, id string) (Message, error) {
+func (h *Host) stopDelivery(t *hostdb.Tx, mailbox, id string) (Message, error) {
 	m, origin, err := loadDelivery(t, mailbox, id)
 	if err != nil || m.State == StateAcked || !m.IsTask() {
 		return m, err
@@ -372,7 +370,7 @@ func (h *Host) stopDelivery(t *tx, mailbox, id string) (Message, error) {
 	if wasTaken && !hasWorker {
 		note = notInterrupted
 	}
-	if m, _, err = h.advanceDelivery(t, mailbox, id, StateAcked, note, stoppedBySender); err != nil {
+	if m, _, err = h.advanceDelivery(t, mailbox, id, StateAcked, note, hostdb.StoppedBySender); err != nil {
 		return m, err
 	}
 	err = t.Savepoint(func() error { // this sends nothing after an earlier reply

@@ -13,7 +13,7 @@ import (
 // or [Host.Leave] sends them.
 func (v View) QueueStop(ctx context.Context, ids []string) error {
 	defer v.host.requestTick()
-	return v.host.db.Write(ctx, func(t *tx) error {
+	return v.host.db.Write(ctx, func(t *hostdb.Tx) error {
 		plan, err := v.beginStop(t, ids)
 		if err != nil {
 			return err
@@ -28,7 +28,7 @@ func (v View) QueueStop(ctx context.Context, ids []string) error {
 }
 
 // queueStopRequests stores the requests that ask a peer to stop any number of tasks. No command waits for them.
-func (h *Host) queueStopRequests(t *tx, p *hostdb.Peer, ids []string) (err error) {
+func (h *Host) queueStopRequests(t *hostdb.Tx, p *hostdb.Peer, ids []string) (err error) {
 	for tasks := range slices.Chunk(ids, MaxStoppedTasks) {
 		q := hostdb.NewQuery(t, p, wire.NewID(h.now()), stopRequestLife)
 		q.Unattended = true
@@ -47,7 +47,7 @@ func (h *Host) queueStopRequests(t *tx, p *hostdb.Peer, ids []string) (err error
 func (h *Host) cancelAndStop(ctx context.Context, mail []Waiting, progress func(int)) ([]Waiting, error) {
 	defer h.requestTick()
 	byHost := slices.SortedStableFunc(slices.Values(mail), func(a, b Waiting) int { return cmp.Compare(a.hostID, b.hostID) })
-	cancelled, err := h.changeMail(ctx, byHost, progress, func(t *tx, batch []Waiting) ([]Waiting, error) {
+	cancelled, err := h.changeMail(ctx, byHost, progress, func(t *hostdb.Tx, batch []Waiting) ([]Waiting, error) {
 		done, err := cancelBatch(t, batch)
 		if err != nil {
 			return nil, err
@@ -63,7 +63,7 @@ func (h *Host) cancelAndStop(ctx context.Context, mail []Waiting, progress func(
 	return cancelled, err
 }
 
-func (h *Host) queueStopsFor(t *tx, cancelled []Waiting) error {
+func (h *Host) queueStopsFor(t *hostdb.Tx, cancelled []Waiting) error {
 	byHost := map[string][]string{}
 	for _, w := range cancelled {
 		ids, err := tasksToStop(t, w)
@@ -86,7 +86,7 @@ func (h *Host) queueStopsFor(t *tx, cancelled []Waiting) error {
 
 // tasksToStop returns the IDs under which the host of w may have it as a task. They include the
 // expired messages that w replaces, which that host may have stored without an ack.
-func tasksToStop(t *tx, w Waiting) (ids []string, err error) {
+func tasksToStop(t *hostdb.Tx, w Waiting) (ids []string, err error) {
 	envelope, _, err := hostdb.Envelope(t, w.ID)
 	var m Message
 	m.fillSummary(w.ID, envelope)
@@ -110,7 +110,7 @@ func tasksToStop(t *tx, w Waiting) (ids []string, err error) {
 
 // CountStops counts the messages in mail for which [Host.Cancel] queues a stop.
 func (h *Host) CountStops(ctx context.Context, mail []Waiting) (int, error) {
-	return h.db.ReadValue(ctx, func(t *tx) (n int, err error) {
+	return h.db.ReadValue(ctx, func(t *hostdb.Tx) (n int, err error) {
 		for _, w := range mail {
 			ids, err := tasksToStop(t, w)
 			if err != nil {

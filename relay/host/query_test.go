@@ -40,7 +40,7 @@ func (h *testHost) stop(ids []string, others ...*testHost) string {
 // receiveControl applies control mail as if the peer from had sent it.
 func (h *testHost) receiveControl(from, kind, body string) {
 	h.w.t.Helper()
-	testkit.NoError(h.w.t, h.db.Write(h.w.t.Context(), func(t *tx) error {
+	testkit.NoError(h.w.t, h.db.Write(h.w.t.Context(), func(t *hostdb.Tx) error {
 		return h.applyControl(t, testkit.Must(hostdb.FindPeer(t, from)), kind, []byte(body))
 	}))
 }
@@ -78,7 +78,7 @@ func TestListingIsBounded(t *testing.T) {
 	for i := range 2 * maxListedRoles {
 		roles = append(roles, fmt.Sprintf("%040d", i))
 	}
-	testkit.NoError(t, beta.db.Write(t.Context(), func(tx *tx) error {
+	testkit.NoError(t, beta.db.Write(t.Context(), func(tx *hostdb.Tx) error {
 		for i := range 2 * maxListedMailboxes {
 			testkit.NoError(t, hostdb.AddMailbox(tx, roles[i], roles[:3]))
 		}
@@ -250,7 +250,7 @@ func TestStopIsSentAgainIfARestoreBringsBackOnlyTheTask(t *testing.T) {
 	runRounds(alpha)
 	testkit.Equal(t, "kept requests", alpha.queries(), 1)
 	beta.tick()
-	testkit.Equal(t, "did", testkit.Must(beta.Read(t.Context(), "reviewer", task)).Did, stoppedBySender)
+	testkit.Equal(t, "did", testkit.Must(beta.Read(t.Context(), "reviewer", task)).Did, hostdb.StoppedBySender)
 	runRounds(alpha, beta)
 	testkit.Equal(t, "stored queries", alpha.queries()+beta.queries(), 0)
 }
@@ -343,7 +343,7 @@ func TestOnlyTheAskedHostResponds(t *testing.T) {
 func TestLargeResponsesAreLimitedByTheirSize(t *testing.T) {
 	w := newWorld(t)
 	_, beta := relayOnlyPair(w)
-	testkit.NoError(t, beta.db.Write(t.Context(), func(tx *tx) error {
+	testkit.NoError(t, beta.db.Write(t.Context(), func(tx *hostdb.Tx) error {
 		for i := range maxListedMailboxes {
 			testkit.NoError(t, hostdb.AddMailbox(tx, fmt.Sprintf("%040d", i), nil))
 		}

@@ -24,7 +24,7 @@ func (ps *pusher) pushBatch(ctx context.Context, batch []outgoingItem) (cause, e
 	ps.crashPoint("push:answered")
 	var done RelayReport
 	newEpoch := ""
-	err = ps.db.Write(ctx, func(t *tx) error {
+	err = ps.db.Write(ctx, func(t *hostdb.Tx) error {
 		reached := map[string]bool{}
 		for i, p := range batch {
 			epoch, err := ps.applyResult(t, p, resultAt(results, i), own, &done)
@@ -68,7 +68,7 @@ func (ps *pusher) sendItems(ctx context.Context, batch []outgoingItem) (results 
 
 // applyResult handles the relay's result for one item. The item counts as accepted only if
 // the relay signed a statement for exactly these bytes, this target and this sender.
-func (ps *pusher) applyResult(t *tx, it outgoingItem, r client.PushResult, own wire.PublicKey, report *RelayReport) (epoch string, err error) {
+func (ps *pusher) applyResult(t *hostdb.Tx, it outgoingItem, r client.PushResult, own wire.PublicKey, report *RelayReport) (epoch string, err error) {
 	if refusal, rejected := strings.CutPrefix(r.Status, "rejected:"); rejected {
 		if it.mail != nil {
 			report.Rejected++
@@ -113,7 +113,7 @@ func checkAccept(r client.PushResult, relay, own wire.PublicKey, it outgoingItem
 
 // recordBadAccept records that the relay's result for an item was missing or invalid. The
 // item stays queued.
-func (ps *pusher) recordBadAccept(t *tx, it outgoingItem, reason string) error {
+func (ps *pusher) recordBadAccept(t *hostdb.Tx, it outgoingItem, reason string) error {
 	ps.transport.sessions.markStale() // the relay may have a new key
 	it.setRelayError(hostdb.FaultItem, reason)
 	if err := hostdb.Audit(t, "relay.bad_accept", it.item.ID+" for "+it.peer.Name+": "+reason); err != nil || it.mail == nil {
@@ -130,7 +130,7 @@ func (ps *pusher) setRefusal(it outgoingItem, refusal string) {
 }
 
 // recordRefusal records a rejection. The item stays queued for both transports.
-func (ps *pusher) recordRefusal(t *tx, it outgoingItem, refusal string) error {
+func (ps *pusher) recordRefusal(t *hostdb.Tx, it outgoingItem, refusal string) error {
 	ps.setRefusal(it, refusal)
 	if it.receipt != nil {
 		return ps.transport.host.handleRefusedReceipt(t, *it.receipt, refusal)
@@ -156,7 +156,7 @@ func (ps *pusher) recordRefusal(t *tx, it outgoingItem, refusal string) error {
 
 // refusesAnySize reports whether a quota refused a message only for the number of items, so that
 // a smaller one would not fit either.
-func (ps *pusher) refusesAnySize(t *tx, it outgoingItem, refusal string) (bool, error) {
+func (ps *pusher) refusesAnySize(t *hostdb.Tx, it outgoingItem, refusal string) (bool, error) {
 	switch {
 	case int64(len(it.item.Wire)) > ps.published.quotaBytes:
 		return false, nil
@@ -179,7 +179,7 @@ func (ps *pusher) refusesAnySize(t *tx, it outgoingItem, refusal string) (bool, 
 // message may well have arrived, so it gets the deadline of relayed mail and can
 // end as unconfirmed, but not as undelivered. It stays in the outbox, since a
 // rejection is not signed.
-func recordConflict(t *tx, s *session, it outgoingItem) error {
+func recordConflict(t *hostdb.Tx, s *session, it outgoingItem) error {
 	it.mail.repush = true
 	c := s.relayCopy(it)
 	c.Deadline = t.Now + (retention(s.published.limits.RetentionDays) + hostdb.DeadlineGrace).Milliseconds()
@@ -197,7 +197,7 @@ const notConfirmed = "it left the relay without being confirmed, and was sent ag
 
 // recordAccept moves a message from the outbox to relay_sent. Its sealed bytes are kept
 // until the recipient confirms it.
-func (ps *pusher) recordAccept(t *tx, it outgoingItem, a wire.Accept, target wire.AcceptTarget, r client.PushResult) error {
+func (ps *pusher) recordAccept(t *hostdb.Tx, it outgoingItem, a wire.Accept, target wire.AcceptTarget, r client.PushResult) error {
 	msg, hostID := it.mail.msg, it.mail.hostID
 	waiting, err := hostdb.InOutbox(t, msg, hostID)
 	if err != nil {

@@ -175,7 +175,7 @@ func (s *session) enrolmentError(status *client.StatusError, cred *credential) *
 func (s *session) enrolWithNewToken(ctx context.Context) (expired bool, cred *credential, err error) {
 	var stored hostdb.Session
 	var state string
-	err = s.db.Read(ctx, func(t *tx) (err error) {
+	err = s.db.Read(ctx, func(t *hostdb.Tx) (err error) {
 		if stored, err = hostdb.LoadSession(t, s.url); err != nil {
 			return err
 		}
@@ -202,14 +202,14 @@ func (s *session) enrolWithNewToken(ctx context.Context) (expired bool, cred *cr
 		failure.state = hostdb.RelayPending
 	}
 	stored.Source, stored.Reason, stored.RenewError = s.transport.tokens.kindFor(s.url), failure.reason, ""
-	if saveErr := s.db.Write(ctx, func(t *tx) error { return s.saveSession(t, stored) }); saveErr != nil {
+	if saveErr := s.db.Write(ctx, func(t *hostdb.Tx) error { return s.saveSession(t, stored) }); saveErr != nil {
 		return expired, nil, saveErr
 	}
 	return expired, nil, err
 }
 
 // saveSession stores the outcome of an enrolment, and the issuer that later advice may name.
-func (s *session) saveSession(t *tx, row hostdb.Session) error {
+func (s *session) saveSession(t *hostdb.Tx, row hostdb.Session) error {
 	return errors.Join(row.Save(t, s.url), hostdb.SetRelayIssuer(t, s.url, s.published.issuer))
 }
 
@@ -294,7 +294,7 @@ func (s *session) renewToken(ctx context.Context) error {
 		s.log.Warn("cannot renew the relay session; will retry", "relay", s.url, "reason", row.RenewError)
 	}
 	s.renewAt = time.UnixMilli(row.RenewAt)
-	return s.db.Write(ctx, func(t *tx) error { return s.saveSession(t, row) })
+	return s.db.Write(ctx, func(t *hostdb.Tx) error { return s.saveSession(t, row) })
 }
 
 // Login signs this host in at an accounts issuer; see account.Login.
@@ -316,7 +316,7 @@ func (h *Host) Login(ctx context.Context, base string, show func(account.Prompt)
 	if err != nil {
 		return r, err
 	}
-	return r, h.db.Write(context.WithoutCancel(ctx), func(t *tx) error {
+	return r, h.db.Write(context.WithoutCancel(ctx), func(t *hostdb.Tx) error {
 		if err := hostdb.RecordLogin(t, r.Resources.Relay); err != nil {
 			return err
 		}
@@ -333,7 +333,7 @@ func (h *Host) Logout(ctx context.Context) error {
 	if err := account.Remove(h.opts.Home); err != nil {
 		return err
 	}
-	return h.db.Write(ctx, func(t *tx) error { return hostdb.Audit(t, "account.logout", "") })
+	return h.db.Write(ctx, func(t *hostdb.Tx) error { return hostdb.Audit(t, "account.logout", "") })
 }
 
 // AccountRelay returns the URL of the relay that the issuer provided at sign-in. It returns

@@ -109,7 +109,7 @@ func (s *session) ackThrough(ctx context.Context, lastSeq int64) (restored bool,
 			return false, err
 		}
 	}
-	return false, s.db.Write(ctx, func(t *tx) error {
+	return false, s.db.Write(ctx, func(t *hostdb.Tx) error {
 		if err := s.checkKey(); err != nil {
 			return err
 		}

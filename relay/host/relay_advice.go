@@ -8,7 +8,7 @@ import (
 )
 
 // describeAccount is doctor.DescribeAccount for this host.
-func (e *env) describeAccount(t *tx, url string, cause hostdb.Cause) (problem, fix string, err error) {
+func (e *env) describeAccount(t *hostdb.Tx, url string, cause hostdb.Cause) (problem, fix string, err error) {
 	self := doctor.Self{
 		Home: e.opts.Home, Name: e.self.Name(), Fingerprint: e.self.PublicKey().Fingerprint(),
 		Rotated: len(e.self.Keyring().Rotations) > 0,
@@ -17,7 +17,7 @@ func (e *env) describeAccount(t *tx, url string, cause hostdb.Cause) (problem, f
 }
 
 // accountWarning is describeAccount in one line, which is empty if there is no such problem.
-func (e *env) accountWarning(t *tx, url string, cause hostdb.Cause) (string, error) {
+func (e *env) accountWarning(t *hostdb.Tx, url string, cause hostdb.Cause) (string, error) {
 	problem, fix, err := e.describeAccount(t, url, cause)
 	if problem == "" {
 		return "", err
@@ -30,7 +30,7 @@ func (e *env) explainFailure(ctx context.Context, url string, failure *relayErro
 	if !failure.cause.IsAboutAccount() {
 		return failure.detail
 	}
-	fix, err := e.db.ReadValue(ctx, func(t *tx) (string, error) {
+	fix, err := e.db.ReadValue(ctx, func(t *hostdb.Tx) (string, error) {
 		_, fix, err := e.describeAccount(t, url, failure.cause)
 		return fix, err
 	})

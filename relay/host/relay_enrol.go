@@ -40,7 +40,7 @@ func (s *session) ensureRotated(ctx context.Context, before *hostdb.Relay, you *
 	if err := s.checkNotLeft(ctx); err != nil {
 		return nil, err
 	}
-	restored, err := s.db.ReadValue(ctx, func(t *tx) (bool, error) {
+	restored, err := s.db.ReadValue(ctx, func(t *hostdb.Tx) (bool, error) {
 		l, err := hostdb.LoadLink(t, s.url)
 		if err != nil {
 			return false, err
@@ -55,7 +55,7 @@ func (s *session) ensureRotated(ctx context.Context, before *hostdb.Relay, you *
 		return nil, err
 	}
 	if len(sent.unexplained) > 0 { // the old key was enrolled in this store, and its successor is not
-		if err := s.db.Write(ctx, func(t *tx) error { return s.recordLostKey(t, sent.unexplained[0]) }); err != nil {
+		if err := s.db.Write(ctx, func(t *hostdb.Tx) error { return s.recordLostKey(t, sent.unexplained[0]) }); err != nil {
 			return nil, err
 		}
 	}
@@ -73,7 +73,7 @@ func (s *session) detectDenial(ctx context.Context) (bool, error) {
 	if refusal == nil || refusal.Code != codeDenied { // without a refusal, another process may have enrolled after a restore
 		return false, err
 	}
-	return true, s.db.Write(ctx, func(t *tx) error { return hostdb.ForgetEnrolment(t, s.url) })
+	return true, s.db.Write(ctx, func(t *hostdb.Tx) error { return hostdb.ForgetEnrolment(t, s.url) })
 }
 
 // probeAccess returns the relay's refusal of a pull, or nil if it serves this host. The response of a
@@ -116,7 +116,7 @@ func (s *session) ensureEnrolled(ctx context.Context, you *client.You) error {
 	if you != nil && you.Key == s.self.PublicKey() && you.Host == s.self.Name() { // 0.5.x hosts compare the spelling
 		if r.Enrolled != want {
 			s.transport.dropInvite(s.url) // the response to the enrolment may have been lost
-			if err := s.db.Write(ctx, func(t *tx) error { return hostdb.SetEnrolled(t, s.url, want) }); err != nil {
+			if err := s.db.Write(ctx, func(t *hostdb.Tx) error { return hostdb.SetEnrolled(t, s.url, want) }); err != nil {
 				return err
 			}
 		}
@@ -127,7 +127,7 @@ func (s *session) ensureEnrolled(ctx context.Context, you *client.You) error {
 		return err
 	}
 	s.enrolled = true
-	return s.db.Write(ctx, func(t *tx) error {
+	return s.db.Write(ctx, func(t *hostdb.Tx) error {
 		row := newSessionRow(cred, s.now())
 		if err := s.saveSession(t, row); err != nil {
 			return err

@@ -488,7 +488,7 @@ func TestRelaySetAppliesWhileASessionOpens(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
 	snapshot := alpha.relayRow()
-	testkit.NoError(t, alpha.db.Write(t.Context(), func(t *tx) error { _, err := hostdb.EnsureRelay(t, w.relay.url); return err }))
+	testkit.NoError(t, alpha.db.Write(t.Context(), func(t *hostdb.Tx) error { _, err := hostdb.EnsureRelay(t, w.relay.url); return err }))
 	alpha.sql("UPDATE relays SET expected = '0000-0000-0000-0000'")
 	err := alpha.relay.checkRelayKey(t.Context(), snapshot, w.relay.Key.Public())
 	testkit.Contains(t, "the session", fmt.Sprint(err), hostdb.RelayMismatch)

@@ -70,7 +70,7 @@ func (s *session) translateError(err error) error {
 		if err := s.checkNotLeft(context.Background()); err != nil {
 			return err
 		}
-		if err := s.db.Write(context.Background(), func(t *tx) error { return hostdb.ForgetEnrolment(t, s.url) }); err != nil {
+		if err := s.db.Write(context.Background(), func(t *hostdb.Tx) error { return hostdb.ForgetEnrolment(t, s.url) }); err != nil {
 			return err
 		}
 		token, readErr := s.db.Load(context.Background(), hostdb.LoadSession, s.url)

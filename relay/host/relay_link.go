@@ -49,7 +49,7 @@ func (rt *relayTransport) updateLink(ctx context.Context, url string, change fun
 	if err != nil || next == old {
 		return err
 	}
-	return rt.db.Write(ctx, func(t *tx) error { return hostdb.ChangeLink(t, url, change) })
+	return rt.db.Write(ctx, func(t *hostdb.Tx) error { return hostdb.ChangeLink(t, url, change) })
 }
 
 // recordBehind records a pass that did not read the relay's queue to its end.

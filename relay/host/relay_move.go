@@ -80,7 +80,7 @@ func (s *session) newestMoveFact() string { return hostdb.NewestMoveFact + s.rel
 
 // saveProvedMove is the first step of a move. signed is the relay's statement of m.To.
 func (s *session) saveProvedMove(ctx context.Context, m hostdb.Move, signed wire.Move) error {
-	return s.db.Write(ctx, func(t *tx) error {
+	return s.db.Write(ctx, func(t *hostdb.Tx) error {
 		if err := m.Save(t); err != nil {
 			return err
 		}
@@ -93,7 +93,7 @@ func (s *session) saveProvedMove(ctx context.Context, m hostdb.Move, signed wire
 
 // loadMove returns the stored move, and the URL that the last tick used.
 func (e *env) loadMove(ctx context.Context) (m hostdb.Move, ticked string, err error) {
-	err = e.db.Read(ctx, func(t *tx) (err error) {
+	err = e.db.Read(ctx, func(t *hostdb.Tx) (err error) {
 		if ticked, err = hostdb.Fact(t, hostdb.RelayFact); err == nil {
 			m, err = hostdb.LoadMove(t)
 		}

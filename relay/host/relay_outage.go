@@ -18,10 +18,10 @@ func (e *relayError) mayHideRestore() bool { return !e.retry.Declined && !e.push
 // recordOutage stores the start of an outage, unless an earlier one has not led to a resend yet.
 func (rt *relayTransport) recordOutage(ctx context.Context, url string) error {
 	defer rt.sessions.doubtInfo() // a session that has opened since the failure came too early for the resend
-	return rt.db.WriteIf(ctx, func(t *tx) (bool, error) {
+	return rt.db.WriteIf(ctx, func(t *hostdb.Tx) (bool, error) {
 		since, err := hostdb.OutageSince(t)
 		return since == 0, err
-	}, func(t *tx) error {
+	}, func(t *hostdb.Tx) error {
 		contact, err := rt.lastContact(t, url)
 		if err != nil {
 			return err
@@ -31,7 +31,7 @@ func (rt *relayTransport) recordOutage(ctx context.Context, url string) error {
 }
 
 // lastContact returns when the relay at url was last known to work, or the present time if it never was.
-func (rt *relayTransport) lastContact(t *tx, url string) (int64, error) {
+func (rt *relayTransport) lastContact(t *hostdb.Tx, url string) (int64, error) {
 	r, err := hostdb.LoadRelay(t, url)
 	if err != nil {
 		return 0, err
@@ -44,7 +44,7 @@ func (rt *relayTransport) lastContact(t *tx, url string) (int64, error) {
 func (s *session) resendAfterOutage(ctx context.Context, startID string) error {
 	var since int64
 	var restarted bool
-	return s.db.WriteIf(ctx, func(t *tx) (bool, error) {
+	return s.db.WriteIf(ctx, func(t *hostdb.Tx) (bool, error) {
 		known, err := hostdb.RelayStart(t)
 		if err != nil {
 			return false, err
@@ -61,7 +61,7 @@ func (s *session) resendAfterOutage(ctx context.Context, startID string) error {
 			s.stamp = infoStamp{} // the next session then opens soon, even if this one works
 		}
 		return !l.OnlyPullsFail(), err
-	}, func(t *tx) error {
+	}, func(t *hostdb.Tx) error {
 		if since == 0 {
 			contact, err := s.transport.lastContact(t, s.url)
 			if err != nil {

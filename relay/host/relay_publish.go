@@ -65,7 +65,7 @@ func (s *session) publishEncKey(ctx context.Context, you *client.You) error {
 	if err := s.client.PublishEncKeyV1(ctx, caller, enc, k.Key.Sign(wire.EncKeyV1Payload(caller.Host, enc))); err != nil {
 		s.log.Info("cannot publish the v1 encryption key", "relay", s.url, "err", err)
 	}
-	return s.db.Write(ctx, func(t *tx) error {
+	return s.db.Write(ctx, func(t *hostdb.Tx) error {
 		if drift {
 			if err := hostdb.Audit(t, "relay.enc_ad_missing", s.url); err != nil {
 				return err
@@ -139,12 +139,12 @@ func (s *session) publishSenders(ctx context.Context, keys []wire.PublicKey) err
 			next = 1
 		}
 		s.log.Warn("the relay rejected the sender list; will retry", "relay", s.url, "err", err)
-		return s.db.Write(ctx, func(t *tx) error { return hostdb.SetSendersTime(t, s.url, next) })
+		return s.db.Write(ctx, func(t *hostdb.Tx) error { return hostdb.SetSendersTime(t, s.url, next) })
 	}
 	if err != nil {
 		return s.translateSetupError(err)
 	}
-	return s.db.Write(ctx, func(t *tx) error {
+	return s.db.Write(ctx, func(t *hostdb.Tx) error {
 		if err := hostdb.SetFact(t, hostdb.SenderListFact, s.describeSenderList(digest, iat)); err != nil {
 			return err
 		}
@@ -174,7 +174,7 @@ func (s *session) confirmSenderList(ctx context.Context, you *client.You) error 
 	}
 	var digest string
 	iat := you.SendersIAT.UnixMilli()
-	return s.db.WriteIf(ctx, func(t *tx) (bool, error) {
+	return s.db.WriteIf(ctx, func(t *hostdb.Tx) (bool, error) {
 		r, err := hostdb.LoadRelay(t, s.url)
 		if err != nil || r.SendersFor != "" {
 			return false, err
@@ -183,5 +183,5 @@ func (s *session) confirmSenderList(ctx context.Context, you *client.You) error 
 		last, errLast := hostdb.Fact(t, hostdb.SenderListFact)
 		digest = sendersDigest(keys)
 		return last == s.describeSenderList(digest, iat), errors.Join(errKeys, errLast)
-	}, func(t *tx) error { return hostdb.SetSendersPublished(t, s.url, s.enrolmentID()+" "+digest, iat) })
+	}, func(t *hostdb.Tx) error { return hostdb.SetSendersPublished(t, s.url, s.enrolmentID()+" "+digest, iat) })
 }

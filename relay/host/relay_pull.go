@@ -238,7 +238,7 @@ func (s *session) storePage(ctx context.Context, page client.Page, after int64, 
 	for group := range slices.Chunk(page.Items, s.transport.host.itemsPerTx) {
 		left -= len(group)
 		var done RelayReport
-		err := s.db.Write(ctx, func(t *tx) (err error) {
+		err := s.db.Write(ctx, func(t *hostdb.Tx) (err error) {
 			if err := s.checkKey(); err != nil { // the cursor may be the new key's by now
 				return err
 			}
@@ -277,7 +277,7 @@ func (s *session) storePage(ctx context.Context, page client.Page, after int64, 
 	return nil
 }
 
-func (h *Host) receiveItem(t *tx, s *session, it client.PulledItem, report *RelayReport) error {
+func (h *Host) receiveItem(t *hostdb.Tx, s *session, it client.PulledItem, report *RelayReport) error {
 	result, err := h.applyItem(t, s.relayKey, it)
 	if err != nil {
 		return err
@@ -292,7 +292,7 @@ func (h *Host) receiveItem(t *tx, s *session, it client.PulledItem, report *Rela
 	case result == resultDuplicate || result == resultStale:
 		report.Duplicates++
 	default:
-		if result == resultBadSignature {
+		if result == hostdb.BadSignature {
 			h.relay.requestRotationLookup()
 		}
 		report.Quarantined++
@@ -304,7 +304,7 @@ func (h *Host) receiveItem(t *tx, s *session, it client.PulledItem, report *Rela
 // applyItem verifies and applies an item from the relay with the given key. If the item
 // violates a database constraint, it is rolled back and rejected, because an error would
 // block the queue for ever.
-func (h *Host) applyItem(t *tx, relay wire.PublicKey, it client.PulledItem) (result string, err error) {
+func (h *Host) applyItem(t *hostdb.Tx, relay wire.PublicKey, it client.PulledItem) (result string, err error) {
 	err = t.Savepoint(func() (err error) {
 		switch {
 		case !it.WireOK:

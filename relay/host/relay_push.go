@@ -184,7 +184,7 @@ func (rt *relayTransport) markUntried(items []outgoingItem) {
 // peer has been removed, and mail that waits behind other mail.
 func (rt *relayTransport) selectItems(ctx context.Context, rows []outboxRow, receipts []pendingReceipt) (items []outgoingItem, err error) {
 	peers := map[string]*hostdb.Peer{}
-	err = rt.db.Read(ctx, func(t *tx) (err error) {
+	err = rt.db.Read(ctx, func(t *hostdb.Tx) (err error) {
 		for key := range (batch{rows: rows, receipts: receipts}).all {
 			if _, loaded := peers[key.hostID]; loaded {
 				continue
@@ -279,7 +279,7 @@ func (ps *pusher) nextBatch(ctx context.Context, items []outgoingItem) (batch []
 	if len(fresh)+len(failed) == 0 {
 		return batch, size, rest, nil
 	}
-	err = ps.db.Write(ctx, func(t *tx) error {
+	err = ps.db.Write(ctx, func(t *hostdb.Tx) error {
 		for _, r := range failed {
 			if err := recordRelayError(t, r, r.fault, r.relayError); err != nil {
 				return err

@@ -15,10 +15,10 @@ import (
 // the previous one accepted.
 func (rt *relayTransport) handleRelayChange(ctx context.Context) error {
 	url := rt.relayURL()
-	return rt.db.WriteIf(ctx, func(t *tx) (bool, error) {
+	return rt.db.WriteIf(ctx, func(t *hostdb.Tx) (bool, error) {
 		same, err := hostdb.IsRelayInUse(t, url)
 		return !same, err
-	}, func(t *tx) error {
+	}, func(t *hostdb.Tx) error {
 		changed, err := hostdb.HasRun(t)
 		if err == nil && changed {
 			err = errors.Join(hostdb.StartOver(t, url), hostdb.RetryOfflinePeers(t), hostdb.ResendQueries(t))
@@ -59,7 +59,7 @@ func (s *session) detectRestore(ctx context.Context, before *hostdb.Relay, info 
 		return s.recoverFromRestore(ctx, info.Epoch, fmt.Sprintf("the relay lost this host's ack of item %d", r.Acked))
 	case 0 < r.Position && r.Position < you.AckedThrough && you.AckedThrough <= you.HeadSeq:
 		// This host acked items that it no longer has, and receipts may be among them.
-		return s.db.Write(ctx, func(t *tx) error {
+		return s.db.Write(ctx, func(t *hostdb.Tx) error {
 			if err := hostdb.ResetCursor(t, s.url); err != nil {
 				return err
 			}
@@ -78,7 +78,7 @@ func (s *session) detectRestore(ctx context.Context, before *hostdb.Relay, info 
 // evidence that the relay lost data.
 func (s *session) recoverFromRestore(ctx context.Context, epoch, rewind string) error {
 	s.transport.peers.requestLookup()
-	return s.db.Write(ctx, func(t *tx) error {
+	return s.db.Write(ctx, func(t *hostdb.Tx) error {
 		r, err := hostdb.LoadRelay(t, s.url)
 		if err != nil {
 			return err

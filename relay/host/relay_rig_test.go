@@ -103,7 +103,7 @@ func (r *testRelay) snapshot() (restore func()) {
 func (h *testHost) overlookRestart() {
 	ctx := h.w.t.Context()
 	id := testkit.Must(h.w.relay.Relay.Info(ctx, nil)).StartID
-	testkit.NoError(h.w.t, h.db.Write(ctx, func(t *tx) error { return hostdb.SetRelayStart(t, id) }))
+	testkit.NoError(h.w.t, h.db.Write(ctx, func(t *hostdb.Tx) error { return hostdb.SetRelayStart(t, id) }))
 }
 
 // runWithoutRelay runs a host for a while without the relay.

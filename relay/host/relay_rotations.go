@@ -40,7 +40,7 @@ func (s *session) sendRotations(ctx context.Context, keyKnown bool) (sent sentRo
 		}
 	}
 	if keyKnown {
-		return sent, s.db.Write(ctx, func(t *tx) error { return hostdb.AssumeRotations(t, s.url) })
+		return sent, s.db.Write(ctx, func(t *hostdb.Tx) error { return hostdb.AssumeRotations(t, s.url) })
 	}
 	for _, record := range slices.Backward(unchecked) {
 		oldKeyKnown, err := s.sendRotation(ctx, record, &sent)
@@ -84,14 +84,16 @@ func (s *session) sendRotation(ctx context.Context, record []byte, sent *sentRot
 	if err != nil {
 		return false, err
 	}
-	var saveOutcome func(*tx) error
+	var saveOutcome func(*hostdb.Tx) error
 	oldKeyKnown = true
 	_, err = s.client.Rotate(ctx, record)
 	status, responded := errors.AsType[*client.StatusError](err)
 	switch {
 	case err == nil:
 		sent.accepted = true
-		saveOutcome = func(t *tx) error { return errors.Join(s.finishRotation(t, r), hostdb.Audit(t, "relay.rotated", s.url)) }
+		saveOutcome = func(t *hostdb.Tx) error {
+			return errors.Join(s.finishRotation(t, r), hostdb.Audit(t, "relay.rotated", s.url))
+		}
 	case !responded:
 		return false, s.translateError(err)
 	case status.Code == "ROTATION_LIMIT":
@@ -102,7 +104,7 @@ func (s *session) sendRotation(ctx context.Context, record []byte, sent *sentRot
 			sent.unexplained = append(sent.unexplained, lost)
 		}
 		oldKeyKnown = status.ReasonCode != "" && status.ReasonCode != wire.ReasonKeyUnknown
-		saveOutcome = func(t *tx) error {
+		saveOutcome = func(t *hostdb.Tx) error {
 			if err := s.finishRotation(t, r); err != nil || lost.Loss == hostdb.LossUnexplained {
 				return err
 			}
@@ -110,11 +112,11 @@ func (s *session) sendRotation(ctx context.Context, record []byte, sent *sentRot
 		}
 	case status.Status == http.StatusConflict, status.Status == http.StatusBadRequest:
 		s.transport.sessions.doubtInfo()
-		saveOutcome = func(t *tx) error { return s.recordRefusedRotation(t, r, status) }
+		saveOutcome = func(t *hostdb.Tx) error { return s.recordRefusedRotation(t, r, status) }
 	default:
 		return false, s.translateSetupError(err)
 	}
-	return oldKeyKnown, s.db.Write(ctx, func(t *tx) error {
+	return oldKeyKnown, s.db.Write(ctx, func(t *hostdb.Tx) error {
 		if oldKeyKnown {
 			if err := hostdb.EndRotationSearch(t, s.url, r.NewPub); err != nil {
 				return err
@@ -142,7 +144,7 @@ func (s *session) confirmRotations(ctx context.Context) error {
 			wholeChain = false
 			_, err = s.sendRotation(ctx, records[0], new(sentRotations))
 		} else {
-			err = s.db.Write(ctx, func(t *tx) error { return hostdb.MarkRotationsStored(t, s.url, records[n-1]) })
+			err = s.db.Write(ctx, func(t *hostdb.Tx) error { return hostdb.MarkRotationsStored(t, s.url, records[n-1]) })
 		}
 		records = records[max(n, 1):]
 	}
@@ -175,7 +177,7 @@ func (s *session) refusesOldKey(status *client.StatusError) bool {
 // finishRotation marks r as sent, unless another process has done so. It resets the cursor,
 // because items get new sequence numbers under the new key. That applies after a 404 too:
 // an earlier request may have succeeded and its response been lost.
-func (s *session) finishRotation(t *tx, r wire.Rotation) error {
+func (s *session) finishRotation(t *hostdb.Tx, r wire.Rotation) error {
 	n, err := hostdb.MarkRotationSent(t, s.url, r.NewPub)
 	if err != nil || n == 0 {
 		return err
@@ -184,7 +186,7 @@ func (s *session) finishRotation(t *tx, r wire.Rotation) error {
 }
 
 // recordRefusedRotation stores why the relay refused r, which is sent again in the next pass.
-func (s *session) recordRefusedRotation(t *tx, r wire.Rotation, status *client.StatusError) error {
+func (s *session) recordRefusedRotation(t *hostdb.Tx, r wire.Rotation, status *client.StatusError) error {
 	n, err := hostdb.MarkRotationRefused(t, r.NewPub, status.Error())
 	if err != nil || n == 0 {
 		return err

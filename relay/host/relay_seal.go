@@ -19,7 +19,7 @@ import (
 func (ps *pusher) sealItem(ctx context.Context, it *outgoingItem) (old []byte, err error) {
 	var stored hostdb.Sealed
 	var env wire.Envelope
-	err = ps.db.Read(ctx, func(t *tx) (err error) {
+	err = ps.db.Read(ctx, func(t *hostdb.Tx) (err error) {
 		if stored, err = hostdb.LoadSealed(t, it.mail.msg, it.mail.hostID); err != nil {
 			return err
 		}
@@ -133,7 +133,7 @@ func (ps *pusher) fetchEncKey(ctx context.Context, p *hostdb.Peer) (encKeyLookup
 	if refused == p.AdRefused && !hasNewAd {
 		return encKeyLookup{ad.EncPub, refused}, nil // nothing new to store
 	}
-	return encKeyLookup{ad.EncPub, refused}, ps.db.Write(ctx, func(t *tx) error {
+	return encKeyLookup{ad.EncPub, refused}, ps.db.Write(ctx, func(t *hostdb.Tx) error {
 		if refused != "" {
 			if err := hostdb.Audit(t, "enc_ad.refused", p.Name+": "+refused); err != nil {
 				return err

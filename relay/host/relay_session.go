@@ -253,7 +253,7 @@ func (rt *relayTransport) checkRelayKey(ctx context.Context, r *hostdb.Relay, se
 		return nil
 	}
 	fp, mismatch := served.Fingerprint(), ""
-	err := rt.db.Write(ctx, func(t *tx) error {
+	err := rt.db.Write(ctx, func(t *hostdb.Tx) error {
 		r, err := hostdb.EnsureRelay(t, r.URL)
 		if err != nil {
 			return err

@@ -78,7 +78,7 @@ func (h *Host) SetRelay(ctx context.Context, url, key string) (RelaySet, error) 
 	} else if err != nil {
 		out.Fix = doctor.ConnectionFixes[causeOf(err)]
 	}
-	err = h.db.Write(ctx, func(t *tx) error {
+	err = h.db.Write(ctx, func(t *hostdb.Tx) error {
 		r, err := hostdb.EnsureRelay(t, url)
 		if err != nil {
 			return err
@@ -124,7 +124,7 @@ func (h *Host) SetRelay(ctx context.Context, url, key string) (RelaySet, error) 
 
 // checkSignIn stores a relay's issuer, and returns a warning if the host is known to be refused for
 // its account. It does not enrol, because the owner may have yet to confirm the relay's key.
-func (h *Host) checkSignIn(t *tx, r *hostdb.Relay, issuer string) (warning string, err error) {
+func (h *Host) checkSignIn(t *hostdb.Tx, r *hostdb.Relay, issuer string) (warning string, err error) {
 	if err := hostdb.SetRelayIssuer(t, r.URL, issuer); err != nil {
 		return "", err
 	}
@@ -215,7 +215,7 @@ func (e *env) saveInvite(ctx context.Context, url string, invite wire.Invite) er
 	if err != nil {
 		return fmt.Errorf("save the invite: %w", err)
 	}
-	return e.db.Write(ctx, func(t *tx) error { return hostdb.EndRelayBackoff(t, url) })
+	return e.db.Write(ctx, func(t *hostdb.Tx) error { return hostdb.EndRelayBackoff(t, url) })
 }
 
 // connectNow opens a session for a command, without waiting for an earlier failure's backoff.
@@ -228,7 +228,7 @@ func (rt *relayTransport) connectTo(ctx context.Context, url string) (*session, 
 	if url == "" {
 		return nil, ErrNoRelay
 	}
-	if err := rt.db.Write(ctx, func(t *tx) error { return hostdb.EndRelayBackoff(t, url) }); err != nil {
+	if err := rt.db.Write(ctx, func(t *hostdb.Tx) error { return hostdb.EndRelayBackoff(t, url) }); err != nil {
 		return nil, err
 	}
 	s, err := rt.host.withCurrentKey(ctx, func() (*session, error) { return rt.openSession(ctx, url, true, nil) })

@@ -90,7 +90,7 @@ func (in sessionInputs) supersedes(earlier sessionInputs) bool {
 	return in != earlier
 }
 
-func (rt *relayTransport) loadInputs(t *tx) (in sessionInputs, err error) {
+func (rt *relayTransport) loadInputs(t *hostdb.Tx) (in sessionInputs, err error) {
 	in.url, in.hostKey = rt.relayURL(), rt.self.PublicKey()
 	in.SessionInputs, err = hostdb.LoadSessionInputs(t, in.url)
 	return in, err
@@ -164,7 +164,7 @@ func (rt *relayTransport) recordState(ctx context.Context, url, state string, fa
 	if isStateStored(r, state, failure, rt.now()) {
 		return nil
 	}
-	return rt.db.Write(ctx, func(t *tx) error {
+	return rt.db.Write(ctx, func(t *hostdb.Tx) error {
 		r, err := hostdb.EnsureRelay(t, url)
 		if err != nil {
 			return err

@@ -19,7 +19,7 @@ func (s *session) openV1(ctx context.Context, r *hostdb.Relay) error {
 	if r.Enrolled == want {
 		return nil
 	}
-	if _, err := s.db.WriteValue(ctx, func(t *tx) (*hostdb.Relay, error) { return hostdb.EnsureRelay(t, s.url) }); err != nil {
+	if _, err := s.db.WriteValue(ctx, func(t *hostdb.Tx) (*hostdb.Relay, error) { return hostdb.EnsureRelay(t, s.url) }); err != nil {
 		return err
 	}
 	if err := s.answerChallenge(ctx, nil); err != nil {
@@ -31,7 +31,7 @@ func (s *session) openV1(ctx context.Context, r *hostdb.Relay) error {
 	if err := s.client.PublishEncKeyV1(ctx, caller, enc, k.Key.Sign(wire.EncKeyV1Payload(caller.Host, enc))); err != nil {
 		return s.translateError(err)
 	}
-	return s.db.Write(ctx, func(t *tx) error {
+	return s.db.Write(ctx, func(t *hostdb.Tx) error {
 		// A relay that did not know this host may number items from 1 again. Reset the
 		// cursor, or new items would be acked unread.
 		if err := hostdb.SetEnrolledV1(t, s.url, want); err != nil {
@@ -73,7 +73,7 @@ func (s *session) exchangeV1(ctx context.Context, rows []outboxRow, report *Rela
 func (s *session) pushV1(ctx context.Context, it outgoingItem, report *RelayReport) error {
 	held := func(f hostdb.Fault, reason string) error {
 		report.Failed++
-		return s.db.Write(ctx, func(t *tx) error { return recordRelayError(t, it.mail, f, reason) })
+		return s.db.Write(ctx, func(t *hostdb.Tx) error { return recordRelayError(t, it.mail, f, reason) })
 	}
 	enc := it.peer.EncKey
 	if enc.IsZero() {
@@ -91,7 +91,7 @@ func (s *session) pushV1(ctx context.Context, it outgoingItem, report *RelayRepo
 	}
 	var env wire.Envelope
 	var recipients []byte
-	err := s.db.Read(ctx, func(t *tx) (err error) {
+	err := s.db.Read(ctx, func(t *hostdb.Tx) (err error) {
 		if env, err = it.mail.load(t); err != nil {
 			return err
 		}
@@ -132,7 +132,7 @@ func (s *session) pushV1(ctx context.Context, it outgoingItem, report *RelayRepo
 		return held(hostdb.FaultItem, "the relay refused it: "+reason)
 	}
 	report.Accepted++
-	return s.db.Write(ctx, func(t *tx) error {
+	return s.db.Write(ctx, func(t *hostdb.Tx) error {
 		if err := hostdb.RemoveFromOutbox(t, it.mail.msg, it.mail.hostID); err != nil {
 			return err
 		}
@@ -174,7 +174,7 @@ func (s *session) pullV1(ctx context.Context, report *RelayReport) error {
 		return nil
 	}
 	var done RelayReport
-	err = s.db.Write(ctx, func(t *tx) error {
+	err = s.db.Write(ctx, func(t *hostdb.Tx) error {
 		for _, it := range items {
 			head, _ := wire.CheckEnvelope(it.Envelope)
 			item := client.PulledItem{Seq: it.Seq, Kind: wire.KindEnvelope, ID: head.ID, Wire: it.Envelope, WireOK: true}

@@ -290,7 +290,7 @@ func (w *world) enrolledPair() (alpha, beta *testHost) {
 func (h *testHost) sql(query string, args ...any) int64 {
 	h.w.t.Helper()
 	var n int64
-	testkit.NoError(h.w.t, h.db.Write(context.Background(), func(t *tx) (err error) {
+	testkit.NoError(h.w.t, h.db.Write(context.Background(), func(t *hostdb.Tx) (err error) {
 		n, err = t.ExecCount(query, args...)
 		return err
 	}))
@@ -301,7 +301,7 @@ func (h *testHost) sql(query string, args ...any) int64 {
 func (h *testHost) queryValue[T any](query string, args ...any) T {
 	h.w.t.Helper()
 	var v T
-	testkit.NoError(h.w.t, h.db.Read(context.Background(), func(t *tx) error {
+	testkit.NoError(h.w.t, h.db.Read(context.Background(), func(t *hostdb.Tx) error {
 		_, err := t.Get(query, args, &v)
 		return err
 	}))

@@ -46,7 +46,7 @@ func (m *simMail) String() string {
 // checkArrivals fails when a host stores a message that it has had before.
 func (s *sim) checkArrivals() {
 	for _, h := range s.hosts {
-		testkit.NoError(s.t, h.db.Read(s.t.Context(), func(t *tx) error {
+		testkit.NoError(s.t, h.db.Read(s.t.Context(), func(t *hostdb.Tx) error {
 			return t.Each("SELECT msg, m.n, state FROM deliveries JOIN messages m ON id = msg WHERE mailbox = 'reviewer' AND origin <> '' ORDER BY m.n", nil, func(scan func(...any) error) error {
 				var id, state string
 				var n int64
@@ -105,7 +105,7 @@ func (s *sim) excuseStuckReceipts(h *simHost) {
 	if s.steps >= h.linkFaultsEnd() {
 		return
 	}
-	stuck := testkit.Must(h.db.ReadValue(s.t.Context(), func(t *tx) ([]string, error) {
+	stuck := testkit.Must(h.db.ReadValue(s.t.Context(), func(t *hostdb.Tx) ([]string, error) {
 		return t.Column[string]("SELECT msg FROM receipts_out WHERE queued_at < ?", t.Now-hostdb.OutboxLife.Milliseconds())
 	}))
 	for _, m := range s.mail {

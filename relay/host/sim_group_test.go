@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/client"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -366,7 +367,7 @@ func (g *groupSim) ask(m *simMachine) {
 func (g *groupSim) checkWaits() {
 	for _, m := range g.machines {
 		for _, id := range m.questions {
-			err := g.home.db.Read(g.t.Context(), func(t *tx) error { return g.home.checkAwaited(t, id) })
+			err := g.home.db.Read(g.t.Context(), func(t *hostdb.Tx) error { return g.home.checkAwaited(t, id) })
 			if errors.Is(err, ErrNoMessage) || errors.Is(err, ErrUndelivered) { // a restore has lost it, or it has expired
 				continue
 			}

@@ -148,7 +148,7 @@ func (s *sim) isOverBytes(m *simMail) bool {
 
 // checkNotHeldUp fails if a message waits for a quota that has refused only larger mail for its size.
 func (s *sim) checkNotHeldUp(h *simHost) {
-	waiting := testkit.Must(h.db.ReadValue(s.t.Context(), func(t *tx) ([]string, error) {
+	waiting := testkit.Must(h.db.ReadValue(s.t.Context(), func(t *hostdb.Tx) ([]string, error) {
 		return t.Column[string]("SELECT msg FROM outbox WHERE fault IN ('quota', 'quota-size')")
 	}))
 	for _, m := range s.mail {

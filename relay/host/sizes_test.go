@@ -220,7 +220,7 @@ func TestEscapedBodyIsJudgedByItsSealedSize(t *testing.T) {
 func TestRelayTakesOverAfterALANTimeout(t *testing.T) {
 	w := newWorld(t)
 	alpha, _ := w.pairedHosts(true)
-	testkit.NoError(t, alpha.db.Write(t.Context(), func(tx *tx) error {
+	testkit.NoError(t, alpha.db.Write(t.Context(), func(tx *hostdb.Tx) error {
 		return recordLANFailure(tx, testkit.Must(hostdb.FindPeer(tx, "beta")), context.DeadlineExceeded)
 	}))
 	testkit.Equal(t, "new messages offered to the relay", attempt{}.prefersRelay(testkit.Must(alpha.pairedPeer(t.Context(), "beta")), false), true)

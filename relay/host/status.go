@@ -61,7 +61,7 @@ func (v View) Status(ctx context.Context) (Status, error) {
 		return Status{}, err
 	}
 	s.Mailboxes = slices.DeleteFunc(s.Mailboxes, func(b Mailbox) bool { return !v.includes(b.Name) })
-	err = h.db.Read(ctx, func(t *tx) (err error) {
+	err = h.db.Read(ctx, func(t *hostdb.Tx) (err error) {
 		if s.Queued, s.AtRelay, err = hostdb.CountOnItsWay(t); err != nil {
 			return err
 		}
@@ -84,7 +84,7 @@ func (v View) Status(ctx context.Context) (Status, error) {
 }
 
 // listDistrusted returns a warning for each host that is paused, and for each other peer that the relay has revoked.
-func listDistrusted(t *tx) (warnings []string, err error) {
+func listDistrusted(t *hostdb.Tx) (warnings []string, err error) {
 	paused, errPaused := hostdb.PausedHosts(t)
 	peers, errPeers := hostdb.AllPeers(t)
 	for _, k := range paused {
@@ -98,7 +98,7 @@ func listDistrusted(t *tx) (warnings []string, err error) {
 	return warnings, errors.Join(errPaused, errPeers)
 }
 
-func listRetries(t *tx, boxes []Mailbox) (list []RetryStatus, err error) {
+func listRetries(t *hostdb.Tx, boxes []Mailbox) (list []RetryStatus, err error) {
 	for _, box := range boxes {
 		d, err := hostdb.DelayedIn(t, box.Name)
 		if err != nil {
@@ -112,7 +112,7 @@ func listRetries(t *tx, boxes []Mailbox) (list []RetryStatus, err error) {
 }
 
 // currentRelay returns the relay that a running daemon uses, or else the one that is set.
-func (h *Host) currentRelay(t *tx, daemonRuns bool) (*hostdb.Relay, error) {
+func (h *Host) currentRelay(t *hostdb.Tx, daemonRuns bool) (*hostdb.Relay, error) {
 	r, err := hostdb.RelayInUse(t) // a daemon may have its own MBX_RELAY_URL
 	if err != nil {
 		return nil, err
@@ -124,7 +124,7 @@ func (h *Host) currentRelay(t *tx, daemonRuns bool) (*hostdb.Relay, error) {
 }
 
 // accountStatus returns [DaemonStatus.Account].
-func (h *Host) accountStatus(t *tx, daemonRuns bool) (string, error) {
+func (h *Host) accountStatus(t *hostdb.Tx, daemonRuns bool) (string, error) {
 	r, err := h.currentRelay(t, daemonRuns)
 	if err != nil {
 		return "", err
@@ -140,7 +140,7 @@ func (h *Host) accountStatus(t *tx, daemonRuns bool) (string, error) {
 	return "mail through the relay is delayed, because " + warning, err
 }
 
-func (h *Host) relayStatus(t *tx, daemonRuns bool) (*RelayStatus, error) {
+func (h *Host) relayStatus(t *hostdb.Tx, daemonRuns bool) (*RelayStatus, error) {
 	r, err := h.currentRelay(t, daemonRuns)
 	if err != nil || r.URL == "" {
 		return nil, err

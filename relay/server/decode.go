@@ -28,13 +28,12 @@ func (c *call) decodeBody(v any) error {
 	return nil
 }
 
-// jsonField is an undecoded field of a request body, or nil if the field is absent.
-// Handlers decode each field separately, so that a wrong type gets that field's own error.
-type jsonField = json.RawMessage
+// Handlers decode each field of a request body separately, so that a wrong type gets that field's
+// own error. A field is nil if it is absent.
 
 // stringField decodes a string field. An absent field yields "". Any other type, including
 // null, sets ok to false.
-func stringField(m jsonField) (s string, ok bool) {
+func stringField(m json.RawMessage) (s string, ok bool) {
 	if m == nil {
 		return "", true
 	}
@@ -51,13 +50,13 @@ func stringField(m jsonField) (s string, ok bool) {
 }
 
 // stringOrEmpty decodes a string field. It returns "" for any other type.
-func stringOrEmpty(m jsonField) string {
+func stringOrEmpty(m json.RawMessage) string {
 	s, _ := stringField(m)
 	return s
 }
 
 // numberField decodes a number field. It returns NaN for any other type.
-func numberField(m jsonField) float64 {
+func numberField(m json.RawMessage) float64 {
 	f, err := strconv.ParseFloat(string(m), 64)
 	if err != nil {
 		return math.NaN()

@@ -2,6 +2,7 @@ package server
 
 import (
 	"cmp"
+	"encoding/json"
 	"net/http"
 
 	"github.com/agentmbx/agentmbx/relay"
@@ -22,7 +23,7 @@ func (c *call) readUnsignedBody(limit int, into any) error {
 
 // readApplicant is readUnsignedBody for a challenge or an enrolment, whose rate limit depends
 // on the key that it decodes into pubkey.
-func (c *call) readApplicant(into any, pubkey *jsonField) error {
+func (c *call) readApplicant(into any, pubkey *json.RawMessage) error {
 	addr := clientAddr(c.r, c.trust)
 	if err := c.relay.AllowEnrolBody(addr); err != nil {
 		return err
@@ -47,8 +48,8 @@ func (c *call) readOrCount(addr string, into any) error {
 
 func (c *call) handleChallenge() error {
 	var q struct {
-		Host   jsonField `json:"host"`
-		Pubkey jsonField `json:"pubkey"`
+		Host   json.RawMessage `json:"host"`
+		Pubkey json.RawMessage `json:"pubkey"`
 	}
 	if err := c.readApplicant(&q, &q.Pubkey); err != nil {
 		return err
@@ -72,11 +73,11 @@ func (c *call) sendChallenge(ch string, err error) error {
 
 func (c *call) handleEnrol() error {
 	var q struct {
-		Host    jsonField `json:"host"`
-		Pubkey  jsonField `json:"pubkey"`
-		OwnerFP jsonField `json:"owner_fp"`
-		Sig     jsonField `json:"sig"`
-		Proof   jsonField `json:"proof"`
+		Host    json.RawMessage `json:"host"`
+		Pubkey  json.RawMessage `json:"pubkey"`
+		OwnerFP json.RawMessage `json:"owner_fp"`
+		Sig     json.RawMessage `json:"sig"`
+		Proof   json.RawMessage `json:"proof"`
 	}
 	if err := c.readApplicant(&q, &q.Pubkey); err != nil {
 		return err
@@ -96,7 +97,7 @@ func (c *call) handleEnrol() error {
 
 func (c *call) handleLeave() error {
 	var q struct {
-		Challenge jsonField `json:"challenge"`
+		Challenge json.RawMessage `json:"challenge"`
 	}
 	if err := c.decodeBody(&q); err != nil {
 		return err
@@ -106,7 +107,7 @@ func (c *call) handleLeave() error {
 
 func (c *call) handleRotate() error {
 	var q struct {
-		Rotation jsonField `json:"rotation"`
+		Rotation json.RawMessage `json:"rotation"`
 	}
 	addr := clientAddr(c.r, c.trust)
 	if err := c.relay.AllowRotationBody(addr); err != nil {
@@ -133,7 +134,7 @@ func (c *call) handleDeny() error {
 		return handleUnknownPath(c)
 	}
 	var q struct {
-		Token jsonField `json:"token"`
+		Token json.RawMessage `json:"token"`
 	}
 	if err := c.readUnsignedBody(denyBody, &q); err != nil {
 		return err

@@ -58,10 +58,6 @@ func NewFront(o FrontOptions) *Front {
 // contain a path, a command or a machine name.
 func (f *Front) SetReason(reason string) { f.reason.Store(&reason) }
 
-// SocketMemory is the most that the kernel buffers in one direction for a connection, once
-// [Front.LimitConnections] has been called.
-const SocketMemory = connlimit.SocketMemory
-
 // LimitConnections makes Serve handle at most n connections at once, in addition to waiting
 // long polls, which then need far less memory. The first call must come before Serve, and the
 // listener must not offer HTTP/2.

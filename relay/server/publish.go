@@ -2,6 +2,7 @@ package server
 
 import (
 	"cmp"
+	"encoding/json"
 	"net/http"
 
 	"github.com/agentmbx/agentmbx/relay"
@@ -10,8 +11,8 @@ import (
 
 func (c *call) handlePutSenders() error {
 	var q struct {
-		List jsonField `json:"list"`
-		Sig  jsonField `json:"sig"`
+		List json.RawMessage `json:"list"`
+		Sig  json.RawMessage `json:"sig"`
 	}
 	if err := c.decodeBody(&q); err != nil {
 		return err
@@ -25,8 +26,8 @@ func (c *call) handlePutSenders() error {
 
 func (c *call) handlePutEncAd() error {
 	var q struct {
-		Ad  jsonField `json:"ad"`
-		Sig jsonField `json:"sig"`
+		Ad  json.RawMessage `json:"ad"`
+		Sig json.RawMessage `json:"sig"`
 	}
 	if err := c.decodeBody(&q); err != nil {
 		return err
@@ -36,8 +37,8 @@ func (c *call) handlePutEncAd() error {
 
 func (c *call) handlePutEncKey() error {
 	var q struct {
-		EncPub jsonField `json:"enc_pub"`
-		Sig    jsonField `json:"sig"`
+		EncPub json.RawMessage `json:"enc_pub"`
+		Sig    json.RawMessage `json:"sig"`
 	}
 	if err := c.decodeBody(&q); err != nil {
 		return err

@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"encoding/json"
 	"encoding/json/jsontext"
 	"net/http"
 	"strconv"
@@ -13,10 +14,10 @@ import (
 
 func (c *call) handleLookUpRotations() error {
 	q := struct {
-		Keys   jsonField `json:"keys"`
-		Former jsonField `json:"former"`
-		Watch  jsonField `json:"watch"`
-	}{Former: jsonField("[]")}
+		Keys   json.RawMessage `json:"keys"`
+		Former json.RawMessage `json:"former"`
+		Watch  json.RawMessage `json:"watch"`
+	}{Former: json.RawMessage("[]")}
 	if err := c.decodeBody(&q); err != nil {
 		return err
 	}
@@ -57,7 +58,7 @@ func (c *call) handleLookUpRotations() error {
 }
 
 // keyArray parses an array of keys in a lookup.
-func keyArray(array jsonField, limit int) ([]wire.PublicKey, error) {
+func keyArray(array json.RawMessage, limit int) ([]wire.PublicKey, error) {
 	list, err := arrayElements(array, limit)
 	if err != nil {
 		return nil, err
@@ -73,7 +74,7 @@ func keyArray(array jsonField, limit int) ([]wire.PublicKey, error) {
 
 func (c *call) handlePublishRotations() error {
 	var q struct {
-		Rotations jsonField `json:"rotations"`
+		Rotations json.RawMessage `json:"rotations"`
 	}
 	if err := c.decodeBody(&q); err != nil {
 		return err
@@ -87,7 +88,7 @@ func (c *call) handlePublishRotations() error {
 
 // arrayElements splits an array. It returns errBatch for any other value, and as
 // soon as it finds more than limit elements.
-func arrayElements(array jsonField, limit int) (list [][]byte, err error) {
+func arrayElements(array json.RawMessage, limit int) (list [][]byte, err error) {
 	dec := jsontext.NewDecoder(bytes.NewBuffer(array), jsontext.AllowDuplicateNames(true)) // decodeBody has checked them
 	if tok, err := dec.ReadToken(); err != nil || tok.Kind() != '[' {
 		return nil, errBatch

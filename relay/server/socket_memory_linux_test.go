@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/server"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 	"github.com/agentmbx/agentmbx/relay/util/netutil/certtest"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -102,8 +103,8 @@ func TestUnreadResponsesStayWithinTheConnectionLimit(t *testing.T) {
 				})
 			}
 			sockets, unsent, _ := r.socketQueues()
-			if sockets == 0 || sockets > limit || unsent > sockets*server.SocketMemory {
-				t.Errorf("%d sockets hold %d bytes; want 1 to %d sockets with at most %d each", sockets, unsent, limit, server.SocketMemory)
+			if sockets == 0 || sockets > limit || unsent > sockets*netutil.SocketMemory {
+				t.Errorf("%d sockets hold %d bytes; want 1 to %d sockets with at most %d each", sockets, unsent, limit, netutil.SocketMemory)
 			}
 		})
 	}
@@ -144,8 +145,8 @@ func TestUnreadUploadStaysWithinItsBuffer(t *testing.T) {
 	if _, err := c.Write(uploads[32<<10:]); !os.IsTimeout(err) {
 		t.Fatalf("got %v; want the upload to block", err)
 	}
-	if _, _, unread := r.socketQueues(); unread == 0 || unread > server.SocketMemory {
-		t.Errorf("the socket holds %d unread bytes; want 1 to %d", unread, server.SocketMemory)
+	if _, _, unread := r.socketQueues(); unread == 0 || unread > netutil.SocketMemory {
+		t.Errorf("the socket holds %d unread bytes; want 1 to %d", unread, netutil.SocketMemory)
 	}
 }
 

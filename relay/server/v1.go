@@ -1,6 +1,7 @@
 package server
 
 import (
+	"encoding/json"
 	"errors"
 	"net/http"
 
@@ -73,7 +74,7 @@ func (p *pageWriter) appendV1Page(v1 relay.V1Page) {
 
 func (c *call) handleAckV1() error {
 	var q struct {
-		Cursor jsonField `json:"cursor"`
+		Cursor json.RawMessage `json:"cursor"`
 	}
 	if err := c.decodeBody(&q); err != nil {
 		return err

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"encoding/json"
 	"errors"
 	"net/http"
 
@@ -57,8 +58,8 @@ func appendResults(b []byte, results []relay.PushResult) []byte {
 
 func (c *call) handleAck() error {
 	var q struct {
-		Epoch   jsonField `json:"epoch"`
-		Through jsonField `json:"through"`
+		Epoch   json.RawMessage `json:"epoch"`
+		Through json.RawMessage `json:"through"`
 	}
 	if err := c.decodeBody(&q); err != nil {
 		return err

@@ -3,7 +3,6 @@ package store
 import (
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -23,17 +22,9 @@ func (e Enrolment) Purged() bool {
 	return e.AuthorizedBy == AuthorizedPurging || e.AuthorizedBy == AuthorizedPurged
 }
 
-// PolicyForgotten is the kind of the policy that marks a host key as forgotten until it
-// enrols again. A restore removes the live enrolment of such a key.
-const PolicyForgotten = state.PolicyForgotten
-
-// PolicyLeft is the kind of the policy that holds the last enrolment of a host that has left. Such
-// a key also has a PolicyForgotten. Both are kept for at least the latest KeepDepartures hosts
-// that left or that a sweep forgot.
-const (
-	PolicyLeft     = state.PolicyLeft
-	KeepDepartures = 10_000
-)
+// KeepDepartures is how many of the latest hosts that left, or that a sweep forgot, are sure to keep
+// their [state.PolicyForgotten] and [state.PolicyLeft].
+const KeepDepartures = 10_000
 
 // AccountReader finds the enrolments and queues of accounts.
 type AccountReader interface {
@@ -75,7 +66,7 @@ type AccountTx interface {
 	// and recorded rotations stay, as do the published rotations of a key with a PolicyLeft.
 	// It returns ErrNotFound if the key is not live.
 	RemoveEnrolment(key wire.PublicKey) error
-	// PruneDeparted deletes what the store has kept of a host with a [PolicyLeft] and an empty queue.
+	// PruneDeparted deletes what the store has kept of a host with a [state.PolicyLeft] and an empty queue.
 	PruneDeparted(key wire.PublicKey) error
 	// MarkPurging revokes a key, enrolled or not, and replaces its enrolment with one
 	// that is AuthorizedPurging and names only the account.

@@ -8,19 +8,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
-// Names in the state table that protect stored data from a wrong clock.
-const (
-	// StateClockJump exists from a clock jump until the relay trusts the clock again.
-	StateClockJump = state.ClockJump
-	// StateLastServed is the heartbeat that [AdvanceHeartbeat] replaced. A starting relay
-	// checks the clock against it and then removes it.
-	StateLastServed = state.LastServed
-)
-
 // ClockSuspected reports whether a clock jump is recorded. Until it is cleared, jobs must
 // not delete anything because of its age.
 func ClockSuspected(r Reader) (bool, error) {
-	_, err := r.State(StateClockJump)
+	_, err := r.State(state.ClockJump)
 	if errors.Is(err, ErrNotFound) {
 		return false, nil
 	}
@@ -43,7 +34,7 @@ func AdvanceHeartbeat(tx Tx, now time.Time) error {
 		if err != nil {
 			return err
 		}
-		if err := tx.SetState(StateLastServed, value); err != nil {
+		if err := tx.SetState(state.LastServed, value); err != nil {
 			return err
 		}
 	}
@@ -52,7 +43,7 @@ func AdvanceHeartbeat(tx Tx, now time.Time) error {
 
 // LastServed returns the last heartbeat that a running relay wrote.
 func LastServed(r Reader, in Info) (time.Time, error) {
-	value, err := r.State(StateLastServed)
+	value, err := r.State(state.LastServed)
 	if errors.Is(err, ErrNotFound) {
 		return in.Heartbeat, nil
 	}

@@ -1,10 +1,6 @@
 package store
 
-import (
-	"time"
-
-	"github.com/agentmbx/agentmbx/relay/store/state"
-)
+import "time"
 
 // The states of an event in the evidence outbox. Package relay/evidence defines them.
 const (
@@ -95,7 +91,3 @@ type EvidenceTx interface {
 	// oldest first.
 	PruneEvidence(delivered time.Time, limit int) (pruned int64, err error)
 }
-
-// PolicyEvidence is the kind of the policy, with the subject "", that holds the relay's
-// evidence setting. The boolean "on" in its JSON says whether events are recorded.
-const PolicyEvidence = state.PolicyEvidence

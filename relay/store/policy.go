@@ -3,7 +3,6 @@ package store
 import (
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -33,38 +32,27 @@ type PolicyTx interface {
 	// SetPolicy stores p, or removes the policy if p.Value is nil. It works when
 	// the disk is too full for new mail.
 	SetPolicy(p Policy) error
-	// PruneWithheld removes the [PolicyWithheld] rows that last changed before the given time.
+	// PruneWithheld removes the [state.PolicyWithheld] rows that last changed before the given time.
 	PruneWithheld(before time.Time) error
 }
 
-// PolicyAdmission is the kind of the policies that approve or reject a host key. A restore
-// reads the "state" of their JSON, which is AdmissionApproved or AdmissionRejected.
+// The values of "state" in the JSON of a [state.PolicyAdmission], which a restore reads.
 const (
-	PolicyAdmission   = state.PolicyAdmission
 	AdmissionApproved = "approved"
 	AdmissionRejected = "rejected"
 )
 
-// PolicyAuthority is the kind of the policy that says who may enrol. The "name" in its JSON is
-// AuthorityOpen if any host may.
-const (
-	PolicyAuthority = state.PolicyAuthority
-	AuthorityOpen   = "host-key"
-)
+// AuthorityOpen is the "name" in the JSON of a [state.PolicyAuthority] that lets any host enrol.
+const AuthorityOpen = "host-key"
 
 // Holds and discards are policies too, so that they apply to a store that was restored or
 // rolled back, and to mail that is pushed to it again.
 const (
-	// PolicyWithheld has WithheldPrefix and an item's ID as its subject, and a list of
-	// WithheldCopy as its value. If an item has many copies, the further ones have subjects
-	// that also name their target. It is kept for at least WithheldFor.
-	PolicyWithheld = state.PolicyWithheld
+	// WithheldPrefix precedes an item's ID in the subject of a [state.PolicyWithheld].
 	WithheldPrefix = "item "
-	WithheldFor    = 90 * 24 * time.Hour
-	// PolicyWithheldSender marks a host whose pushes must be compared with PolicyWithheld,
-	// because the store has lost one of its withheld items.
-	PolicyWithheldSender = state.PolicyWithheldSender
-	// ActorRestore is the actor of a hold that PolicyWithheld causes.
+	// WithheldFor is the least time for which such a policy is kept.
+	WithheldFor = 90 * 24 * time.Hour
+	// ActorRestore is the actor of a hold that such a policy causes.
 	ActorRestore = "restore"
 )
 
@@ -84,9 +72,6 @@ func (c WithheldCopy) Reason() string {
 	}
 	return "held before the store was restored"
 }
-
-// PolicyInvite is the kind of the policies that hold an Invite. The subject is the invite's ID.
-const PolicyInvite = state.PolicyInvite
 
 // Invite lets hosts enrol without the operator's approval. Its JSON is a stored format.
 // It is declared here because a restore has to close invites.
@@ -123,15 +108,7 @@ func (i Invite) State(now time.Time) string {
 	return InviteOpen
 }
 
-// A named admin token is stored as policies whose subject contains the token's hash. Its
-// revocation is a separate policy that is never removed, so no merge can undo it, whatever
-// the clocks said.
-const (
-	PolicyAdminToken   = state.PolicyAdminToken
-	PolicyTokenRevoked = state.PolicyTokenRevoked
-)
-
-// TokenRevocation is the value of a PolicyTokenRevoked. Its JSON is a stored format.
+// TokenRevocation is the value of a [state.PolicyTokenRevoked]. Its JSON is a stored format.
 type TokenRevocation struct {
 	Actor string    `json:"actor"`
 	At    time.Time `json:"at"`

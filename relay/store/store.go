@@ -123,6 +123,14 @@ type Denial struct {
 	Until    time.Time // zero means until it is removed
 }
 
+// LiftedDenial is the tombstone of a denial that was removed. A missing id does not prove a
+// removal: two stores restored from one backup assign the same ids to different denials.
+// Its JSON is a stored format.
+type LiftedDenial struct {
+	ID     int64  `json:"id"`
+	Digest string `json:"digest"`
+}
+
 // DenyList records that an issuer's deny list has been applied.
 type DenyList struct {
 	ID      string // the token's jti

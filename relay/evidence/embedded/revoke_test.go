@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -144,7 +145,7 @@ func TestRejectedHostKeepsHistory(t *testing.T) {
 	r.send(host, 2)
 	testkit.NoError(r.TB, r.Store.Update(t.Context(), func(tx store.Tx) error {
 		testkit.NoError(r.TB, tx.RemoveEnrolment(host.Pub()))
-		return tx.SetPolicy(store.Policy{Kind: store.PolicyAdmission, Subject: host.Pub().String(), Value: []byte(`{"state":"rejected"}`), ChangedAt: time.Now()})
+		return tx.SetPolicy(store.Policy{Kind: state.PolicyAdmission, Subject: host.Pub().String(), Value: []byte(`{"state":"rejected"}`), ChangedAt: time.Now()})
 	}))
 	r.pass()
 	r.wantHistory(host, 2)

@@ -9,10 +9,11 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // Setting is the evidence configuration of the relay that last served a store. Commands
-// that open the store follow it. Its JSON is the value of store.PolicyEvidence.
+// that open the store follow it. Its JSON is the value of state.PolicyEvidence.
 type Setting struct {
 	On   bool          `json:"on"`
 	File bool          `json:"file,omitempty"` // the sink is a SQLite file in the store's folder
@@ -24,7 +25,7 @@ type Setting struct {
 // ReadSetting returns the store's setting. If the store has none, as when version 0.6
 // wrote it, found is false and On reports whether the store has ever recorded an event.
 func ReadSetting(r store.Reader) (s Setting, found bool, err error) {
-	p, err := r.Policy(store.PolicyEvidence, "")
+	p, err := r.Policy(state.PolicyEvidence, "")
 	missing := errors.Is(err, store.ErrNotFound)
 	if err != nil && !missing {
 		return s, false, err
@@ -62,7 +63,7 @@ func SaveSetting(ctx context.Context, st store.Store, s Setting, now time.Time) 
 		return err
 	}
 	if err := st.Update(ctx, func(tx store.Tx) error {
-		return tx.SetPolicy(store.Policy{Kind: store.PolicyEvidence, Value: value, ChangedAt: backend.Millis(now)})
+		return tx.SetPolicy(store.Policy{Kind: state.PolicyEvidence, Value: value, ChangedAt: backend.Millis(now)})
 	}); err != nil {
 		return fmt.Errorf("store the evidence setting: %w", err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -262,7 +263,7 @@ func TestClockJumpKeepsOldEvents(t *testing.T) {
 	d := newProjectorRig(t, func(o *embedded.Options) { o.Keep = time.Hour })
 	pass := func(jump []byte, want string) {
 		t.Helper()
-		if err := d.store.Update(t.Context(), func(tx store.Tx) error { return tx.SetState(store.StateClockJump, jump) }); err != nil {
+		if err := d.store.Update(t.Context(), func(tx store.Tx) error { return tx.SetState(state.ClockJump, jump) }); err != nil {
 			t.Fatal(err)
 		}
 		if got, err := d.Pass(t.Context()); got != want || err != nil {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/pace"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -120,17 +121,17 @@ func TestPeerRate(t *testing.T) {
 	r := newRig(t)
 	r.node.peers["stranger"] = Peer{"stranger", r.keys["stranger"].Public()}
 	// Requests with a forged signature do not count against the peer's limit.
-	for range peerRequestsPerMinute + 10 {
+	for range pace.PeerLimit + 10 {
 		r.call(http.StatusUnauthorized, "GET", "/v1/enc-key", "", "work", "stranger")
 	}
-	for range peerRequestsPerMinute {
+	for range pace.PeerLimit {
 		r.call(http.StatusOK, "GET", "/v1/enc-key", "", "work", "work")
 	}
 	r.call(http.StatusTooManyRequests, "GET", "/v1/enc-key", "", "work", "work")
 	r.call(http.StatusTooManyRequests, "POST", "/v1/receipts", `{"receipts":[]}`, "Work", "work") // the name's case does not matter
 	r.call(http.StatusOK, "GET", "/v1/enc-key", "", "stranger", "stranger")
-	if len(r.node.seen) != peerRequestsPerMinute+1 {
-		t.Errorf("got %d seen; want %d", len(r.node.seen), peerRequestsPerMinute+1)
+	if len(r.node.seen) != pace.PeerLimit+1 {
+		t.Errorf("got %d seen; want %d", len(r.node.seen), pace.PeerLimit+1)
 	}
 	r.clock.Advance(time.Minute)
 	r.call(http.StatusOK, "GET", "/v1/enc-key", "", "work", "work")

@@ -14,10 +14,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Rate limits.
+// Rate limits. A peer also has pace.PeerLimit, which counts a request after its signature is verified.
 const (
-	peerRequestsPerMinute     = pace.PeerLimit // per peer, counted after its signature is verified
-	unsignedRequestsPerMinute = 30             // per client address, separately for hello, join and rotate
+	unsignedRequestsPerMinute = 30 // per client address, separately for hello, join and rotate
 	rateKeys                  = 4096
 )
 
@@ -69,7 +68,7 @@ func NewServer(o Options) *Server {
 		nonces:        newNonceSet(),
 		bodies:        newBudget(maxBodies, maxBodiesPerAddr),
 		slowTransfers: progress.NewPool(maxBodies),
-		peers:         ratelimit.New(peerRequestsPerMinute, rateKeys),
+		peers:         ratelimit.New(pace.PeerLimit, rateKeys),
 		hellos:        ratelimit.New(unsignedRequestsPerMinute, rateKeys),
 		joins:         ratelimit.New(unsignedRequestsPerMinute, rateKeys),
 		rotations:     ratelimit.New(unsignedRequestsPerMinute, rateKeys),

@@ -11,7 +11,7 @@ import (
 
 	"github.com/moby/sys/mountinfo"
 
-	"github.com/agentmbx/agentmbx/relay/host"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
@@ -27,7 +27,7 @@ func (w *Worker) CheckFolder() error {
 	if err != nil || w.AllowKeysInFolder {
 		return err
 	}
-	switch keys, err := findInFolder(folder, filepath.Join(w.Home, host.KeysFile)); {
+	switch keys, err := findInFolder(folder, filepath.Join(w.Home, hostdir.KeysFile)); {
 	case err != nil:
 		return fmt.Errorf("check whether the working folder contains this host's keys: %w", err)
 	case keys != "":

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/agentmbx/agentmbx/relay/host"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/util/backoff"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
@@ -232,5 +233,5 @@ func (w *Worker) retry(ctx context.Context, action string, fn func(host.Agent) e
 
 // isPermanent reports whether a retry is pointless. A busy host.db and a full disk are not permanent.
 func isPermanent(err error) bool {
-	return errkind.Of(err) != errkind.KindFailed || errors.Is(err, host.ErrNoDB) || errors.Is(err, host.ErrDamagedDB)
+	return errkind.Of(err) != errkind.KindFailed || errors.Is(err, hostdb.ErrNoDB) || errors.Is(err, host.ErrDamagedDB)
 }

@@ -1,7 +1,7 @@
 // Package holdlog reads an operator's holds, discards and releases from the relay log.
 //
 // Stores before version 0.8.0 record them nowhere else, and only the log has the actor and the
-// reason of a discard. A relay replays the log to fill store.PolicyWithheld, and a restore
+// reason of a discard. A relay replays the log to fill state.PolicyWithheld, and a restore
 // replays the log of the store that it replaces.
 package holdlog
 

@@ -89,17 +89,17 @@ func registerVFS(tls *libc.TLS, name string, open openFunc) error {
 
 // The signatures of the methods that are wrapped or called.
 type (
-	openFunc     = func(tls *libc.TLS, vfs, name, file uintptr, flags int32, outFlags uintptr) int32
-	deleteFunc   = func(tls *libc.TLS, vfs, name uintptr, syncFolder int32) int32
-	ioFunc       = func(tls *libc.TLS, file, data uintptr, n int32, offset int64) int32
-	syncFunc     = func(tls *libc.TLS, file uintptr, flags int32) int32
-	truncateFunc = func(tls *libc.TLS, file uintptr, size int64) int32
-	sizeFunc     = func(tls *libc.TLS, file, outSize uintptr) int32
-	controlFunc  = func(tls *libc.TLS, file uintptr, op int32, arg uintptr) int32
-	lockFunc     = func(tls *libc.TLS, file uintptr, first, n, flags int32) int32
-	mapFunc      = func(tls *libc.TLS, file uintptr, region, size, extend int32, out uintptr) int32
-	unmapFunc    = func(tls *libc.TLS, file uintptr, remove int32) int32
-	closeFunc    = func(tls *libc.TLS, file uintptr) int32
+	openFunc     func(tls *libc.TLS, vfs, name, file uintptr, flags int32, outFlags uintptr) int32
+	deleteFunc   func(tls *libc.TLS, vfs, name uintptr, syncFolder int32) int32
+	ioFunc       func(tls *libc.TLS, file, data uintptr, n int32, offset int64) int32
+	syncFunc     func(tls *libc.TLS, file uintptr, flags int32) int32
+	truncateFunc func(tls *libc.TLS, file uintptr, size int64) int32
+	sizeFunc     func(tls *libc.TLS, file, outSize uintptr) int32
+	controlFunc  func(tls *libc.TLS, file uintptr, op int32, arg uintptr) int32
+	lockFunc     func(tls *libc.TLS, file uintptr, first, n, flags int32) int32
+	mapFunc      func(tls *libc.TLS, file uintptr, region, size, extend int32, out uintptr) int32
+	unmapFunc    func(tls *libc.TLS, file uintptr, remove int32) int32
+	closeFunc    func(tls *libc.TLS, file uintptr) int32
 )
 
 func methodsOf(file uintptr) *uintptr { return &sqlitec.At[sqlite3.Tsqlite3_file](file).FpMethods }

@@ -21,7 +21,7 @@ func (s *Store) Check(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return tables.Tag(errors.Join(faults...), tables.ErrDamaged)
+		return tables.Tag(errors.Join(faults...), store.ErrDamaged)
 	})
 }
 

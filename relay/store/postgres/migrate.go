@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/agentmbx/agentmbx/relay/internal/migration"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -144,7 +145,7 @@ func checkStore(ctx context.Context, c *pgx.Conn, o Options) (version int, err e
 	case !found && o.Create && !o.Key.IsZero():
 		return 0, nil
 	case !found:
-		return 0, fmt.Errorf("%w in the database", sqlite.ErrNoStore)
+		return 0, fmt.Errorf("%w in the database", store.ErrNoStore)
 	}
 	if err := c.QueryRow(ctx, "SELECT version FROM "+schema+".writer").Scan(&version); err != nil {
 		return 0, err
@@ -164,11 +165,11 @@ func checkKey(stored, given wire.PublicKey) error {
 	if given.IsZero() || stored == given {
 		return nil
 	}
-	return fmt.Errorf("%w: it belongs to %s, but the configured key is %s", sqlite.ErrOtherKey, stored.Fingerprint(), given.Fingerprint())
+	return fmt.Errorf("%w: it belongs to %s, but the configured key is %s", store.ErrOtherKey, stored.Fingerprint(), given.Fingerprint())
 }
 
 func newerSchemaError(version int) error {
-	return fmt.Errorf("%w: it has PostgreSQL schema %d, but this binary supports up to %d: run the newer binary", sqlite.ErrNewerSchema, version, len(migrations))
+	return fmt.Errorf("%w: it has PostgreSQL schema %d, but this binary supports up to %d: run the newer binary", store.ErrNewerSchema, version, len(migrations))
 }
 
 // createSchema makes the schema in the current transaction. The table meta is left empty.

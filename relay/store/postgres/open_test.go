@@ -9,7 +9,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
 func TestConcurrentFirstStartsCreateOneStore(t *testing.T) {
@@ -47,7 +46,7 @@ func TestRefusedStores(t *testing.T) {
 	db := newDatabase(t, server)
 	o := testOptions(db.url(t))
 	o.Create = false
-	if _, err := Open(t.Context(), o); !errors.Is(err, sqlite.ErrNoStore) {
+	if _, err := Open(t.Context(), o); !errors.Is(err, store.ErrNoStore) {
 		t.Errorf("without Create: got %v; want ErrNoStore", err)
 	}
 	if found, err := Exists(t.Context(), o.URL); found || err != nil {
@@ -58,9 +57,9 @@ func TestRefusedStores(t *testing.T) {
 		change        string
 		open, running error
 	}{
-		{"UPDATE " + schema + ".meta SET v = sha256(v) WHERE k = 'relay_pubkey'", sqlite.ErrOtherKey, sqlite.ErrOtherKey},
-		{"UPDATE " + schema + ".writer SET version = version + 1", sqlite.ErrNewerSchema, sqlite.ErrNewerSchema},
-		{"DROP SCHEMA " + schema + " CASCADE", sqlite.ErrNoStore, store.ErrGone},
+		{"UPDATE " + schema + ".meta SET v = sha256(v) WHERE k = 'relay_pubkey'", store.ErrOtherKey, store.ErrOtherKey},
+		{"UPDATE " + schema + ".writer SET version = version + 1", store.ErrNewerSchema, store.ErrNewerSchema},
+		{"DROP SCHEMA " + schema + " CASCADE", store.ErrNoStore, store.ErrGone},
 	} {
 		server.Exec(t, db.direct, tt.change)
 		if _, err := Open(t.Context(), o); !errors.Is(err, tt.open) {

@@ -103,8 +103,8 @@ const (
 )
 
 // Open opens the store in a database, and creates or upgrades its schema. Concurrent calls
-// do that once. Its errors match sqlite.ErrNoStore, sqlite.ErrOtherKey,
-// sqlite.ErrNewerSchema, [ErrRejected] or store.ErrUnavailable.
+// do that once. Its errors match store.ErrNoStore, store.ErrOtherKey,
+// store.ErrNewerSchema, [ErrRejected] or store.ErrUnavailable.
 func Open(ctx context.Context, o Options) (*Store, error) {
 	config, readers, err := parseURL(o.URL)
 	if err != nil {

@@ -89,7 +89,7 @@ func (t *Transfer) lockAndUpgrade(ctx context.Context, waited bool) error {
 		return err
 	}
 	version, err := checkStore(ctx, t.c, Options{})
-	if t.exists = err == nil; errors.Is(err, sqlite.ErrNoStore) {
+	if t.exists = err == nil; errors.Is(err, store.ErrNoStore) {
 		return nil
 	} else if err != nil {
 		return err

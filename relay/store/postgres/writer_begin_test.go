@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -31,7 +32,7 @@ func TestOneCallDoesNotDiscardThePrefetchOfItsGroup(t *testing.T) {
 	w := newWriter(s, func() int64 { return 0 })
 	now := time.Now()
 	setPolicy := func(tx store.Tx) error {
-		return tx.SetPolicy(store.Policy{Kind: store.PolicyEvidence, Value: []byte("{}"), ChangedAt: now})
+		return tx.SetPolicy(store.Policy{Kind: state.PolicyEvidence, Value: []byte("{}"), ChangedAt: now})
 	}
 	for name, tt := range map[string]struct {
 		first call

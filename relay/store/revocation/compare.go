@@ -87,7 +87,7 @@ func (rec Record) countMissingPolicies(old Record, at time.Time) (n int) {
 // withoutLifted returns the denials that no tombstone covers. A tombstone also
 // covers lower ids, because a merge may have renumbered the denial before it was
 // lifted. The same denial added again has a higher id.
-func withoutLifted(list []Denial, lifted []LiftedDenial) []Denial {
+func withoutLifted(list []Denial, lifted []store.LiftedDenial) []Denial {
 	upTo := map[string]int64{}
 	for _, l := range lifted {
 		upTo[l.Digest] = max(upTo[l.Digest], l.ID)

@@ -28,9 +28,9 @@ func TestAccessLacks(t *testing.T) {
 		{"another host revoked", Record{Revoked: revoked(2), Denials: old.Denials}, 0, 1},
 		{"block lost", Record{Revoked: revoked(1)}, 0, 1},
 		{"block expired", Record{Revoked: revoked(1)}, 2 * time.Hour, 0},
-		{"block lifted", Record{Revoked: revoked(1), Lifted: []tables.Tombstone{{ID: 1, Digest: block.digest()}}}, 0, 0},
+		{"block lifted", Record{Revoked: revoked(1), Lifted: []store.LiftedDenial{{ID: 1, Digest: block.digest()}}}, 0, 0},
 		{"block renumbered", Record{Revoked: revoked(1), Denials: []Denial{{ID: 7, HostFP: "a"}}}, 0, 0},
-		{"bulk unblock", Record{Revoked: revoked(1), Lifted: make([]tables.Tombstone, tables.KeepLifted), LastDenial: 2000}, 0, 0},
+		{"bulk unblock", Record{Revoked: revoked(1), Lifted: make([]store.LiftedDenial, tables.KeepLifted), LastDenial: 2000}, 0, 0},
 	} {
 		if got := c.a.Lacks(old, now.Add(c.after)); got != c.want {
 			t.Errorf("%s: got %d; want %d", c.name, got, c.want)
@@ -41,7 +41,7 @@ func TestAccessLacks(t *testing.T) {
 func TestPrunedDeparturesAreNotLacked(t *testing.T) {
 	var all Record
 	for i := range int64(store.KeepDepartures + 5) {
-		for _, kind := range []string{store.PolicyLeft, store.PolicyForgotten} {
+		for _, kind := range []string{state.PolicyLeft, state.PolicyForgotten} {
 			all.Policies = append(all.Policies, Policy{kind, fmt.Sprint(i), `{"routine":true}`, time.Unix(i, 0)})
 		}
 	}
@@ -51,7 +51,7 @@ func TestPrunedDeparturesAreNotLacked(t *testing.T) {
 	testkit.Equal(t, "lacked after a rollback", rolledBack.Lacks(all, time.Time{}), 2)
 
 	key, longAgo := wire.PublicKey{1}, time.Unix(1, 0)
-	for _, kind := range []string{store.PolicyLeft, store.PolicyForgotten, state.PolicySignIns} {
+	for _, kind := range []string{state.PolicyLeft, state.PolicyForgotten, state.PolicySignIns} {
 		all.Policies = append(all.Policies, Policy{kind, key.String(), `{"routine":true}`, longAgo})
 	}
 	all.Denials = []Denial{{ID: 1, HostFP: key.Fingerprint(), Until: longAgo}}

@@ -34,7 +34,7 @@ func (rec Record) RecentPolicies() []Policy {
 func (rec Record) departureCutoff() time.Time {
 	var times []time.Time
 	for _, p := range rec.Policies {
-		if p.Kind == store.PolicyLeft { // also a removed one, so that the cutoff never moves back
+		if p.Kind == state.PolicyLeft { // also a removed one, so that the cutoff never moves back
 			times = append(times, p.ChangedAt)
 		}
 	}
@@ -45,7 +45,7 @@ func (rec Record) departureCutoff() time.Time {
 	return times[len(times)-store.KeepDepartures]
 }
 
-// isRoutineRemoval reports whether the value of a store.PolicyForgotten is that of a host that has
+// isRoutineRemoval reports whether the value of a state.PolicyForgotten is that of a host that has
 // left, or that had no approval when the sweep forgot it.
 func isRoutineRemoval(value []byte) bool {
 	var host struct{ Routine bool }
@@ -56,12 +56,12 @@ func isRoutineRemoval(value []byte) bool {
 func (rec Record) departedBefore(before time.Time) map[string]bool {
 	routine, old := map[string]bool{}, map[string]bool{}
 	for _, p := range rec.Policies {
-		if p.Kind == store.PolicyForgotten {
+		if p.Kind == state.PolicyForgotten {
 			routine[p.Subject] = isRoutineRemoval([]byte(p.Value))
 		}
 	}
 	for _, p := range rec.Policies {
-		if p.Kind == store.PolicyLeft && routine[p.Subject] && p.ChangedAt.Before(before) {
+		if p.Kind == state.PolicyLeft && routine[p.Subject] && p.ChangedAt.Before(before) {
 			old[p.Subject] = true
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -43,13 +44,13 @@ type sentItem struct {
 	id     string
 }
 
-// withheldItems has what store.PolicyWithheld records about the items of one queue.
+// withheldItems has what state.PolicyWithheld records about the items of one queue.
 type withheldItems map[sentItem]store.WithheldCopy
 
 // queuePage is how many items holdQueued reads at a time.
 const queuePage = 1000
 
-// holdWithheldItems holds the queued items that store.PolicyWithheld names. The policy records
+// holdWithheldItems holds the queued items that state.PolicyWithheld names. The policy records
 // no actor or reason, so an item that is already held keeps its own.
 func (m *Merger) holdWithheldItems() error {
 	byTarget, err := m.readWithheld()
@@ -67,10 +68,10 @@ func (m *Merger) holdWithheldItems() error {
 	return nil
 }
 
-// readWithheld returns the copies in store.PolicyWithheld, by their target's current key.
+// readWithheld returns the copies in state.PolicyWithheld, by their target's current key.
 func (m *Merger) readWithheld() (map[wire.PublicKey]withheldItems, error) {
 	var list []store.Policy
-	if err := m.Tx.Policies(store.PolicyWithheld, "", func(p store.Policy) bool { list = append(list, p); return true }); err != nil {
+	if err := m.Tx.Policies(state.PolicyWithheld, "", func(p store.Policy) bool { list = append(list, p); return true }); err != nil {
 		return nil, err
 	}
 	byTarget := map[wire.PublicKey]withheldItems{}
@@ -112,7 +113,7 @@ func (m *Merger) LastActions() (func(store.Item) (LastAction, error), error) {
 	return func(it store.Item) (LastAction, error) {
 		sender, senderErr := m.Tx.CurrentKey(it.Sender)
 		// A release changes or removes the item's policy, and a removed policy keeps its row.
-		recorded, rowErr := m.Tx.Conn.Exists("SELECT 1 FROM policies WHERE subject = ? AND kind = ?", store.WithheldPrefix+it.ID, store.PolicyWithheld)
+		recorded, rowErr := m.Tx.Conn.Exists("SELECT 1 FROM policies WHERE subject = ? AND kind = ?", store.WithheldPrefix+it.ID, state.PolicyWithheld)
 		c, listed := byTarget[it.Target][sentItem{sender, it.ID}]
 		last := Held
 		if c.Discarded {
@@ -188,10 +189,10 @@ func (m *Merger) markSendersOfLostItems(target wire.PublicKey, withheld withheld
 	return nil
 }
 
-// markWithheldSender makes the relay compare the sender's pushes with store.PolicyWithheld.
+// markWithheldSender makes the relay compare the sender's pushes with state.PolicyWithheld.
 func (m *Merger) markWithheldSender(sender wire.PublicKey) error {
-	if _, err := m.Tx.Policy(store.PolicyWithheldSender, sender.String()); !errors.Is(err, store.ErrNotFound) {
+	if _, err := m.Tx.Policy(state.PolicyWithheldSender, sender.String()); !errors.Is(err, store.ErrNotFound) {
 		return err
 	}
-	return m.Tx.SetPolicy(store.Policy{Kind: store.PolicyWithheldSender, Subject: sender.String(), Value: []byte("true"), ChangedAt: m.At})
+	return m.Tx.SetPolicy(store.Policy{Kind: state.PolicyWithheldSender, Subject: sender.String(), Value: []byte("true"), ChangedAt: m.At})
 }

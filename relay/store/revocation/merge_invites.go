@@ -10,6 +10,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
@@ -27,7 +28,7 @@ const (
 // It warns of the invites by their IDs, and returns the same text with their reasons for an alert.
 func (m *Merger) SettleInvites(trustRecords bool) (alert string, err error) {
 	var invites []store.Policy
-	if err := m.Tx.Policies(store.PolicyInvite, "", func(p store.Policy) bool { invites = append(invites, p); return true }); err != nil {
+	if err := m.Tx.Policies(state.PolicyInvite, "", func(p store.Policy) bool { invites = append(invites, p); return true }); err != nil {
 		return "", fmt.Errorf("read the invites: %w", err)
 	}
 	var replaced, recorded map[string][]string
@@ -67,7 +68,7 @@ func (m *Merger) closeInvite(id string, invite store.Invite) error {
 	if err != nil {
 		return err
 	}
-	return m.Tx.SetPolicy(store.Policy{Kind: store.PolicyInvite, Subject: id, Value: value, ChangedAt: m.At})
+	return m.Tx.SetPolicy(store.Policy{Kind: state.PolicyInvite, Subject: id, Value: value, ChangedAt: m.At})
 }
 
 // recordsAreCurrent returns false if there is a sign that the records lack more than the last
@@ -89,7 +90,7 @@ func inviteVersions(records ...Record) map[string][]string {
 	versions := map[string][]string{}
 	for _, rec := range records {
 		for _, p := range rec.Policies {
-			if p.Kind == store.PolicyInvite {
+			if p.Kind == state.PolicyInvite {
 				versions[p.Subject] = append(versions[p.Subject], p.Value)
 			}
 		}

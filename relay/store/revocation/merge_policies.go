@@ -20,9 +20,9 @@ func (m *Merger) mergePolicies() error {
 			was := have[name]
 			unchanged := p.ChangedAt.Equal(was.ChangedAt) && p.Value == was.Value
 			// Nothing removes a token's revocation, so only an altered backup can claim a later removal.
-			revokes := p.Kind == store.PolicyTokenRevoked && p.Value != "" && !isTokenRevocation(was.Value)
+			revokes := p.Kind == state.PolicyTokenRevoked && p.Value != "" && !isTokenRevocation(was.Value)
 			// Nothing changes a token either. An altered backup could raise its access, or hide its descent.
-			correctsToken := m.IsRestore && p.Kind == store.PolicyAdminToken && p.Value != ""
+			correctsToken := m.IsRestore && p.Kind == state.PolicyAdminToken && p.Value != ""
 			superseded := p.ChangedAt.Before(was.ChangedAt) && !revokes && !correctsToken
 			if unchanged || superseded {
 				continue
@@ -54,16 +54,16 @@ func (m *Merger) revokeUnconfirmedTokens() error {
 	}
 	for _, rec := range sources {
 		for _, p := range rec.Policies {
-			if p.Kind == store.PolicyAdminToken {
+			if p.Kind == state.PolicyAdminToken {
 				settled[p.Subject] = true
 			}
 		}
 	}
-	if err := m.Tx.Policies(store.PolicyTokenRevoked, "", func(p store.Policy) bool { settled[p.Subject] = true; return true }); err != nil {
+	if err := m.Tx.Policies(state.PolicyTokenRevoked, "", func(p store.Policy) bool { settled[p.Subject] = true; return true }); err != nil {
 		return err
 	}
 	var unconfirmed []string
-	if err := m.Tx.Policies(store.PolicyAdminToken, "", func(p store.Policy) bool {
+	if err := m.Tx.Policies(state.PolicyAdminToken, "", func(p store.Policy) bool {
 		if !settled[p.Subject] {
 			unconfirmed = append(unconfirmed, p.Subject)
 		}
@@ -76,7 +76,7 @@ func (m *Merger) revokeUnconfirmedTokens() error {
 		return err
 	}
 	for _, subject := range unconfirmed {
-		if err := m.Tx.SetPolicy(store.Policy{Kind: store.PolicyTokenRevoked, Subject: subject, Value: value, ChangedAt: m.At}); err != nil {
+		if err := m.Tx.SetPolicy(store.Policy{Kind: state.PolicyTokenRevoked, Subject: subject, Value: value, ChangedAt: m.At}); err != nil {
 			return err
 		}
 	}

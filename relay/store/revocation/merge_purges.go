@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -13,9 +14,9 @@ import (
 // stay until they expire or the host enrols again.
 func (m *Merger) removeForgottenHosts() error {
 	var keys []wire.PublicKey
-	for _, kind := range []string{store.PolicyForgotten, store.PolicyAdmission} {
+	for _, kind := range []string{state.PolicyForgotten, state.PolicyAdmission} {
 		if err := m.Tx.Policies(kind, "", func(p store.Policy) bool {
-			removed := kind == store.PolicyForgotten || isRejection(p)
+			removed := kind == state.PolicyForgotten || isRejection(p)
 			if key, err := wire.ParsePublicKey(p.Subject); removed && err == nil {
 				keys = append(keys, key)
 			}
@@ -45,9 +46,9 @@ func (m *Merger) endEarlierApproval(key wire.PublicKey) error {
 	var forgotten, approval store.Policy
 	for _, p := range policies {
 		switch {
-		case p.Kind == store.PolicyForgotten && !isRoutineRemoval(p.Value):
+		case p.Kind == state.PolicyForgotten && !isRoutineRemoval(p.Value):
 			forgotten = p
-		case p.Kind == store.PolicyAdmission && !isRejection(p):
+		case p.Kind == state.PolicyAdmission && !isRejection(p):
 			approval = p
 		}
 	}
@@ -58,7 +59,7 @@ func (m *Merger) endEarlierApproval(key wire.PublicKey) error {
 	return m.Tx.SetPolicy(approval)
 }
 
-// isRejection reports whether a store.PolicyAdmission rejects its host.
+// isRejection reports whether a state.PolicyAdmission rejects its host.
 func isRejection(p store.Policy) bool {
 	var admission struct{ State string }
 	return json.Unmarshal(p.Value, &admission) == nil && admission.State == store.AdmissionRejected

@@ -179,7 +179,7 @@ func (m *Merger) rotateWithoutEnrolling(current wire.PublicKey, r store.Rotation
 func (m *Merger) mergePublishedRotations() error {
 	for _, rec := range m.sources() {
 		for _, p := range rec.Published {
-			if err := m.Tx.PublishRotations(p.Publisher, []store.Rotation{store.Rotation(p.AccessRotation)}); err != nil {
+			if err := m.Tx.PublishRotations(p.Publisher, []store.Rotation{store.Rotation(p.Rotation)}); err != nil {
 				return err
 			}
 		}
@@ -196,7 +196,7 @@ func (m *Merger) publishedFromLiveKeys(recorded []store.Rotation) (links []store
 	for _, rec := range m.sources() {
 		for _, p := range rec.Published {
 			if !p.OldEnrolled {
-				all = append(all, store.Rotation(p.AccessRotation))
+				all = append(all, store.Rotation(p.Rotation))
 			}
 		}
 	}

@@ -18,15 +18,15 @@ type Record struct {
 	V            int       `json:"v"` // Version
 	StoreCreated time.Time `json:"store_created"`
 	// FormerKeys are the fingerprints of the relay keys that rekeys replaced.
-	FormerKeys []string        `json:"former_keys,omitempty"`
-	Revoked    []Enrolment     `json:"revoked,omitempty"` // including keys that were rotated
-	Rotations  []Rotation      `json:"rotations,omitempty"`
-	Published  []PublishedLink `json:"published_rotations,omitempty"`
-	Denials    []Denial        `json:"denials,omitempty"`
-	LastDenial int64           `json:"last_denial"` // the highest id ever assigned
-	Lifted     []LiftedDenial  `json:"lifted_denials,omitempty"`
-	DenyLists  []DenyList      `json:"deny_lists,omitempty"`
-	Policies   []Policy        `json:"policies,omitempty"` // including removed ones
+	FormerKeys []string             `json:"former_keys,omitempty"`
+	Revoked    []Enrolment          `json:"revoked,omitempty"` // including keys that were rotated
+	Rotations  []Rotation           `json:"rotations,omitempty"`
+	Published  []PublishedLink      `json:"published_rotations,omitempty"`
+	Denials    []Denial             `json:"denials,omitempty"`
+	LastDenial int64                `json:"last_denial"` // the highest id ever assigned
+	Lifted     []store.LiftedDenial `json:"lifted_denials,omitempty"`
+	DenyLists  []DenyList           `json:"deny_lists,omitempty"`
+	Policies   []Policy             `json:"policies,omitempty"` // including removed ones
 }
 
 // Enrolment is a revoked store.Enrolment in a Record.
@@ -56,14 +56,11 @@ type Rotation struct {
 
 // PublishedLink is a rotation that a host published for a key the store did not know.
 type PublishedLink struct {
-	AccessRotation
+	Rotation
 	Publisher wire.PublicKey `json:"publisher"`
 	// OldEnrolled is set if the old key has enrolled since, so the link does not retire it.
 	OldEnrolled bool `json:"old_enrolled,omitempty"`
 }
-
-// AccessRotation gives the Rotation in a PublishedLink its released field name.
-type AccessRotation = Rotation
 
 // Denial is a store.Denial in a Record.
 type Denial struct {
@@ -93,8 +90,3 @@ type Policy struct {
 	Value     string    `json:"value,omitempty"` // JSON; empty if the policy was removed
 	ChangedAt time.Time `json:"changed_at"`
 }
-
-// LiftedDenial is the tombstone of a denial that was removed. A missing id does
-// not prove a removal: two stores restored from one backup assign the same ids to
-// different denials.
-type LiftedDenial = tables.Tombstone

@@ -171,7 +171,7 @@ func TestMalformedAccessChangesNothing(t *testing.T) {
 		"no revocation time":         func(a *revocation.Record) { a.Revoked[0].RevokedAt = a.Revoked[0].SessionEnds },
 		"no rotation record":         func(a *revocation.Record) { a.Rotations[0].Record = nil },
 		"a key rotated twice":        func(a *revocation.Record) { a.Rotations = append(a.Rotations, a.Rotations[0]) },
-		"no publisher":               func(a *revocation.Record) { a.Published = []revocation.PublishedLink{{AccessRotation: a.Rotations[0]}} },
+		"no publisher":               func(a *revocation.Record) { a.Published = []revocation.PublishedLink{{Rotation: a.Rotations[0]}} },
 		"a denial without a subject": func(a *revocation.Record) { a.Denials[0].HostFP = "" },
 		"a repeated denial id":       func(a *revocation.Record) { a.Denials[1].ID = a.Denials[0].ID },
 		"a low last denial id":       func(a *revocation.Record) { a.LastDenial = 1 },

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
@@ -12,11 +13,11 @@ import (
 // foreign key checks, recounts every counter and compares the sender lists with their
 // index. It reads the whole database.
 func (s *Store) Check(ctx context.Context) error {
-	return s.readAll(ctx, func(c *conn) error { return dbfile.Check(c, 0) })
+	return s.readAll(ctx, func(c *tables.Conn) error { return dbfile.Check(c, 0) })
 }
 
 // readAll runs fn over one snapshot, on a connection that sorts on disk.
-func (s *Store) readAll(ctx context.Context, fn func(*conn) error) error {
+func (s *Store) readAll(ctx context.Context, fn func(*tables.Conn) error) error {
 	return s.View(ctx, func(store.Reader) (err error) { // hold a reader slot, so that Close waits
 		c, err := dbfile.Open(s.path, "ro", checkPragmas)
 		if err != nil {

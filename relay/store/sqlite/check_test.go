@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -112,17 +113,17 @@ func TestCheckFindsFaults(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer st.Close()
-			if err := st.submitCall(t.Context(), &call{direct: func(c *conn) error { _, err := c.Exec(tt.sql); return err }}); err != nil {
+			if err := st.submitCall(t.Context(), &call{direct: func(c *tables.Conn) error { _, err := c.Exec(tt.sql); return err }}); err != nil {
 				t.Fatalf("%s: %v", tt.sql, err)
 			}
 			err = st.Check(t.Context())
-			if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), tt.want) {
+			if !errors.Is(err, store.ErrDamaged) || !strings.Contains(err.Error(), tt.want) {
 				t.Fatalf("got %v; want a fault with %q", err, tt.want)
 			}
-			got := st.readAll(t.Context(), func(pages *conn) error {
-				return st.readAll(t.Context(), func(rows *conn) error { return dbfile.Checker{}.RunParallel(t.Context(), pages, rows) })
+			got := st.readAll(t.Context(), func(pages *tables.Conn) error {
+				return st.readAll(t.Context(), func(rows *tables.Conn) error { return dbfile.Checker{}.RunParallel(t.Context(), pages, rows) })
 			})
-			if !errors.Is(got, ErrDamaged) || got.Error() != err.Error() {
+			if !errors.Is(got, store.ErrDamaged) || got.Error() != err.Error() {
 				t.Errorf("on two connections: got %v; want %v", got, err)
 			}
 		})
@@ -134,7 +135,7 @@ func TestCheckWhile(t *testing.T) {
 	t.Parallel()
 	for _, dump := range releasedSchemas(t) {
 		err := openFile(t, modifiedDump(t, dump, "UPDATE items SET wire = x'00'")).CheckWhile(t.Context(), func(ctx context.Context) { <-ctx.Done() })
-		if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "item size") {
+		if !errors.Is(err, store.ErrDamaged) || !strings.Contains(err.Error(), "item size") {
 			t.Errorf("%s, damaged: got %v; want the wrong size", dump, err)
 		}
 		f := openFile(t, modifiedDump(t, dump))
@@ -161,7 +162,7 @@ func TestRenewChecksItsResult(t *testing.T) {
 		for _, current := range []string{"", modifiedDump(t, dump)} {
 			for _, disposable := range []bool{false, true} {
 				_, err := PrepareRestore(t.Context(), modifiedDump(t, dump, damage), current, RestoreOptions{Epoch: "e", At: restoreTime, Disposable: disposable})
-				if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), want) || errors.Is(err, ErrReplaced) != (current != "") {
+				if !errors.Is(err, store.ErrDamaged) || !strings.Contains(err.Error(), want) || errors.Is(err, ErrReplaced) != (current != "") {
 					t.Errorf("%s, merging %q, disposable %v: got %v; want %q", damage, current, disposable, err, want)
 				}
 			}

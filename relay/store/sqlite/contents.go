@@ -112,7 +112,7 @@ func (f *File) Contents(ctx context.Context, l ContentsOptions) (c Contents, err
 // Contents reads the whole store in one snapshot and summarises it.
 func (s *Store) Contents(ctx context.Context, l ContentsOptions) (c Contents, err error) {
 	cr := contentsReader{ContentsOptions: l, path: s.path}
-	err = s.readAll(ctx, func(conn *conn) error { c, err = cr.readParts(conn); return err })
+	err = s.readAll(ctx, func(conn *tables.Conn) error { c, err = cr.readParts(conn); return err })
 	return c, err
 }
 
@@ -122,14 +122,14 @@ type contentsReader struct {
 	schema        int    // 0 means the newest
 	path, scratch string // for sqliteos.NewSortFile
 
-	conn     *conn
+	conn     *tables.Conn
 	except   map[wire.PublicKey]bool
 	rows     int64 // hashed so far
 	contents Contents
 }
 
 // readParts summarises the database of c.
-func (cr *contentsReader) readParts(c *conn) (Contents, error) {
+func (cr *contentsReader) readParts(c *tables.Conn) (Contents, error) {
 	cr.conn = c
 	cr.contents = Contents{Parts: map[string]Part{}}
 	cr.except = map[wire.PublicKey]bool{}
@@ -167,7 +167,7 @@ func (cr *contentsReader) hashRows(p partQuery, sum *partHasher) error {
 	if cr.Wires && p.wires {
 		columns += ", wire"
 	}
-	return cr.conn.Query(func(r row) error {
+	return cr.conn.Query(func(r tables.Row) error {
 		if slices.ContainsFunc(p.keys, func(i int) bool { return cr.except[r.Key(i)] }) {
 			return nil
 		}
@@ -217,7 +217,7 @@ func (c *Contents) addPart(name string, since int, sum partHasher) {
 }
 
 // checkWire compares the wire bytes in a row's last column with the item's hash and size.
-func (c *Contents) checkWire(r row) {
+func (c *Contents) checkWire(r tables.Row) {
 	if w := r.Bytes(len(r) - 1); sha256.Sum256(w) == r.Hash(6) && int64(len(w)) == r.Int(7) {
 		return
 	}
@@ -268,7 +268,7 @@ func (f *File) BadTimes(ctx context.Context) (n int64, table string, err error) 
 }
 
 // countRow updates Live, Revoked, Head and Queues from a row.
-func (c *Contents) countRow(part string, r row) {
+func (c *Contents) countRow(part string, r tables.Row) {
 	switch {
 	case part == PartEnrolments && r[7] == nil:
 		c.Live++
@@ -293,7 +293,7 @@ type partHasher struct {
 	buf             []byte
 }
 
-func (s *partHasher) addRow(r row) {
+func (s *partHasher) addRow(r tables.Row) {
 	s.buf = s.buf[:0]
 	if first := len(r) - s.optionalColumns; !slices.ContainsFunc(r[first:], func(v driver.Value) bool { return v != nil }) {
 		r = r[:first]

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -95,7 +96,7 @@ func TestContentsOfACopy(t *testing.T) {
 // disableConstraints turns off CHECK constraints on the writer's connection.
 func disableConstraints(t *testing.T, s *Store) {
 	t.Helper()
-	if err := s.submitCall(t.Context(), &call{direct: func(c *conn) error { _, err := c.Exec("PRAGMA ignore_check_constraints = on"); return err }}); err != nil {
+	if err := s.submitCall(t.Context(), &call{direct: func(c *tables.Conn) error { _, err := c.Exec("PRAGMA ignore_check_constraints = on"); return err }}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -118,7 +119,7 @@ func TestContentsNoticeEveryValue(t *testing.T) {
 			disableConstraints(t, s)
 			for _, query := range changes {
 				err := s.Update(t.Context(), func(x store.Tx) error {
-					c := x.(*tx).Conn
+					c := x.(*tables.Tx).Conn
 					if n, err := c.Exec(query); err != nil || n != 1 {
 						return fmt.Errorf("%d rows: %w", n, err)
 					}
@@ -144,7 +145,7 @@ func TestContentsNoticeAFlippedByte(t *testing.T) {
 	s := fullStore(t)
 	undo := errors.New("undo")
 	err := s.Update(t.Context(), func(x store.Tx) error {
-		c := x.(*tx).Conn
+		c := x.(*tables.Tx).Conn
 		if _, err := c.Exec("UPDATE items SET wire = zeroblob(bytes) WHERE seq = 4"); err != nil {
 			return err
 		}
@@ -203,11 +204,11 @@ func TestLongReadsEndWithTheirContext(t *testing.T) {
 	if err := f.Check(t.Context()); err != nil {
 		t.Errorf("check after the cancellation: %v", err)
 	}
-	if err := s.submitCall(t.Context(), &call{direct: func(c *conn) error { // a statement that never ends
+	if err := s.submitCall(t.Context(), &call{direct: func(c *tables.Conn) error { // a statement that never ends
 		ctx, stop := context.WithCancel(t.Context())
 		time.AfterFunc(time.Millisecond, stop)
 		err := c.During(ctx, func() error {
-			return c.Query(func(row) error { return nil }, "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT max(i) FROM n")
+			return c.Query(func(tables.Row) error { return nil }, "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT max(i) FROM n")
 		})
 		if !errors.Is(err, context.Canceled) {
 			t.Errorf("an endless statement: got %v; want context.Canceled", err)

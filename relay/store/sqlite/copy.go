@@ -12,6 +12,7 @@ import (
 	driverpkg "modernc.org/sqlite"
 
 	"github.com/agentmbx/agentmbx/relay/internal/sqliteos"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/pagefile"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
@@ -47,7 +48,7 @@ type CopyOptions struct {
 // space while the copy is written either.
 func (s *Store) Copy(ctx context.Context, path string, o CopyOptions) error {
 	if o.Redact { // build a new file, so that the omitted mail is never written
-		return s.readAll(ctx, func(c *conn) error {
+		return s.readAll(ctx, func(c *tables.Conn) error {
 			return buildCopy(ctx, path, tableSource(c).WithProgress(0, o.Progress), len(dbfile.Migrations), o)
 		})
 	}
@@ -135,7 +136,7 @@ func (s *Store) copyStore(ctx context.Context, path string, f *os.File, o CopyOp
 	if err := c.Run("BEGIN"); err != nil {
 		return err
 	}
-	if _, err := (reader{Conn: c}).Info(); err != nil { // the first read takes the snapshot
+	if _, err := (tables.Reader{Conn: c}).Info(); err != nil { // the first read takes the snapshot
 		return err
 	}
 	if err := s.copyPages(ctx, c, path, f, o.Progress); err != nil {
@@ -155,7 +156,7 @@ func (s *Store) copyStore(ctx context.Context, path string, f *os.File, o CopyOp
 
 // copyPages copies every page of c's snapshot. The copy is complete only when Step reports
 // that nothing remains, because Finish also succeeds on a partial copy.
-func (s *Store) copyPages(ctx context.Context, c *conn, path string, f *os.File, progress func(done, total int64)) (err error) {
+func (s *Store) copyPages(ctx context.Context, c *tables.Conn, path string, f *os.File, progress func(done, total int64)) (err error) {
 	to, err := dbfile.URI(path, "rw", []string{"journal_mode(off)", "synchronous(off)"}) // f.Sync makes it durable
 	if err == nil {
 		to, err = sqliteos.Configure(to)

@@ -17,6 +17,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
@@ -110,7 +111,7 @@ func TestCopyHasNoTraceOfRemovedMail(t *testing.T) {
 				}
 				var stored []string
 				mustView(t, s, func(r store.Reader) error {
-					return r.(reader).Conn.Query(func(r row) error { stored = append(stored, r.Text(0)); return nil }, "SELECT item_id FROM items UNION SELECT item_id FROM quarantine")
+					return r.(tables.Reader).Conn.Query(func(r tables.Row) error { stored = append(stored, r.Text(0)); return nil }, "SELECT item_id FROM items UNION SELECT item_id FROM quarantine")
 				})
 				if len(goneMail(t, mustCopyPages(t, s), stored)) == 0 {
 					t.Fatal("the store has no trace to clear")
@@ -189,7 +190,7 @@ func TestCopyOfADamagedPageIsDamaged(t *testing.T) {
 			applyChanges(t, s, pushItem("a", "s", "1"), pushItem("a", "s", "2"), pushItem("a", "s", "3"))
 			var root int64
 			mustView(t, s, func(r store.Reader) (err error) {
-				root, err = r.(reader).Conn.Int("SELECT rootpage FROM sqlite_schema WHERE name = 'items'")
+				root, err = r.(tables.Reader).Conn.Int("SELECT rootpage FROM sqlite_schema WHERE name = 'items'")
 				return err
 			})
 			checkedClose(t, s)

@@ -24,7 +24,7 @@ var redactedRows = map[string]string{
 
 // forgetRedacted updates the dedup rows and counters of a copy of src that has only the
 // redactedRows. After a restore, senders can push the queued items again, but not the held ones.
-func forgetRedacted(ctx context.Context, c *conn, src dump.Source) error {
+func forgetRedacted(ctx context.Context, c *tables.Conn, src dump.Source) error {
 	for table, change := range map[string]string{"items": "DELETE FROM dedup", "quarantine": "UPDATE dedup SET dropped = 1, outcome = 'unknown'"} {
 		t := dump.Table{Name: table, Columns: []string{"item_id", "target_pubkey", "seq"}, Key: []string{"target_pubkey", "seq"}}
 		if err := src(ctx, t, func(r dump.Row) error {
@@ -43,7 +43,7 @@ func forgetRedacted(ctx context.Context, c *conn, src dump.Source) error {
 // not contain. It empties whole tables, which is quicker than deleting most of their rows,
 // and reinserts the rows to keep from the source store. Unclaimed evidence is in a separate
 // table, which is left unchanged.
-func redactCopy(from *conn, path string, o CopyOptions) (err error) {
+func redactCopy(from *tables.Conn, path string, o CopyOptions) (err error) {
 	c, err := dbfile.Open(path, "rw", []string{"journal_mode(off)", "synchronous(off)", "trusted_schema(off)"})
 	if err != nil {
 		return err
@@ -60,7 +60,7 @@ func redactCopy(from *conn, path string, o CopyOptions) (err error) {
 		return err
 	}
 	t := tables.NewTx(c, nil, nil)
-	if err := from.Query(func(r row) error { return t.PutDelivery(tables.DeliveryOf(r)) },
+	if err := from.Query(func(r tables.Row) error { return t.PutDelivery(tables.DeliveryOf(r)) },
 		"SELECT "+tables.DeliveryColumns+" FROM deliveries WHERE state IN "+dbfile.KeptDeliveryStates); err != nil {
 		return err
 	}
@@ -78,16 +78,16 @@ func redactCopy(from *conn, path string, o CopyOptions) (err error) {
 
 // keepEvidence reinserts the undelivered events. The store may project some of them before
 // it is lost, but that is safe because sinks recognise duplicates.
-func keepEvidence(from *conn, t *tx) error {
+func keepEvidence(from *tables.Conn, t *tables.Tx) error {
 	for _, undelivered := range []string{tables.EvidenceWaits, "state = 'in_flight'", "state = 'poison'"} {
-		if err := from.Query(func(r row) error { return t.InsertEvidence(tables.EvidenceOf(r)) }, tables.SelectEvidence+undelivered); err != nil {
+		if err := from.Query(func(r tables.Row) error { return t.InsertEvidence(tables.EvidenceOf(r)) }, tables.SelectEvidence+undelivered); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func putConfig(t *tx, file []byte) error {
+func putConfig(t *tables.Tx, file []byte) error {
 	if len(file) == 0 {
 		return nil
 	}
@@ -100,8 +100,8 @@ func TakeConfig(path string, schema int) (file []byte, err error) {
 	if schema < 2 { // no state table
 		return nil, nil
 	}
-	err = dbfile.With(path, []string{"journal_mode(delete)", "trusted_schema(off)", "secure_delete(on)"}, func(c *conn) error {
-		return c.Query(func(r row) error { return json.Unmarshal([]byte(r.Text(0)), &file) }, "DELETE FROM state WHERE name = ? RETURNING value", state.ConfigFile)
+	err = dbfile.With(path, []string{"journal_mode(delete)", "trusted_schema(off)", "secure_delete(on)"}, func(c *tables.Conn) error {
+		return c.Query(func(r tables.Row) error { return json.Unmarshal([]byte(r.Text(0)), &file) }, "DELETE FROM state WHERE name = ? RETURNING value", state.ConfigFile)
 	})
 	return file, err
 }

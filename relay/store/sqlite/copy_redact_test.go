@@ -136,7 +136,7 @@ func TestHalfMadeCopyIsRefused(t *testing.T) {
 	if err := s.copyStore(t.Context(), path, f, CopyOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := OpenFile(path, ""); !errors.Is(err, ErrNotAStore) {
+	if _, err := OpenFile(path, ""); !errors.Is(err, store.ErrNotAStore) {
 		t.Errorf("got %v; want ErrNotAStore", err)
 	}
 }

@@ -283,7 +283,7 @@ func TestKilledWriterLeavesItsWAL(t *testing.T) {
 	if err != nil || st.Size() == 0 {
 		t.Fatalf("WAL: got %v, %v; the test needs one that is not empty", st, err)
 	}
-	if _, err := Open(t.Context(), Options{Dir: dir, Key: storetest.Key("other relay")}); !errors.Is(err, ErrOtherKey) {
+	if _, err := Open(t.Context(), Options{Dir: dir, Key: storetest.Key("other relay")}); !errors.Is(err, store.ErrOtherKey) {
 		t.Errorf("open with another key: got %v; want ErrOtherKey", err)
 	}
 	verifyCrashed(t, dir, "after a refusal", nil, nil, map[string]int64{}, map[string]int64{})

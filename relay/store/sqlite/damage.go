@@ -34,7 +34,7 @@ func (s *Store) recordDamage(err error) {
 	if !Damaged(err) {
 		return
 	}
-	first := tables.Tag(err, ErrDamaged)
+	first := tables.Tag(err, store.ErrDamaged)
 	if !s.damage.CompareAndSwap(nil, &first) {
 		return
 	}
@@ -71,7 +71,7 @@ func (s *Store) recheckDamage(ctx context.Context) error {
 		if !Damaged(err) { // keep the earlier finding until a check refutes it
 			err = fmt.Errorf("damage was found earlier, and the database could not be checked again; fix this and restart before you restore: %w", dbfile.TranslateError(err, s.path))
 		}
-		s.recordDamage(tables.Tag(err, ErrDamaged))
+		s.recordDamage(tables.Tag(err, store.ErrDamaged))
 		return nil
 	}
 	ClearDamage(s.dir, s.log)
@@ -95,14 +95,14 @@ func (s *Store) ScanItems(ctx context.Context, damaged func(store.Item) error) e
 func (s *Store) scanTable(ctx context.Context, held bool, damaged func(store.Item) error) error {
 	var after, last int64 // rowids; mail that arrives during the scan is left out
 	err := s.View(ctx, func(r store.Reader) (err error) {
-		last, err = r.(reader).Conn.Int("SELECT max(rowid) FROM " + tables.ItemTable(held))
+		last, err = r.(tables.Reader).Conn.Int("SELECT max(rowid) FROM " + tables.ItemTable(held))
 		return err
 	})
 	for err == nil && after < last {
 		began := time.Now()
 		var list []store.Item
 		err = s.View(ctx, func(r store.Reader) (err error) {
-			list, after, err = damagedItems(r.(reader), held, after, last)
+			list, after, err = damagedItems(r.(tables.Reader), held, after, last)
 			return err
 		})
 		for i := 0; err == nil && i < len(list); i++ {
@@ -117,9 +117,9 @@ func (s *Store) scanTable(ctx context.Context, held bool, damaged func(store.Ite
 
 // damagedItems checks about scanBytes of the rows in (after, last] and returns the
 // rowid through which it has checked.
-func damagedItems(r reader, held bool, after, last int64) (list []store.Item, through int64, err error) {
+func damagedItems(r tables.Reader, held bool, after, last int64) (list []store.Item, through int64, err error) {
 	size := 0
-	err = r.Conn.Query(func(row row) error {
+	err = r.Conn.Query(func(row tables.Row) error {
 		it := tables.ItemWithWireOf(row)
 		it.Held, through = held, max(after+1, row.Int(11))
 		size += len(it.Wire)

@@ -44,7 +44,7 @@ func TestDamageIsRememberedUntilRestored(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			o, good := damagedStore(t)
 			s := mustOpen(t, o)
-			if err := touch(s); !errors.Is(err, ErrDamaged) || !errors.Is(s.Damage(), ErrDamaged) {
+			if err := touch(s); !errors.Is(err, store.ErrDamaged) || !errors.Is(s.Damage(), store.ErrDamaged) {
 				t.Errorf("got %v and damage %v; want ErrDamaged twice", err, s.Damage())
 			}
 			_ = s.Close()
@@ -69,7 +69,7 @@ func TestDamageFailsOnlyItsOwnCallInAGroup(t *testing.T) {
 	s := openWithoutWriter(t, o)
 	defer s.Close() // it would fail the check at the end of the test
 	errs := s.serveAll(inserting("b", "3"), acking("a", 1), inserting("b", "4"))
-	if errs[0] != nil || !errors.Is(errs[1], ErrDamaged) || errs[2] != nil {
+	if errs[0] != nil || !errors.Is(errs[1], store.ErrDamaged) || errs[2] != nil {
 		t.Errorf("got %v; want only the ack to fail", errs)
 	}
 	if got := queued(t, s, "b"); !slices.Equal(got, []string{"1", "2", "3", "4"}) {
@@ -86,7 +86,7 @@ func TestWrongCounterIsDamage(t *testing.T) {
 	execFile(t, o.Dir, "UPDATE items SET bytes = bytes + 4096")
 	s = mustOpen(t, o)
 	defer s.Close()
-	if err := s.Update(t.Context(), acking("a", 1)); !errors.Is(err, ErrDamaged) || s.Damage() == nil {
+	if err := s.Update(t.Context(), acking("a", 1)); !errors.Is(err, store.ErrDamaged) || s.Damage() == nil {
 		t.Errorf("got %v and damage %v; want ErrDamaged twice", err, s.Damage())
 	}
 }

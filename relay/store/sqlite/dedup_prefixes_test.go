@@ -53,7 +53,7 @@ func pruneBefore(t testing.TB, s *Store, before time.Time) {
 
 func queryInt(t testing.TB, s *Store, query string) (n int64) {
 	t.Helper()
-	testkit.NoError(t, s.View(t.Context(), func(r store.Reader) (err error) { n, err = r.(reader).Conn.Int(query); return err }))
+	testkit.NoError(t, s.View(t.Context(), func(r store.Reader) (err error) { n, err = r.(tables.Reader).Conn.Int(query); return err }))
 	return n
 }
 
@@ -131,14 +131,14 @@ func wantFoundByTime(t *testing.T, s *Store) {
 	t.Helper()
 	testkit.NoError(t, s.Check(t.Context()))
 	testkit.NoError(t, s.View(t.Context(), func(r store.Reader) error {
-		want, err := r.(reader).Conn.Collect(tables.DedupKeyOf,
+		want, err := r.(tables.Reader).Conn.Collect(tables.DedupKeyOf,
 			"SELECT sender_pubkey, item_id, target_pubkey FROM dedup ORDER BY accepted_at DESC, item_id DESC, sender_pubkey DESC, target_pubkey DESC")
 		testkit.NoError(t, err)
 		end := trafficStart.AddDate(1, 0, 0)
 		var traced []store.DedupKey
 		for next, more := (store.CopyCursor{AcceptedAt: end}), true; more && len(traced) <= len(want); {
 			more = false
-			testkit.NoError(t, r.(reader).CopiesBefore(next, time.Time{}, func(_ store.Copy, at store.CopyCursor) bool {
+			testkit.NoError(t, r.(tables.Reader).CopiesBefore(next, time.Time{}, func(_ store.Copy, at store.CopyCursor) bool {
 				traced, next = append(traced, at.Row), at
 				more = len(traced)%7 == 0
 				return !more
@@ -212,7 +212,7 @@ func TestDedupRowsAreFoundByTimeAfterAnyStatement(t *testing.T) {
 	} {
 		s := mustOpen(t, testOptions(t.TempDir()))
 		deliver(t, s, itemsWithIDs(30, func(i int) string { return fmt.Sprintf("%010d%016d", i/2, i) }))
-		mustUpdate(t, s, func(x *tx) error { return x.Conn.Run(statement) })
+		mustUpdate(t, s, func(x *tables.Tx) error { return x.Conn.Run(statement) })
 		wantFoundByTime(t, s)
 	}
 }
@@ -243,7 +243,7 @@ func TestRedactedCopyKeepsThePrefixesOfItsRows(t *testing.T) {
 	s := mustOpen(t, testOptions(t.TempDir()))
 	items := readAndAcked(1, 2)
 	deliver(t, s, items[:5])
-	mustUpdate(t, s, func(x *tx) error { _, err := x.Insert(items[5]); return err })
+	mustUpdate(t, s, func(x *tables.Tx) error { _, err := x.Insert(items[5]); return err })
 	path := filepath.Join(t.TempDir(), "copy.db")
 	testkit.NoError(t, s.Copy(t.Context(), path, CopyOptions{Redact: true}))
 	f := openFile(t, path)
@@ -263,7 +263,7 @@ func TestMigrationToSchema9DoesNotRewriteDedupRows(t *testing.T) {
 	defer c.Close()
 	testkit.NoError(t, dbfile.Migrate(c, dbfile.MigrateOptions{}))
 	var pages int64
-	testkit.Must(c.One(func(r row) { pages = r.Int(1) }, "PRAGMA wal_checkpoint"))
+	testkit.Must(c.One(func(r tables.Row) { pages = r.Int(1) }, "PRAGMA wal_checkpoint"))
 	if pages < 1 || pages > 10 {
 		t.Errorf("got %d pages written; want 1 to 10", pages)
 	}

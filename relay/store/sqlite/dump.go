@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store/internal/dump"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
@@ -26,8 +27,8 @@ func Tables() ([]dump.Table, error) {
 var mirroredTables = sync.OnceValues(func() ([]dump.Table, error) { return tablesOf(MirroredSchema) })
 
 func tablesOf(schema int) (list []dump.Table, err error) {
-	err = dbfile.InMemory(schema, func(c *conn) error {
-		return c.Query(func(r row) error {
+	err = dbfile.InMemory(schema, func(c *tables.Conn) error {
+		return c.Query(func(r tables.Row) error {
 			t := dump.Table{Name: r.Text(0), Columns: strings.Fields(r.Text(1)), Key: strings.Fields(r.Text(2))}
 			if t.Name == "published_rotations" { // its queries order by the hidden column
 				t.Columns = append(t.Columns, "rowid")
@@ -60,10 +61,10 @@ func (f *File) Dump(ctx context.Context, t dump.Table, each func(dump.Row) error
 }
 
 // tableSource returns the rows of c's database.
-func tableSource(c *conn) dump.Source {
+func tableSource(c *tables.Conn) dump.Source {
 	return func(ctx context.Context, t dump.Table, each func(dump.Row) error) error {
 		return c.During(ctx, func() error {
-			return c.Query(func(r row) error { return each(r) }, t.Query())
+			return c.Query(func(r tables.Row) error { return each(dump.Row(r)) }, t.Query())
 		})
 	}
 }
@@ -73,5 +74,5 @@ func Upgrade(path string) (err error) {
 	if err := Checkpoint(path); err != nil {
 		return err
 	}
-	return dbfile.With(path, dbfile.PrivatePragmas, func(c *conn) error { return dbfile.Migrate(c, dbfile.MigrateOptions{Now: time.Now}) })
+	return dbfile.With(path, dbfile.PrivatePragmas, func(c *tables.Conn) error { return dbfile.Migrate(c, dbfile.MigrateOptions{Now: time.Now}) })
 }

@@ -24,7 +24,7 @@ import (
 // Build writes every row of src to a new store file of the newest schema at path, and syncs it.
 // After an error the file is gone. After a crash, [OpenFile] refuses it.
 func Build(ctx context.Context, path string, src dump.Source) error {
-	return buildFile(ctx, path, src, MirroredSchema, nil, func(c *conn) error {
+	return buildFile(ctx, path, src, MirroredSchema, nil, func(c *tables.Conn) error {
 		for version := MirroredSchema + 1; version <= len(dbfile.Migrations); version++ {
 			if err := dbfile.ApplyMigration(c, version, dbfile.MigrateOptions{}); err != nil {
 				return err
@@ -47,7 +47,7 @@ func buildCopy(ctx context.Context, path string, src dump.Source, schema int, o 
 		maps.Copy(where, redactedRows)
 		o.Config = nil
 	}
-	return buildFile(ctx, path, src, schema, where, func(c *conn) error {
+	return buildFile(ctx, path, src, schema, where, func(c *tables.Conn) error {
 		if o.Redact {
 			if err := forgetRedacted(ctx, c, src); err != nil {
 				return err
@@ -62,7 +62,7 @@ func buildCopy(ctx context.Context, path string, src dump.Source, schema int, o 
 }
 
 // buildFile limits the tables named in where to those conditions, and calls finish last.
-func buildFile(ctx context.Context, path string, src dump.Source, schema int, where map[string]string, finish func(*conn) error) error {
+func buildFile(ctx context.Context, path string, src dump.Source, schema int, where map[string]string, finish func(*tables.Conn) error) error {
 	list, err := tablesOf(schema)
 	if err != nil {
 		return err
@@ -96,7 +96,7 @@ func buildFile(ctx context.Context, path string, src dump.Source, schema int, wh
 }
 
 // fillTables inserts the rows of the listed tables into an empty database.
-func fillTables(ctx context.Context, c *conn, src dump.Source, list []dump.Table, where map[string]string) error {
+func fillTables(ctx context.Context, c *tables.Conn, src dump.Source, list []dump.Table, where map[string]string) error {
 	var args []any
 	for _, t := range list {
 		if condition, ok := where[t.Name]; ok {
@@ -116,7 +116,7 @@ func fillTables(ctx context.Context, c *conn, src dump.Source, list []dump.Table
 			return c.Run(insert, args...)
 		})
 		if sqlitefile.Code(err) == sqlite3.SQLITE_CONSTRAINT {
-			return fmt.Errorf("table %s of the store %w: %w", t.Name, ErrDamaged, err)
+			return fmt.Errorf("table %s of the store %w: %w", t.Name, store.ErrDamaged, err)
 		} else if err != nil {
 			return err
 		}
@@ -131,41 +131,41 @@ func RevocationRecordOf(ctx context.Context, src dump.Source) (rec revocation.Re
 		"enrolments": "revoked_at IS NOT NULL OR host_pubkey IN (SELECT old_pubkey FROM published_rotations)",
 		"state":      "name = '" + state.LiftedDenials + "'",
 		"ops":        "op = 'rekey'",
-	}, func(r reader) (err error) { rec, err = revocation.Read(r); return err })
+	}, func(r tables.Reader) (err error) { rec, err = revocation.Read(r); return err })
 	return rec, err
 }
 
 // InfoOf returns the key, epoch and heartbeat of src.
 func InfoOf(ctx context.Context, src dump.Source) (in store.Info, err error) {
-	err = readPart(ctx, src, map[string]string{"meta": ""}, func(r reader) (err error) { in, err = r.Info(); return err })
+	err = readPart(ctx, src, map[string]string{"meta": ""}, func(r tables.Reader) (err error) { in, err = r.Info(); return err })
 	return in, err
 }
 
 // RestoredPathsOf is [RestoredPaths] for src.
 func RestoredPathsOf(ctx context.Context, src dump.Source) (paths map[string]time.Time, err error) {
 	err = readPart(ctx, src, map[string]string{"state": "name = '" + state.RestoredPaths + "'"},
-		func(r reader) (err error) { paths, err = dbfile.RestoredPaths(r); return err })
+		func(r tables.Reader) (err error) { paths, err = dbfile.RestoredPaths(r); return err })
 	return paths, err
 }
 
 // readPart runs fn on a copy in memory of the tables named in where.
-func readPart(ctx context.Context, src dump.Source, where map[string]string, fn func(reader) error) error {
+func readPart(ctx context.Context, src dump.Source, where map[string]string, fn func(tables.Reader) error) error {
 	list, err := Tables()
 	if err != nil {
 		return err
 	}
 	list = slices.DeleteFunc(list, func(t dump.Table) bool { _, ok := where[t.Name]; return !ok })
-	return dbfile.InMemory(len(dbfile.Migrations), func(c *conn) error {
+	return dbfile.InMemory(len(dbfile.Migrations), func(c *tables.Conn) error {
 		if err := fillTables(ctx, c, src, list, where); err != nil {
 			return err
 		}
-		return fn(reader{Conn: c})
+		return fn(tables.Reader{Conn: c})
 	})
 }
 
 // StateOf is StateAtRest for a store in another backend.
 func StateOf(ctx context.Context, src dump.Source, name string) (value []byte, err error) {
 	err = readPart(ctx, src, map[string]string{"state": "name = '" + strings.ReplaceAll(name, "'", "''") + "'"},
-		func(r reader) (err error) { value, err = r.State(name); return err })
+		func(r tables.Reader) (err error) { value, err = r.State(name); return err })
 	return value, err
 }

@@ -1,22 +1,6 @@
 package sqlite
 
-import (
-	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
-)
-
-// Errors from opening a store. Test for them with errors.Is.
-var (
-	ErrOtherKey     = dbfile.ErrOtherKey
-	ErrNewerSchema  = dbfile.ErrNewerSchema
-	ErrNotAStore    = dbfile.ErrNotAStore
-	ErrOtherProgram = dbfile.ErrOtherProgram
-	ErrNeedsImport  = dbfile.ErrNeedsImport
-	ErrNoStore      = dbfile.ErrNoStore
-	ErrNotAtRest    = dbfile.ErrNotAtRest
-	ErrDamaged      = tables.ErrDamaged
-	ErrBusy         = dbfile.ErrBusy
-)
+import "github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 
 // Damaged reports whether err shows that a file is damaged or is not a store. It returns
 // false for ErrNeedsImport, and for errors of the disk, of permissions and of free space.

@@ -24,7 +24,7 @@ func BenchmarkClaimEvidence(b *testing.B) {
 					b.Fatal(err)
 				}
 				defer s.Close()
-				if err := s.submitCall(b.Context(), &call{direct: func(c *conn) error {
+				if err := s.submitCall(b.Context(), &call{direct: func(c *tables.Conn) error {
 					_, err := c.Exec(of.query, waiting)
 					_, err2 := c.Exec("UPDATE totals SET value = ? WHERE name IN ('pending evidence', 'failed evidence', 'evidence numbers')", waiting)
 					if err == nil {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
@@ -235,7 +236,7 @@ func (x *faultTable) injectFault(at int, query string, applied bool, inside int,
 	var c faultCase
 	var callers []func(store.Tx) error
 	var errs []error
-	var w *conn
+	var w *tables.Conn
 	for try := 0; ; try++ {
 		c, callers = x.prepare()
 		w = x.s.writer.conn

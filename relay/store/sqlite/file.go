@@ -38,7 +38,7 @@ func (f *File) Info() store.Info { return f.db.Info }
 // those that Info().Schema has.
 func (f *File) View(fn func(store.Reader) error) error {
 	f.db.Conn.Failed = nil
-	return dbfile.TranslateError(fn(reader{Conn: f.db.Conn}), f.db.Path)
+	return dbfile.TranslateError(fn(tables.Reader{Conn: f.db.Conn}), f.db.Path)
 }
 
 // Check runs the checks of Store.Check on the file.
@@ -68,7 +68,7 @@ func (f *File) RecheckWhile(ctx context.Context, fn func(context.Context)) error
 }
 
 func (f *File) checkWhile(ctx context.Context, checker dbfile.Checker, fn func(context.Context)) (err error) {
-	var conns [2]*conn
+	var conns [2]*tables.Conn
 	for i := range conns {
 		if conns[i], err = dbfile.OpenImmutable(f.db.Path, f.scratch); err != nil {
 			return err
@@ -103,19 +103,8 @@ func (f *File) Rows() (map[string]int64, error) {
 	return rows, nil
 }
 
-// Signed is a signed record in a store at rest. [dbfile.Signed] describes its fields.
-type Signed = dbfile.Signed
-
-// Kinds of signed record.
-const (
-	SignedSenders  = dbfile.SignedSenders
-	SignedEncKey   = dbfile.SignedEncKey
-	SignedEncAd    = dbfile.SignedEncAd
-	SignedRotation = dbfile.SignedRotation
-)
-
 // Signed calls each for every signed record, and stops at its first error.
-func (f *File) Signed(ctx context.Context, each func(Signed) error) error {
+func (f *File) Signed(ctx context.Context, each func(store.Signed) error) error {
 	return f.db.EachSigned(ctx, each)
 }
 

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
@@ -28,8 +29,8 @@ func TestOpenAfterATornFirstPage(t *testing.T) {
 		want    error
 	}{
 		{"one page and its journal", dbfile.PageSize, emptyFileJournal(), nil},
-		{"no journal", dbfile.PageSize, nil, ErrNotAStore},
-		{"more than one page", 2 * dbfile.PageSize, emptyFileJournal(), ErrNotAStore},
+		{"no journal", dbfile.PageSize, nil, store.ErrNotAStore},
+		{"more than one page", 2 * dbfile.PageSize, emptyFileJournal(), store.ErrNotAStore},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			o := testOptions(t.TempDir())

@@ -57,27 +57,27 @@ func keptLookups(r hostReader, at time.Time) string {
 }
 
 // randomWrite returns a write to cacheKeys. Some fail, because of what is stored.
-func randomWrite(rnd *rand.Rand, id string) func(*tx) error {
+func randomWrite(rnd *rand.Rand, id string) func(*tables.Tx) error {
 	i := rnd.IntN(len(cacheKeys))
 	k, other := cacheKeys[i], cacheKeys[(i+1+rnd.IntN(len(cacheKeys)-1))%len(cacheKeys)]
 	at, account, n := faultTime.Add(time.Duration(rnd.IntN(10))*time.Second), []string{"", "acme"}[rnd.IntN(2)], rnd.IntN(3)
-	enrol := func(t *tx) error {
+	enrol := func(t *tables.Tx) error {
 		return t.PutEnrolment(store.Enrolment{Key: k, Name: fmt.Sprint("host", n), Account: account, AuthorizedBy: "jwks", EnrolledAt: at})
 	}
-	mail := func(t *tx) error { return push(t, storetest.Mail(k, other, id, 100)) }
-	writes := []func(*tx) error{
+	mail := func(t *tables.Tx) error { return push(t, storetest.Mail(k, other, id, 100)) }
+	writes := []func(*tables.Tx) error{
 		enrol, enrol, enrol, mail, mail, mail,
-		func(t *tx) error {
+		func(t *tables.Tx) error {
 			head, err := t.Head(k)
 			if err == nil && head > 0 {
 				_, err = t.AckThrough(k, head)
 			}
 			return err
 		},
-		func(t *tx) error { _, err := t.Revoke(k, at); return err },
-		func(t *tx) error { return t.RemoveEnrolment(k) },
-		func(t *tx) error { return errors.Join(t.MarkPurging(k, "acme", at), t.FinishPurge(k)) },
-		func(t *tx) error {
+		func(t *tables.Tx) error { _, err := t.Revoke(k, at); return err },
+		func(t *tables.Tx) error { return t.RemoveEnrolment(k) },
+		func(t *tables.Tx) error { return errors.Join(t.MarkPurging(k, "acme", at), t.FinishPurge(k)) },
+		func(t *tables.Tx) error {
 			old, err := t.Enrolment(k)
 			if next, _ := t.Enrolment(other); err != nil || !old.Live() || !next.Live() {
 				return errOwn
@@ -85,20 +85,20 @@ func randomWrite(rnd *rand.Rand, id string) func(*tx) error {
 			_, err = t.Rotate(store.Rotation{Old: k, New: other, Name: old.Name, Record: []byte("{}"), At: at})
 			return err
 		},
-		func(t *tx) error {
+		func(t *tables.Tx) error {
 			return t.PutSenderList(store.SenderList{Target: k, Senders: cacheKeys[:n], IAT: at, Record: []byte("{}"), Sig: "sig"})
 		},
-		func(t *tx) error {
+		func(t *tables.Tx) error {
 			return t.SetPolicy(store.Policy{Kind: "quota", Subject: k.String(), Value: []byte("12"[:n]), ChangedAt: at})
 		},
-		func(t *tx) error {
+		func(t *tables.Tx) error {
 			return t.AddDenial(store.Denial{HostFP: k.Fingerprint(), ClientID: []string{"", "client"}[n%2],
 				Source: "operator", AddedAt: faultTime.Add(-time.Hour), Until: at})
 		},
-		func(t *tx) error { _, err := t.PruneDenials(at, at, 10); return err },
-		func(t *tx) error { return t.SetEpoch(id) },
-		func(t *tx) error { return t.SetHeartbeat(at) },
-		func(t *tx) error { _, err := t.Conn.Exec("INSERT INTO totals VALUES (NULL, NULL)"); return err },
+		func(t *tables.Tx) error { _, err := t.PruneDenials(at, at, 10); return err },
+		func(t *tables.Tx) error { return t.SetEpoch(id) },
+		func(t *tables.Tx) error { return t.SetHeartbeat(at) },
+		func(t *tables.Tx) error { _, err := t.Conn.Exec("INSERT INTO totals VALUES (NULL, NULL)"); return err },
 	}
 	return writes[rnd.IntN(len(writes))]
 }
@@ -157,7 +157,7 @@ func TestCachedLookupsAgreeWithView(t *testing.T) {
 	}
 }
 
-func mustUpdate(t *testing.T, s *Store, fn func(*tx) error) {
+func mustUpdate(t *testing.T, s *Store, fn func(*tables.Tx) error) {
 	t.Helper()
 	if err := s.Update(t.Context(), func(x store.Tx) error { return fn(txImpl(x)) }); err != nil {
 		t.Fatal(err)
@@ -168,7 +168,7 @@ func TestHostVersion(t *testing.T) {
 	t.Parallel()
 	s := mustOpen(t, testOptions(t.TempDir()))
 	first, _ := s.HostVersion()
-	mustUpdate(t, s, func(x *tx) error {
+	mustUpdate(t, s, func(x *tables.Tx) error {
 		err := x.PutEnrolment(store.Enrolment{Key: cacheKeys[0], Name: "a", Account: "acme", AuthorizedBy: "jwks", EnrolledAt: faultTime})
 		if _, stable := s.HostVersion(); stable {
 			t.Error("during a change: got a stable version; want an unstable one")
@@ -181,7 +181,7 @@ func TestHostVersion(t *testing.T) {
 	}
 
 	mustInsert(t, s, "a", "1")
-	mustUpdate(t, s, func(x *tx) error { _, err := x.AckThrough(cacheKeys[0], 1); return err })
+	mustUpdate(t, s, func(x *tables.Tx) error { _, err := x.AckThrough(cacheKeys[0], 1); return err })
 	if err := s.Update(t.Context(), func(store.Tx) error { return errOwn }); !errors.Is(err, errOwn) {
 		t.Fatalf("refused call: got %v; want its own error", err)
 	}
@@ -217,7 +217,7 @@ func TestHostVersionIsStableAfterAFailedVacuum(t *testing.T) {
 
 func TestDenialLookupAtTheZeroTimeIsNotCached(t *testing.T) {
 	t.Parallel()
-	mustUpdate(t, mustOpen(t, testOptions(t.TempDir())), func(x *tx) error {
+	mustUpdate(t, mustOpen(t, testOptions(t.TempDir())), func(x *tables.Tx) error {
 		fp := cacheKeys[0].Fingerprint()
 		if err := x.AddDenial(store.Denial{HostFP: fp, Source: "operator", AddedAt: faultTime}); err != nil {
 			return err
@@ -230,7 +230,7 @@ func TestDenialLookupAtTheZeroTimeIsNotCached(t *testing.T) {
 
 func TestCallerCannotChangeACachedPolicy(t *testing.T) {
 	t.Parallel()
-	mustUpdate(t, mustOpen(t, testOptions(t.TempDir())), func(x *tx) error {
+	mustUpdate(t, mustOpen(t, testOptions(t.TempDir())), func(x *tables.Tx) error {
 		err := x.SetPolicy(store.Policy{Kind: "quota", Value: []byte("1"), ChangedAt: faultTime})
 		for range 2 {
 			p, _ := x.Policy("quota", "")
@@ -247,8 +247,8 @@ func TestCallerCannotChangeACachedPolicy(t *testing.T) {
 // The triggers on dedup write only that table and dedup_prefixes.
 func TestSchemaHasNoTriggersOrForeignKeys(t *testing.T) {
 	t.Parallel()
-	mustUpdate(t, mustOpen(t, testOptions(t.TempDir())), func(x *tx) error {
-		return x.Conn.Query(func(r row) error { t.Errorf("%s has a trigger or a foreign key", r.Text(0)); return nil },
+	mustUpdate(t, mustOpen(t, testOptions(t.TempDir())), func(x *tables.Tx) error {
+		return x.Conn.Query(func(r tables.Row) error { t.Errorf("%s has a trigger or a foreign key", r.Text(0)); return nil },
 			`SELECT tbl_name FROM sqlite_schema WHERE type = 'trigger' AND name NOT IN ('dedup_deleted', 'dedup_changed')
 			UNION SELECT s.name FROM sqlite_schema s, pragma_foreign_key_list(s.name) WHERE s.type = 'table'`)
 	})
@@ -258,7 +258,7 @@ func TestCachedLookupsReadOnlyHostTables(t *testing.T) {
 	t.Parallel()
 	s := mustOpen(t, testOptions(t.TempDir()))
 	var queries []string
-	mustUpdate(t, s, func(x *tx) error {
+	mustUpdate(t, s, func(x *tables.Tx) error {
 		x.Conn.Fault = func(query string, _ bool) error { queries = append(queries, query); return nil }
 		defer func() { x.Conn.Fault = nil }()
 		hostLookups(x, faultTime)
@@ -273,8 +273,8 @@ func TestCachedLookupsReadOnlyHostTables(t *testing.T) {
 	for _, word := range regexp.MustCompile(`\w+`).FindAllString(strings.Join(queries, " "), -1) {
 		words[word] = true
 	}
-	mustUpdate(t, s, func(x *tx) error {
-		return x.Conn.Query(func(r row) error {
+	mustUpdate(t, s, func(x *tables.Tx) error {
+		return x.Conn.Query(func(r tables.Row) error {
 			if name := r.Text(0); words[name] != tables.ChangesHosts("DELETE FROM "+name) {
 				t.Errorf("%s: read by a cached lookup: %v; in hostTables: %v", name, words[name], !words[name])
 			}

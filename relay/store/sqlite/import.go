@@ -17,9 +17,6 @@ import (
 // Errors from Import. Test for them with errors.Is.
 var (
 	ErrStoreExists = errors.New("a store already exists")
-	ErrInUse       = tsimport.ErrInUse
-	// ErrNotImportable means that a file is not an intact store of a TypeScript relay.
-	ErrNotImportable = tsimport.ErrNotImportable
 	// ErrImportNotSynced is returned with a valid result: the new store is in place.
 	ErrImportNotSynced = errors.New("the store was imported but may not survive a power cut")
 )

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
@@ -16,7 +18,7 @@ func FuzzImportRow(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	columns, err := c.Collect(func(r row) [2]string { return [2]string{r.Text(0), r.Text(1)} },
+	columns, err := c.Collect(func(r tables.Row) [2]string { return [2]string{r.Text(0), r.Text(1)} },
 		"SELECT s.name, c.name FROM sqlite_schema s, pragma_table_info(s.name) c WHERE s.type = 'table' AND s.name NOT LIKE 'sqlite_%' ORDER BY 1, 2")
 	if err := errors.Join(err, c.Close()); err != nil || len(columns) == 0 {
 		f.Fatalf("got %d columns, %v; want those of the fixture", len(columns), err)
@@ -52,7 +54,7 @@ func FuzzImportRow(f *testing.F) {
 		}
 		_, err = importInto(t, importOptions(t, file, dir))
 		if err != nil {
-			if !errors.Is(err, ErrNotImportable) && !errors.Is(err, ErrOtherKey) && !errors.Is(err, ErrInUse) && !errors.Is(err, ErrNewerSchema) {
+			if !errors.Is(err, store.ErrNotImportable) && !errors.Is(err, store.ErrOtherKey) && !errors.Is(err, store.ErrInUse) && !errors.Is(err, store.ErrNewerSchema) {
 				t.Errorf("%v = %#v: got %v; want a refusal", at, value, err)
 			}
 			wantOnly(t, dir, "relay.lock")

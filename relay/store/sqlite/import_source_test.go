@@ -55,7 +55,7 @@ func TestImportWithAWAL(t *testing.T) {
 	running := startHelper(t, "TestTypeScriptRelayChild", "open", tsChild+"="+file)
 	o := importOptions(t, file, dir)
 	o.Force = true
-	if _, err := importInto(t, o); !errors.Is(err, ErrInUse) || !strings.Contains(err.Error(), "stop that relay first") {
+	if _, err := importInto(t, o); !errors.Is(err, store.ErrInUse) || !strings.Contains(err.Error(), "stop that relay first") {
 		t.Errorf("got %v; want ErrInUse, and what to do", err)
 	}
 	wantOnly(t, dir, "relay.lock")

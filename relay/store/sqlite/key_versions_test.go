@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -70,7 +71,7 @@ func TestFrequentWritesLeaveOtherKeysAlone(t *testing.T) {
 	s := mustOpen(t, testOptions(t.TempDir()))
 	idle, busy := cacheKeys[0], cacheKeys[1]
 	before := readKeyState(t, s, idle)
-	mustUpdate(t, s, func(x *tx) error {
+	mustUpdate(t, s, func(x *tables.Tx) error {
 		_, errPrune := x.PruneDenials(faultTime, faultTime, 10)
 		return errors.Join(errPrune, x.SetHeartbeat(time.Now()),
 			x.PutEnrolment(store.Enrolment{Key: busy, Name: "busy", AuthorizedBy: "jwks", EnrolledAt: faultTime, SessionEnds: faultTime}),

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -40,7 +41,7 @@ func ackedAll(target string) storeChange {
 func wantCount(t *testing.T, s *Store, from string, want int64) {
 	t.Helper()
 	mustView(t, s, func(r store.Reader) error {
-		return r.(reader).Conn.Query(func(r row) error {
+		return r.(tables.Reader).Conn.Query(func(r tables.Row) error {
 			if r.Int(0) != want {
 				return fmt.Errorf("%s: got %d rows; want %d", from, r.Int(0), want)
 			}

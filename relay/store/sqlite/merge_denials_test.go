@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
@@ -165,7 +166,7 @@ func TestMergeIssuerKeys(t *testing.T) {
 	t.Parallel()
 	const mine, theirs = `{"keys":["left","stayed"]}`, `{"keys":["stayed"]}`
 	storeAuthority := func(tx store.Tx) error { // without one, the backup's issuer is kept
-		return tx.SetPolicy(store.Policy{Kind: store.PolicyAuthority, Value: []byte(`{"name":"jwks","serial":1}`), ChangedAt: faultTime})
+		return tx.SetPolicy(store.Policy{Kind: state.PolicyAuthority, Value: []byte(`{"name":"jwks","serial":1}`), ChangedAt: faultTime})
 	}
 	backup := inSequence(enrolThreeHosts, storeAuthority, setState("jwks", mine), setState("kept", "1"))
 	forgotten := func(tx store.Tx) error { return tx.SetState("jwks", nil) }

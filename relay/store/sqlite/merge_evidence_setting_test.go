@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -13,7 +14,7 @@ func TestRestoreFollowsNewestEvidenceSetting(t *testing.T) {
 	t.Parallel()
 	turn := func(on bool, at time.Time) storeChange {
 		return func(tx store.Tx) error {
-			return tx.SetPolicy(store.Policy{Kind: store.PolicyEvidence, Value: fmt.Appendf(nil, `{"on":%v}`, on), ChangedAt: at})
+			return tx.SetPolicy(store.Policy{Kind: state.PolicyEvidence, Value: fmt.Appendf(nil, `{"on":%v}`, on), ChangedAt: at})
 		}
 	}
 	released := putEvent("a", store.EvidenceDelivered, early) // events, but no policy

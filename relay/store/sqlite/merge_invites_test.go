@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -15,7 +16,7 @@ func TestMergeKeepsInvitesOnlyWithoutDoubt(t *testing.T) {
 	t.Parallel()
 	value := testkit.Must(json.Marshal(store.Invite{MaxUses: 9, ExpiresAt: restoreTime.Add(time.Hour)}))
 	invite := func(tx store.Tx) error {
-		return tx.SetPolicy(store.Policy{Kind: store.PolicyInvite, Subject: "ci", Value: value, ChangedAt: early})
+		return tx.SetPolicy(store.Policy{Kind: state.PolicyInvite, Subject: "ci", Value: value, ChangedAt: early})
 	}
 	copied, current := backupAndStore(t, inSequence(enrolThreeHosts, invite), putSenderList("alpha", late, "beta"))
 	replaced, _ := mustRenew(t, copyOfFile(t, copied), current, RestoreOptions{})

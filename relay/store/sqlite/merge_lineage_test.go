@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -162,7 +163,7 @@ func TestMergeKeepsDenialIDs(t *testing.T) {
 		applyChanges(t, s, deny("new"))
 		var got []string
 		mustView(t, s, func(r store.Reader) error {
-			a, err := revocation.Read(r.(reader))
+			a, err := revocation.Read(r.(tables.Reader))
 			for _, d := range a.Denials {
 				got = append(got, fmt.Sprint(d.ID, d.HostFP))
 			}
@@ -196,7 +197,7 @@ func TestMergeKeepsTheLaterEndOfADenial(t *testing.T) {
 	}
 	var got []time.Time
 	mustView(t, s, func(r store.Reader) error {
-		a, err := revocation.Read(r.(reader))
+		a, err := revocation.Read(r.(tables.Reader))
 		for _, d := range a.Denials {
 			got = append(got, d.Until)
 		}

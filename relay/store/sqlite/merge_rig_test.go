@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -128,7 +129,7 @@ func finishedRun(job string, at time.Time) storeChange {
 }
 
 // rawTx gives tests access to more than store.Tx offers, such as raw SQL.
-type rawTx struct{ *tx }
+type rawTx struct{ *tables.Tx }
 
 func (t *rawTx) sql(q string, args ...any) error { _, err := t.Conn.Exec(q, args...); return err }
 
@@ -138,7 +139,7 @@ func applyChanges(t *testing.T, s *Store, stories ...storeChange) {
 		if fn == nil {
 			continue
 		}
-		if err := s.Update(t.Context(), func(x store.Tx) error { return fn(&rawTx{x.(*tx)}) }); err != nil {
+		if err := s.Update(t.Context(), func(x store.Tx) error { return fn(&rawTx{x.(*tables.Tx)}) }); err != nil {
 			t.Fatalf("part %d of the story: %v", i, err)
 		}
 	}

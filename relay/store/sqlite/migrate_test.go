@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
@@ -35,7 +36,7 @@ func restoreDump(t *testing.T, dump string) (dir string) {
 		t.Fatal(err)
 	}
 	for _, q := range dbfile.NewStorePragmas {
-		if err := c.Query(func(row) error { return nil }, q); err != nil {
+		if err := c.Query(func(tables.Row) error { return nil }, q); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -56,11 +57,11 @@ type rowsOf struct {
 
 // content lists the rows of all tables, except the schema version. For a table that is in
 // before, it reads the same columns.
-func content(t *testing.T, c *conn, before map[string]rowsOf) map[string]rowsOf {
+func content(t *testing.T, c *tables.Conn, before map[string]rowsOf) map[string]rowsOf {
 	t.Helper()
 	read := func(query string, args ...any) (list []string) {
 		t.Helper()
-		if err := c.Query(func(r row) error { list = append(list, r.Text(0)); return nil }, query, args...); err != nil {
+		if err := c.Query(func(r tables.Row) error { list = append(list, r.Text(0)); return nil }, query, args...); err != nil {
 			t.Fatalf("%s: %v", query, err)
 		}
 		return list
@@ -126,7 +127,7 @@ func TestReleasedSchemasAreMigrated(t *testing.T) {
 				if in.Schema != newest || in.Epoch != "epoch-1" || in.RelayKey != relayKey {
 					t.Errorf("got %+v; want schema %d and the rest as it was in %d", in, newest, i+1)
 				}
-				sameRows(t, "migrated", before, content(t, r.(reader).Conn, before))
+				sameRows(t, "migrated", before, content(t, r.(tables.Reader).Conn, before))
 				return err
 			}); err != nil {
 				t.Fatal(err)
@@ -305,7 +306,7 @@ func TestMigrationFailsWhole(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				in, err := reader{Conn: c}.Info()
+				in, err := tables.Reader{Conn: c}.Info()
 				want := i + 1
 				if query == "COMMIT" && applied {
 					want = len(releasedSchemas(t)) + 1

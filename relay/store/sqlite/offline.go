@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/walvfs"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -26,10 +27,10 @@ func Checkpoint(path string) (err error) {
 }
 
 // removeWAL checkpoints the whole WAL and switches the database to a rollback journal.
-func removeWAL(c *conn) error {
-	if err := c.Query(func(r row) error {
+func removeWAL(c *tables.Conn) error {
+	if err := c.Query(func(r tables.Row) error {
 		if r.Int(0) != 0 {
-			return ErrBusy
+			return store.ErrBusy
 		}
 		return nil
 	}, "PRAGMA wal_checkpoint(TRUNCATE)"); err != nil {
@@ -37,7 +38,7 @@ func removeWAL(c *conn) error {
 	}
 	mode := ""
 	// The change is committed after its row is returned, so One would miss a failure.
-	if err := c.Query(func(r row) error { mode = r.Text(0); return nil }, "PRAGMA journal_mode = delete"); err != nil {
+	if err := c.Query(func(r tables.Row) error { mode = r.Text(0); return nil }, "PRAGMA journal_mode = delete"); err != nil {
 		return err
 	}
 	if mode != "delete" {
@@ -54,7 +55,7 @@ func RestoredPaths(dir string) (paths map[string]time.Time, err error) {
 	if err != nil || !exists {
 		return nil, err
 	}
-	err = readOffline(dir, func(r reader) error {
+	err = readOffline(dir, func(r tables.Reader) error {
 		in, err := r.Info()
 		if err != nil || in.Schema < 2 {
 			return err
@@ -68,7 +69,7 @@ func RestoredPaths(dir string) (paths map[string]time.Time, err error) {
 // InfoAtRest returns the metadata of the store in dir, whatever its key and schema. The
 // caller must hold the store's lock, and the store must be closed.
 func InfoAtRest(dir string) (in store.Info, err error) {
-	err = readOffline(dir, func(r reader) (err error) { in, err = r.Info(); return err })
+	err = readOffline(dir, func(r tables.Reader) (err error) { in, err = r.Info(); return err })
 	return in, err
 }
 
@@ -103,10 +104,10 @@ func CheckFolder(dir string) error {
 func CheckNotTypeScript(path string) error { return dbfile.CheckNotTypeScript(path) }
 
 // readOffline reads a closed store, including the commits in its WAL.
-func readOffline(dir string, fn func(reader) error) (err error) {
+func readOffline(dir string, fn func(tables.Reader) error) (err error) {
 	path := filepath.Join(dir, FileName)
-	read := func(c *conn) error { return fn(reader{Conn: c}) }
-	if err := CheckFolder(dir); errors.Is(err, ErrNewerSchema) {
+	read := func(c *tables.Conn) error { return fn(tables.Reader{Conn: c}) }
+	if err := CheckFolder(dir); errors.Is(err, store.ErrNewerSchema) {
 		return dbfile.ReadRefused(path, read)
 	} else if err := cmp.Or(err, dbfile.CheckHeader(path)); err != nil {
 		return err
@@ -145,7 +146,7 @@ func Sidecars(path string) (list []string, err error) {
 // StateAtRest returns a row of the state of the store in dir, or store.ErrNotFound. The
 // caller must hold the store's lock, and the store must be closed.
 func StateAtRest(dir, name string) (value []byte, err error) {
-	err = readOffline(dir, func(r reader) error {
+	err = readOffline(dir, func(r tables.Reader) error {
 		in, err := r.Info()
 		if err != nil {
 			return err

@@ -87,8 +87,8 @@ func TestFilesOfOlderSchemas(t *testing.T) {
 			t.Errorf("%s: %v", dump, err)
 		}
 		lists := 0
-		if err := f.Signed(t.Context(), func(s Signed) error {
-			if s.What == SignedSenders {
+		if err := f.Signed(t.Context(), func(s store.Signed) error {
+			if s.What == store.SignedSenders {
 				lists++
 				if !slices.Contains(s.Signers, mallory) {
 					t.Errorf("%s: got signers %v; want the revoked key, which the list names", dump, s.Signers)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/migration"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -148,20 +149,20 @@ func TestForeignFolderKeepsItsMode(t *testing.T) {
 func TestPragmas(t *testing.T) {
 	t.Parallel()
 	s := mustOpen(t, testOptions(t.TempDir()))
-	read := func(c *conn, pragma string) (v any) {
-		if _, err := c.One(func(r row) { v = r[0] }, "PRAGMA "+pragma); err != nil {
+	read := func(c *tables.Conn, pragma string) (v any) {
+		if _, err := c.One(func(r tables.Row) { v = r[0] }, "PRAGMA "+pragma); err != nil {
 			t.Errorf("pragma %s: %v", pragma, err)
 		}
 		return v
 	}
-	compare := func(which string, c *conn, want map[string]any) {
+	compare := func(which string, c *tables.Conn, want map[string]any) {
 		for pragma, w := range want {
 			if got := read(c, pragma); got != w {
 				t.Errorf("%s: %s: got %v; want %v", which, pragma, got, w)
 			}
 		}
 	}
-	if err := s.submitCall(t.Context(), &call{direct: func(c *conn) error {
+	if err := s.submitCall(t.Context(), &call{direct: func(c *tables.Conn) error {
 		compare("writer", c, map[string]any{
 			"auto_vacuum": int64(2), "page_size": int64(8192), "journal_mode": "wal", "synchronous": int64(2), "application_id": int64(dbfile.ApplicationID),
 			"foreign_keys": int64(1), "trusted_schema": int64(0),
@@ -171,7 +172,7 @@ func TestPragmas(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := s.View(t.Context(), func(r store.Reader) error {
-		c := r.(reader).Conn
+		c := r.(tables.Reader).Conn
 		compare("reader", c, map[string]any{"query_only": int64(1), "journal_mode": "wal", "trusted_schema": int64(0)})
 		if _, err := c.Exec("DELETE FROM meta"); err == nil {
 			t.Error("a write on a reader: got nil; want an error")
@@ -250,17 +251,17 @@ func TestRefusals(t *testing.T) {
 		text      string
 		unchanged bool
 	}{
-		{"another key", ownBytes, other, ErrOtherKey, other.Fingerprint(), false},
-		{"a newer schema", made(newer, "UPDATE meta SET v = v + 1 WHERE k = 'schema_version'"), relayKey, ErrNewerSchema, "newer binary", false},
+		{"another key", ownBytes, other, store.ErrOtherKey, other.Fingerprint(), false},
+		{"a newer schema", made(newer, "UPDATE meta SET v = v + 1 WHERE k = 'schema_version'"), relayKey, store.ErrNewerSchema, "newer binary", false},
 		{"another program's database", made(filepath.Join(t.TempDir(), "x"), "CREATE TABLE users (id INTEGER)", "INSERT INTO users VALUES (1)"),
-			relayKey, ErrNotAStore, "another program's", true},
+			relayKey, store.ErrNotAStore, "another program's", true},
 		{"another program's empty database with its id", made(filepath.Join(t.TempDir(), "x"), "PRAGMA application_id = 7", "VACUUM"),
-			relayKey, ErrNotAStore, "another program's", true},
-		{"a text", []byte(strings.Repeat("these are my notes\n", 1000)), relayKey, ErrNotAStore, "not an SQLite database", true},
-		{"a short text", []byte("notes"), relayKey, ErrNotAStore, "not an SQLite database", true},
-		{"half a header", []byte("SQLite format 3\x00"), relayKey, ErrNotAStore, "not an SQLite database", true},
-		{"a text, without a key", []byte("notes"), wire.PublicKey{}, ErrNotAStore, "not an SQLite database", true},
-		{"an empty file, without a key", nil, wire.PublicKey{}, ErrNoStore, "relay init", true},
+			relayKey, store.ErrNotAStore, "another program's", true},
+		{"a text", []byte(strings.Repeat("these are my notes\n", 1000)), relayKey, store.ErrNotAStore, "not an SQLite database", true},
+		{"a short text", []byte("notes"), relayKey, store.ErrNotAStore, "not an SQLite database", true},
+		{"half a header", []byte("SQLite format 3\x00"), relayKey, store.ErrNotAStore, "not an SQLite database", true},
+		{"a text, without a key", []byte("notes"), wire.PublicKey{}, store.ErrNotAStore, "not an SQLite database", true},
+		{"an empty file, without a key", nil, wire.PublicKey{}, store.ErrNoStore, "relay init", true},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -335,7 +336,7 @@ func TestOpenWithoutKeyCreatesNothing(t *testing.T) {
 	for _, dir := range []string{parent, filepath.Join(parent, "not", "there")} {
 		o := testOptions(dir)
 		o.Key = wire.PublicKey{}
-		if _, err := Open(t.Context(), o); !errors.Is(err, ErrNoStore) || !strings.Contains(err.Error(), dir) {
+		if _, err := Open(t.Context(), o); !errors.Is(err, store.ErrNoStore) || !strings.Contains(err.Error(), dir) {
 			t.Errorf("%s: got %v; want ErrNoStore with the folder", dir, err)
 		}
 	}
@@ -375,8 +376,8 @@ func TestHalfMadeStoreIsCompleted(t *testing.T) {
 				if in.RelayKey != relayKey || in.Epoch == "" {
 					t.Errorf("got %+v; want a store of the key", in)
 				}
-				vacuum, err2 := dbfile.ReadPragma(r.(reader), "auto_vacuum")
-				page, err3 := dbfile.ReadPragma(r.(reader), "page_size")
+				vacuum, err2 := dbfile.ReadPragma(r.(tables.Reader), "auto_vacuum")
+				page, err3 := dbfile.ReadPragma(r.(tables.Reader), "page_size")
 				if vacuum != 2 || page != 8192 {
 					t.Errorf("got auto_vacuum %d, page_size %d; want 2 and 8192", vacuum, page)
 				}
@@ -483,4 +484,4 @@ func TestOpenWritesNothing(t *testing.T) {
 }
 
 // txImpl returns the implementation of a transaction.
-func txImpl(t store.Tx) *tx { return t.(*tx) }
+func txImpl(t store.Tx) *tables.Tx { return t.(*tables.Tx) }

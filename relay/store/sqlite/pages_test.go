@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -73,7 +74,7 @@ func TestPagesAndStatementsPerCommit(t *testing.T) {
 func framesByTable(t *testing.T, s *Store) map[string]float64 {
 	t.Helper()
 	owners := map[int64]string{}
-	if err := s.writer.conn.Query(func(r row) error { owners[r.Int(0)] = r.Text(1); return nil }, "SELECT pageno, name FROM dbstat"); err != nil {
+	if err := s.writer.conn.Query(func(r tables.Row) error { owners[r.Int(0)] = r.Text(1); return nil }, "SELECT pageno, name FROM dbstat"); err != nil {
 		t.Fatal(err)
 	}
 	wal, err := os.ReadFile(s.path + "-wal")

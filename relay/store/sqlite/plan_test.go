@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -286,7 +287,7 @@ func TestPlans(t *testing.T) {
 func explain(t *testing.T, s *Store, query string) (plan []string) {
 	t.Helper()
 	if err := s.View(t.Context(), func(r store.Reader) error {
-		return r.(reader).Conn.Query(func(r row) error { plan = append(plan, r.Text(3)); return nil },
+		return r.(tables.Reader).Conn.Query(func(r tables.Row) error { plan = append(plan, r.Text(3)); return nil },
 			"EXPLAIN QUERY PLAN "+query, make([]any, strings.Count(query, "?"))...)
 	}); err != nil {
 		t.Fatalf("explain %s: %v", query, err)
@@ -347,9 +348,9 @@ func TestPushLeavesTheOrderBySizeAlone(t *testing.T) {
 		opened := map[string]bool{}
 		mustView(t, s, func(r store.Reader) error {
 			names := map[int64]string{}
-			c := r.(reader).Conn
-			err := c.Query(func(r row) error { names[r.Int(0)] = r.Text(1); return nil }, "SELECT rootpage, name FROM sqlite_schema")
-			return errors.Join(err, c.Query(func(r row) error {
+			c := r.(tables.Reader).Conn
+			err := c.Query(func(r tables.Row) error { names[r.Int(0)] = r.Text(1); return nil }, "SELECT rootpage, name FROM sqlite_schema")
+			return errors.Join(err, c.Query(func(r tables.Row) error {
 				if r.Text(1) == "OpenWrite" {
 					opened[names[r.Int(3)]] = true
 				}

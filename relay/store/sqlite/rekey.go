@@ -19,10 +19,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Rekeyed is the result of a rekey, and its entry in the relay log. [revocation.Rekey]
-// describes its fields.
-type Rekeyed = revocation.Rekey
-
 // Rekey binds the store to a new key. In one transaction it sets the key and a new epoch,
 // adds a log entry and an alert, and signs every waiting expiry notice again, because hosts
 // verify notices with the key that they pinned. Hosts treat the relay as a different one
@@ -30,7 +26,7 @@ type Rekeyed = revocation.Rekey
 //
 // The old private key is not needed. No relay may be running on the store. Rekey returns
 // ErrOtherKey if the store's key is not from. Unless then is nil, it runs at the end of the transaction.
-func (s *Store) Rekey(ctx context.Context, from wire.PublicKey, to wire.PrivateKey, at time.Time, actor, reason string, then func(store.Tx, Rekeyed) error) (result Rekeyed, err error) {
+func (s *Store) Rekey(ctx context.Context, from wire.PublicKey, to wire.PrivateKey, at time.Time, actor, reason string, then func(store.Tx, revocation.Rekey) error) (result revocation.Rekey, err error) {
 	at = at.UTC().Truncate(time.Millisecond)
 	if err := s.setTempStore(ctx, "file"); err != nil { // the temporary data grows with the store
 		return result, err
@@ -43,9 +39,9 @@ func (s *Store) Rekey(ctx context.Context, from wire.PublicKey, to wire.PrivateK
 			return err
 		}
 		if in.RelayKey != from {
-			return fmt.Errorf("%w: it belongs to %s, not to %s", ErrOtherKey, in.RelayKey.Fingerprint(), from.Fingerprint())
+			return fmt.Errorf("%w: it belongs to %s, not to %s", store.ErrOtherKey, in.RelayKey.Fingerprint(), from.Fingerprint())
 		}
-		result = Rekeyed{V: 1, Type: "relay-rekey", At: at, Actor: actor, Reason: reason, From: from.Fingerprint(), To: to.Public().Fingerprint(),
+		result = revocation.Rekey{V: 1, Type: "relay-rekey", At: at, Actor: actor, Reason: reason, From: from.Fingerprint(), To: to.Public().Fingerprint(),
 			ToKey: to.Public().String(), FromEpoch: in.Epoch, Epoch: uuid.NewString()}
 		if err := tables.InOrder(
 			func() error { return rekey.Bind(t, from, to, &result) },
@@ -68,7 +64,7 @@ func (s *Store) Rekey(ctx context.Context, from wire.PublicKey, to wire.PrivateK
 }
 
 // rekeyAlert returns an alert for the operator, because hosts stop using the relay at once.
-func rekeyAlert(result Rekeyed) store.Alert {
+func rekeyAlert(result revocation.Rekey) store.Alert {
 	why := ""
 	if result.Reason != "" {
 		why = ": " + result.Reason
@@ -79,7 +75,7 @@ func rekeyAlert(result Rekeyed) store.Alert {
 
 // setTempStore sets where the writer's connection keeps temporary data.
 func (s *Store) setTempStore(ctx context.Context, where string) error {
-	return s.submitCall(ctx, &call{direct: func(c *conn) error {
+	return s.submitCall(ctx, &call{direct: func(c *tables.Conn) error {
 		return dbfile.TranslateError(c.Run("PRAGMA temp_store = "+where), s.path)
 	}})
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/rekey"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -68,7 +69,7 @@ func TestRekey(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Rekey(t.Context(), next.Public(), next, at, "test", "", nil); !errors.Is(err, ErrOtherKey) {
+	if _, err := s.Rekey(t.Context(), next.Public(), next, at, "test", "", nil); !errors.Is(err, store.ErrOtherKey) {
 		t.Errorf("from another key: got %v; want ErrOtherKey", err)
 	}
 	result, err := s.Rekey(t.Context(), old.Public(), next, at.Add(time.Minute), "test", "the key was lost", nil)
@@ -121,7 +122,7 @@ func TestRekey(t *testing.T) {
 		if err != nil || len(log) != 1 {
 			t.Fatalf("log: got %v, %v", log, err)
 		}
-		var logged Rekeyed
+		var logged revocation.Rekey
 		if err := json.Unmarshal(log[0].Receipt, &logged); err != nil || logged != result {
 			t.Errorf("log: got %+v, %v; want %+v", logged, err, result)
 		}

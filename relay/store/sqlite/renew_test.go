@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
@@ -220,10 +221,10 @@ func TestFoldCheckpointsTheWAL(t *testing.T) {
 	if err := os.WriteFile(path, []byte(strings.Repeat("junk", 1000)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := Checkpoint(path); !errors.Is(err, ErrNotAStore) {
+	if err := Checkpoint(path); !errors.Is(err, store.ErrNotAStore) {
 		t.Errorf("junk: got %v; want ErrNotAStore", err)
 	}
-	if _, err := RestoredPaths(killed); !errors.Is(err, ErrNotAStore) {
+	if _, err := RestoredPaths(killed); !errors.Is(err, store.ErrNotAStore) {
 		t.Errorf("junk: got %v; want ErrNotAStore", err)
 	}
 }
@@ -278,7 +279,9 @@ func TestStatementsEndWithTheContext(t *testing.T) {
 	defer c.Close()
 	const numbers = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT "
 	for what, run := range map[string]func(stop func()) error{
-		"rows": func(stop func()) error { return c.Query(func(row) error { stop(); return nil }, numbers+"i FROM n") },
+		"rows": func(stop func()) error {
+			return c.Query(func(tables.Row) error { stop(); return nil }, numbers+"i FROM n")
+		},
 		"a write": func(stop func()) error {
 			time.AfterFunc(time.Millisecond, stop)
 			_, err := c.ExecLong("INSERT INTO state (name, value) " + numbers + "'n' || i, '1' FROM n")

@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/merge"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/salvage"
@@ -24,7 +26,7 @@ var ErrReplaced = merge.ErrReplaced
 // file at path is a private copy of a backup of the given schema, and has passed [File.Check].
 // It is not synced. After an error, discard it.
 func MigrateVerified(ctx context.Context, path string, schema int) error {
-	return dbfile.With(path, dbfile.PrivatePragmas, func(c *conn) error {
+	return dbfile.With(path, dbfile.PrivatePragmas, func(c *tables.Conn) error {
 		if schema == len(dbfile.Migrations) {
 			return c.During(ctx, func() error { return dbfile.CheckDedupConstraints(c) })
 		}
@@ -54,6 +56,6 @@ type Salvage = salvage.DB
 // OpenSalvage reads what it can of the damaged store at path and of its WAL, and
 // changes neither. Signed records that verify rejects are dropped. now dates rows
 // that are rebuilt from indexes. It returns ErrNotAStore if no row can be read.
-func OpenSalvage(ctx context.Context, path string, now time.Time, verify func(Signed) error) (*Salvage, error) {
+func OpenSalvage(ctx context.Context, path string, now time.Time, verify func(store.Signed) error) (*Salvage, error) {
 	return salvage.Open(ctx, path, now, verify)
 }

@@ -21,8 +21,8 @@ import (
 // The result lacks their later changes, so it must never replace the store.
 func (s *Store) PreviewRestore(ctx context.Context, path string, o RestoreOptions) (result MergeResult, err error) {
 	var mergeErr error // kept from readAll, which would take damage of the new file for its own
-	err = s.readAll(ctx, func(c *conn) error {
-		in, err := reader{Conn: c}.Info()
+	err = s.readAll(ctx, func(c *tables.Conn) error {
+		in, err := tables.Reader{Conn: c}.Info()
 		if err == nil {
 			result, mergeErr = merge.Run(ctx, path, "", &dbfile.File{Path: s.path, Conn: c, Info: in}, o)
 		}
@@ -32,9 +32,9 @@ func (s *Store) PreviewRestore(ctx context.Context, path string, o RestoreOption
 }
 
 // Signed is like [File.Signed], for a snapshot of s.
-func (s *Store) Signed(ctx context.Context, each func(Signed) error) error {
-	return s.readAll(ctx, func(c *conn) error {
-		in, err := reader{Conn: c}.Info()
+func (s *Store) Signed(ctx context.Context, each func(store.Signed) error) error {
+	return s.readAll(ctx, func(c *tables.Conn) error {
+		in, err := tables.Reader{Conn: c}.Info()
 		if err != nil {
 			return err
 		}
@@ -49,7 +49,7 @@ func (s *Store) CopyForSalvage(ctx context.Context, path string, progress func(d
 	if err != nil {
 		return err
 	}
-	err = s.readAll(ctx, func(c *conn) error {
+	err = s.readAll(ctx, func(c *tables.Conn) error {
 		if _, err := c.Int("PRAGMA schema_version"); err != nil { // the first read takes the snapshot
 			return err
 		}

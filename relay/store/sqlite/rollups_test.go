@@ -70,7 +70,7 @@ func TestRestoreKeepsTheNewestRollups(t *testing.T) {
 func TestSalvageKeepsRollups(t *testing.T) {
 	t.Parallel()
 	copied, current := backupAndStore(t, acceptedAt(early, 2), acceptedAt(late, 7))
-	salvage, err := OpenSalvage(t.Context(), current, restoreTime, func(Signed) error { return nil })
+	salvage, err := OpenSalvage(t.Context(), current, restoreTime, func(store.Signed) error { return nil })
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/pagefile"
@@ -15,7 +16,7 @@ import (
 
 func mustSalvage(t *testing.T, path string) *Salvage {
 	t.Helper()
-	s, err := OpenSalvage(t.Context(), path, restoreTime, func(Signed) error { return nil })
+	s, err := OpenSalvage(t.Context(), path, restoreTime, func(store.Signed) error { return nil })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,7 +95,7 @@ func TestSalvageFallsBackToAccess(t *testing.T) {
 	damaged := mustSalvage(t, current)
 	damaged.Conn.Fault = func(query string, _ bool) error {
 		if strings.Contains(query, "FROM sender_lists") {
-			return ErrDamaged
+			return store.ErrDamaged
 		}
 		return nil
 	}
@@ -125,7 +126,7 @@ func TestSalvageReadsTheWAL(t *testing.T) {
 		clear(db[:100])
 		writeFile(t, path, db)
 		writeFile(t, path+"-wal", wal)
-		if a, err := revocation.Read(reader{Conn: mustSalvage(t, path).Conn}); err != nil || len(a.Revoked) != want {
+		if a, err := revocation.Read(tables.Reader{Conn: mustSalvage(t, path).Conn}); err != nil || len(a.Revoked) != want {
 			t.Errorf("got %d revocations, %v; want %d", len(a.Revoked), err, want)
 		}
 	}

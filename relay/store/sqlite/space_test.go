@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
@@ -112,8 +113,8 @@ func TestNewMailIsRefusedBeforeTheDiskIsFull(t *testing.T) {
 // setPages simulates a full disk by limiting the database to its current size plus more pages.
 func setPages(t *testing.T, s *Store, more int64) {
 	t.Helper()
-	direct := &call{done: make(chan struct{}), direct: func(c *conn) error {
-		n, err := dbfile.ReadPragma(reader{Conn: c}, "page_count")
+	direct := &call{done: make(chan struct{}), direct: func(c *tables.Conn) error {
+		n, err := dbfile.ReadPragma(tables.Reader{Conn: c}, "page_count")
 		if err != nil {
 			return err
 		}

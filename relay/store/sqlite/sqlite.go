@@ -30,14 +30,6 @@ const (
 	reserveName = "reserve"
 )
 
-// Short names for the types that most of this package uses.
-type (
-	conn   = tables.Conn
-	row    = tables.Row
-	reader = tables.Reader
-	tx     = tables.Tx
-)
-
 // Options configure Open. The zero value of each field is usable.
 type Options struct {
 	Dir string
@@ -205,7 +197,7 @@ func (s *Store) openDatabase(ctx context.Context, o Options) (err error) {
 		s.writer.conn.Failed = nil
 		s.log.Warn("cannot clear the backup checksum from the restored store; later backups are not affected", "err", err)
 	}
-	if s.space.pageSize, err = dbfile.ReadPragma((reader{Conn: s.writer.conn}), "page_size"); err != nil {
+	if s.space.pageSize, err = dbfile.ReadPragma((tables.Reader{Conn: s.writer.conn}), "page_size"); err != nil {
 		return dbfile.TranslateError(err, s.path)
 	}
 	s.writer.setConn(s.writer.conn)
@@ -254,7 +246,7 @@ func Exists(dir string) (bool, error) {
 }
 
 func noStoreError(dir string) error {
-	return fmt.Errorf("%s: %w; set one up with: agentmbx relay init --store-dir %s", dir, ErrNoStore, input.ShellQuote(dir))
+	return fmt.Errorf("%s: %w; set one up with: agentmbx relay init --store-dir %s", dir, store.ErrNoStore, input.ShellQuote(dir))
 }
 
 // createFile creates a new store's file with mode 0600, so that SQLite never creates one
@@ -281,7 +273,7 @@ func (s *Store) createFile(o Options) error {
 	if err := f.Close(); err != nil {
 		return err
 	}
-	return dbfile.With(s.path, nil, func(c *conn) error { return c.Drain(dbfile.NewStorePragmas...) })
+	return dbfile.With(s.path, nil, func(c *tables.Conn) error { return c.Drain(dbfile.NewStorePragmas...) })
 }
 
 // isForeignEntry reports whether e is not a file that a relay creates before its store.
@@ -400,9 +392,9 @@ func (s *Store) closeAll() error {
 // bug in resetting the WAL that loses commits.
 const minVersion = "3.51.3"
 
-func checkVersion(c *conn) error {
+func checkVersion(c *tables.Conn) error {
 	var have string
-	if _, err := c.One(func(r row) { have = r.Text(0) }, "SELECT sqlite_version()"); err != nil {
+	if _, err := c.One(func(r tables.Row) { have = r.Text(0) }, "SELECT sqlite_version()"); err != nil {
 		return err
 	}
 	if !versionAtLeast(have, minVersion) {
@@ -440,7 +432,7 @@ func (s *Store) VersionOfQueue(key wire.PublicKey) (version uint64, stable bool)
 // PeersDigest returns a value that changes when a key in a host's sender list is rotated, revoked or marked as stolen.
 func (s *Store) PeersDigest(ctx context.Context, host wire.PublicKey) (digest string, err error) {
 	err = s.View(ctx, func(r store.Reader) (err error) {
-		digest, err = r.(reader).PeersDigest(host)
+		digest, err = r.(tables.Reader).PeersDigest(host)
 		return err
 	})
 	return digest, err

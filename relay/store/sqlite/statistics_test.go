@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -20,7 +22,7 @@ const analyzeScript = `ANALYZE; PRAGMA writable_schema = on;
 
 func runScriptOn(t *testing.T, path, script string) {
 	t.Helper()
-	testkit.NoError(t, dbfile.With(path, nil, func(c *conn) error { return c.Run(script) }))
+	testkit.NoError(t, dbfile.With(path, nil, func(c *tables.Conn) error { return c.Run(script) }))
 }
 
 func wantNoStatistics(t *testing.T, path string) {
@@ -88,7 +90,7 @@ func TestDifferingObjectsAreNamed(t *testing.T) {
 	} {
 		path := mustCopy(t, s, CopyOptions{})
 		runScriptOn(t, path, tt.script)
-		if _, err := OpenFile(path, ""); !errors.Is(err, ErrNotAStore) || !strings.Contains(err.Error(), tt.want) {
+		if _, err := OpenFile(path, ""); !errors.Is(err, store.ErrNotAStore) || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: got %v; want ErrNotAStore with %s", tt.script, err, tt.want)
 		}
 	}

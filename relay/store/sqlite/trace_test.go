@@ -29,7 +29,7 @@ func upgradedFrom(t *testing.T, s *Store, schema int) *Store {
 		err = errors.Join(err, dbfile.ApplyMigration(c, i+1, dbfile.MigrateOptions{Key: o.Key, Now: o.Now}))
 	}
 	script := fmt.Sprintf("ATTACH '%s' AS newer;", s.path)
-	err = errors.Join(err, c.Query(func(r row) error {
+	err = errors.Join(err, c.Query(func(r tables.Row) error {
 		script += fmt.Sprintf("REPLACE INTO main.%[1]s SELECT %s FROM newer.%[1]s;", r.Text(0), r.Text(1))
 		return nil
 	}, `SELECT t.name, (SELECT group_concat(name) FROM pragma_table_info(t.name)) FROM sqlite_schema t

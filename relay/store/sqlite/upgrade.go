@@ -19,6 +19,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/migration"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/pagefile"
 	"github.com/agentmbx/agentmbx/relay/store/state"
@@ -84,7 +85,7 @@ func (s *Store) identityForCopy(schema int, o UpgradeOptions) (*age.X25519Identi
 	case schema < 2:
 		return nil, nil
 	default:
-		if _, err := (reader{Conn: s.writer.conn}).State(state.BackupsEncrypted); errors.Is(err, store.ErrNotFound) {
+		if _, err := (tables.Reader{Conn: s.writer.conn}).State(state.BackupsEncrypted); errors.Is(err, store.ErrNotFound) {
 			return nil, nil
 		} else if err != nil {
 			return nil, err
@@ -177,7 +178,7 @@ func (s *Store) dropStatistics(ctx context.Context, o UpgradeOptions) error {
 // once the leftovers are removed.
 func (s *Store) checkUpgradeSpace(schema int, leftovers []string) error {
 	var need int64
-	if _, err := s.writer.conn.One(func(r row) { need = r.Int(0) + 2*RestoreSpace(schema, map[string]int64{"dedup": r.Int(1)}) },
+	if _, err := s.writer.conn.One(func(r tables.Row) { need = r.Int(0) + 2*RestoreSpace(schema, map[string]int64{"dedup": r.Int(1)}) },
 		"SELECT page_count * page_size, (SELECT count(*) FROM dedup) FROM pragma_page_count, pragma_page_size"); err != nil {
 		return err
 	}

@@ -153,14 +153,14 @@ func TestNoMigrationWithoutACopy(t *testing.T) {
 		change func(*Options)
 		want   error
 	}{
-		"another key": {func(o *Options) { o.Key = wire.PublicKey{9} }, ErrOtherKey},
+		"another key": {func(o *Options) { o.Key = wire.PublicKey{9} }, store.ErrOtherKey},
 		"space for the migration only": {func(o *Options) {
 			o.Free = func(string) (int64, int64, error) { return 100 * dedupRewriteBytes, 1 << 30, nil }
 		}, store.ErrFull},
 		"a failed verification": {func(o *Options) {
 			o.Upgrade.Verify = func(context.Context, string) error { return errInjected }
 		}, errInjected},
-		"wrong counters": {func(o *Options) { o.Dir = storeWithWAL(t, schema6, "UPDATE totals SET value = value + 1") }, ErrDamaged},
+		"wrong counters": {func(o *Options) { o.Dir = storeWithWAL(t, schema6, "UPDATE totals SET value = value + 1") }, store.ErrDamaged},
 	} {
 		o := testOptions(restoreDump(t, schema6))
 		tt.change(&o)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
@@ -25,7 +26,7 @@ func (s *Store) Maintain(ctx context.Context) error {
 	for steps := 2 * s.space.reusable.Load() / s.space.pageSize / vacuumPages; steps >= 0; steps-- {
 		var took time.Duration
 		var more bool
-		err := s.submitCall(ctx, &call{direct: func(*conn) (err error) {
+		err := s.submitCall(ctx, &call{direct: func(*tables.Conn) (err error) {
 			began := time.Now()
 			more, err = s.writer.vacuumStep()
 			took = time.Since(began)
@@ -122,6 +123,6 @@ func (w *writer) vacuumStep() (more bool, err error) {
 }
 
 // vacuumFreePages removes up to n free pages from the database, or all of them if n is 0.
-func vacuumFreePages(c *conn, n int) error {
+func vacuumFreePages(c *tables.Conn, n int) error {
 	return c.Drain(fmt.Sprintf("PRAGMA incremental_vacuum(%d)", n))
 }

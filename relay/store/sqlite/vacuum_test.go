@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -47,7 +48,7 @@ func pinWAL(t *testing.T, s *Store) (release func()) {
 	if _, err := c.Exec("BEGIN"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := (reader{Conn: c}).Info(); err != nil {
+	if _, err := (tables.Reader{Conn: c}).Info(); err != nil {
 		t.Fatal(err)
 	}
 	return func() {
@@ -160,7 +161,7 @@ func TestCopyHasNoFreePages(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := openFile(t, path)
-	if n, err := dbfile.ReadPragma((reader{Conn: f.db.Conn}), "freelist_count"); n != 0 || err != nil {
+	if n, err := dbfile.ReadPragma((tables.Reader{Conn: f.db.Conn}), "freelist_count"); n != 0 || err != nil {
 		t.Errorf("got %d free pages, %v; want none", n, err)
 	}
 	if st, err := os.Stat(path); err != nil || st.Size() > 2_000_000 {

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
@@ -12,11 +13,11 @@ import (
 // goroutine keeps a stack that has grown. If views ran on their callers' goroutines, each
 // host waiting in a long poll would hold 32 KiB of stack.
 type viewer struct {
-	c    *conn
+	c    *tables.Conn
 	jobs chan func()
 }
 
-func newViewer(c *conn) *viewer {
+func newViewer(c *tables.Conn) *viewer {
 	v := &viewer{c, make(chan func())}
 	go func() {
 		for job := range v.jobs {
@@ -59,7 +60,7 @@ func (s *Store) View(ctx context.Context, fn func(store.Reader) error) error {
 	}
 }
 
-func (s *Store) withSnapshot(c *conn, fn func(store.Reader) error) (err error) {
+func (s *Store) withSnapshot(c *tables.Conn, fn func(store.Reader) error) (err error) {
 	c.Failed = nil
 	if err := c.Run("BEGIN"); err != nil {
 		return dbfile.TranslateError(err, s.path)
@@ -70,7 +71,7 @@ func (s *Store) withSnapshot(c *conn, fn func(store.Reader) error) (err error) {
 			err = dbfile.TranslateError(e, s.path)
 		}
 	}()
-	if err := fn(reader{Conn: c}); err != nil {
+	if err := fn(tables.Reader{Conn: c}); err != nil {
 		if c.Failed != nil {
 			return dbfile.TranslateError(err, s.path)
 		}
@@ -82,7 +83,7 @@ func (s *Store) withSnapshot(c *conn, fn func(store.Reader) error) (err error) {
 // RevocationRecord returns the store's revocation record, read from one snapshot.
 func (s *Store) RevocationRecord(ctx context.Context) (rec revocation.Record, err error) {
 	err = s.View(ctx, func(r store.Reader) (err error) {
-		rec, err = revocation.Read(r.(reader))
+		rec, err = revocation.Read(r.(tables.Reader))
 		return err
 	})
 	return rec, err

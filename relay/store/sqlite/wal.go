@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/util/fault"
 )
@@ -37,7 +38,7 @@ func (w *writer) measureFiles() {
 func (w *writer) readHeaderValue(pragma string) (n int64, ok bool) {
 	fault := w.conn.Fault
 	w.conn.Failed, w.conn.Fault = nil, nil
-	n, err := dbfile.ReadPragma(reader{Conn: w.conn}, pragma)
+	n, err := dbfile.ReadPragma(tables.Reader{Conn: w.conn}, pragma)
 	w.conn.Failed, w.conn.Fault = nil, fault
 	return n, err == nil
 }
@@ -144,9 +145,9 @@ func (w *writer) reportUpkeep(err error) {
 	fault.Task(w.store.log, "checkpoint or vacuum the store", dbfile.TranslateError(err, w.path))
 }
 
-func checkpoint(c *conn, mode string) (result checkpointResult, err error) {
+func checkpoint(c *tables.Conn, mode string) (result checkpointResult, err error) {
 	result.frames = -1
-	err = c.Query(func(r row) error {
+	err = c.Query(func(r tables.Row) error {
 		result = checkpointResult{r.Int(0) != 0, r.Int(1), r.Int(2)}
 		return nil
 	}, "PRAGMA wal_checkpoint("+mode+")")
@@ -194,7 +195,7 @@ const (
 // runs the next group. The writer's automatic checkpoint then has little left to copy.
 type checkpointer struct {
 	running sync.Mutex // held during a checkpoint, also by the writer
-	conn    *conn
+	conn    *tables.Conn
 }
 
 // startCheckpoint begins a checkpoint unless one is running.

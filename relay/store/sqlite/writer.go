@@ -27,8 +27,8 @@ type writer struct {
 	fault     func(query string, done bool) error
 	committed func(Commit)
 
-	conn         *conn // nil after a reopen failed
-	tx           *tx
+	conn         *tables.Conn // nil after a reopen failed
+	tx           *tables.Tx
 	checkpointer checkpointer
 
 	expectedCalls        int           // how many callers to expect in a group
@@ -44,7 +44,7 @@ type writer struct {
 // A call is one request to the writer.
 type call struct {
 	fn     func(store.Tx) error
-	direct func(*conn) error // if set, runs alone, outside a transaction
+	direct func(*tables.Conn) error // if set, runs alone, outside a transaction
 	err    error
 	done   chan struct{}
 }
@@ -315,7 +315,7 @@ func (w *writer) commitGroup() error {
 	}
 	if err := w.tx.FlushCounters(); err != nil {
 		if sqlitefile.Code(err) == sqlite3.SQLITE_CONSTRAINT { // a counter disagrees with the rows it counts
-			err = tables.Tag(err, ErrDamaged)
+			err = tables.Tag(err, store.ErrDamaged)
 			w.store.recordDamage(err)
 		}
 		return err
@@ -359,7 +359,7 @@ func (w *writer) reopenConn() error {
 	return nil
 }
 
-func (w *writer) setConn(c *conn) {
+func (w *writer) setConn(c *tables.Conn) {
 	c.Fault, c.OnError = w.fault, w.store.recordDamage
 	c.MakeWriter(&w.store.hostVersion)
 	w.autoCheckpointOff = false
@@ -400,6 +400,6 @@ func writerPragmas(walPages int64) []string {
 }
 
 // openWriter opens a store's writing connection.
-func openWriter(path string, walPages int64) (*conn, error) {
+func openWriter(path string, walPages int64) (*tables.Conn, error) {
 	return dbfile.OpenVFS(walvfs.Joined, path, "rw", writerPragmas(walPages))
 }

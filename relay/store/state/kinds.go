@@ -82,7 +82,7 @@ const (
 	// PendingHosts is a list of relay.pendingHost, or null if that is empty. In a store without a
 	// stored authority, even a malformed one is a sign that hosts need approval.
 	PendingHosts = "pending-hosts"
-	// LiftedDenials is a list of tables.Tombstone. Without it, a merge keeps the denials.
+	// LiftedDenials is a list of store.LiftedDenial. Without it, a merge keeps the denials.
 	LiftedDenials = "lifted_denials"
 	// OffsiteMerged is a backupjobs.mergedRecord, which lets a start skip the bucket's record.
 	OffsiteMerged = "offsite-merged"
@@ -183,9 +183,11 @@ const (
 
 // Rows about the clock and background work.
 const (
-	// ClockJump is a relay.clockJump. Nothing is deleted by age while it exists.
+	// ClockJump is a relay.clockJump. It exists from a jump until the relay trusts the clock again, and
+	// nothing is deleted by age meanwhile.
 	ClockJump = "clock"
-	// LastServed is the heartbeat that a command replaced. A malformed one counts as a clock jump.
+	// LastServed is the heartbeat that a command replaced. A starting relay checks the clock against it
+	// and then removes it. A malformed one counts as a clock jump.
 	LastServed = "last_served"
 	// EvidenceMarker is an embedded.marker. A malformed one means that the sink has lost events.
 	EvidenceMarker = "evidence-marker"

@@ -46,15 +46,16 @@ const (
 	// return or replacement needs a free slot, or an account could outgrow its limit by denying and
 	// replacing hosts.
 	PolicyDisplaced = "displaced"
-	// PolicyWithheldSender is true. A merge sets it if the store has lost a withheld item of the host.
+	// PolicyWithheldSender is true. A merge sets it if the store has lost a withheld item of the host,
+	// whose pushes must then be compared with PolicyWithheld.
 	PolicyWithheldSender = "withheld-sender"
 	// PolicyStolen is true. It marks a host that was revoked as stolen, so that its peers pause it.
 	// Its mail is also held if the store lacked it then, and merges it from the bucket later.
 	PolicyStolen = "stolen"
-	// PolicyLeft is a relay.departedHost. Its key also has a PolicyForgotten.
+	// PolicyLeft is a relay.departedHost: the last enrolment of a host that has left. Its key also has a PolicyForgotten.
 	PolicyLeft = "left"
-	// PolicyForgotten is a relay.forgottenHost, which leaving and forgetting write. A merge removes the
-	// key's live enrolment. A routine removal is a Restriction only in an account.
+	// PolicyForgotten is a relay.forgottenHost, which leaving and forgetting write. It lasts until the key
+	// enrols again. A merge removes the key's live enrolment. A routine removal is a Restriction only in an account.
 	PolicyForgotten = "forgotten"
 	// PolicySignIns is a list of SignIn, newest first. It outlasts forgetting, because a denial or
 	// revocation of the key must still apply to them. A merge derives the SignInHosts rows from it.
@@ -73,9 +74,9 @@ const (
 
 // Policies about the relay.
 const (
-	// PolicyAuthority is a relay.StoredAuthority. Only a private one is a Refusal.
+	// PolicyAuthority is a relay.StoredAuthority: who may enrol. Only a private one is a Refusal.
 	PolicyAuthority = "authority"
-	// PolicyEvidence is an embedded.Setting.
+	// PolicyEvidence is an embedded.Setting. The boolean "on" in its JSON says whether events are recorded.
 	PolicyEvidence = "evidence"
 	// PolicyMaintenance is a relay.Maintenance.
 	PolicyMaintenance = "maintenance"
@@ -89,7 +90,8 @@ const (
 	// a token that only the backup or a damaged store has.
 	PolicyAdminToken = "admin-token"
 	// PolicyTokenRevoked is a store.TokenRevocation with its token's subject. A restore writes one for
-	// each token that it revokes. It is never changed.
+	// each token that it revokes. It is never changed or removed, so no merge can undo a revocation,
+	// whatever the clocks said.
 	PolicyTokenRevoked = "admin-token-revoked"
 	// PolicyDenialLift is a relay.denialLift, whose subject is a digest of the denied host and client.
 	PolicyDenialLift = "denial-lift"
@@ -97,7 +99,7 @@ const (
 	// store is intact, or it is for several uses and a recovery that is not degraded finds it in the bucket.
 	// Only a use or revocation of an invite that is open here is a Restriction.
 	PolicyInvite = "invite"
-	// PolicyWithheld is a list of store.WithheldCopy, whose subject names an item. A merge holds the
-	// queued copies again.
+	// PolicyWithheld is a list of store.WithheldCopy, whose subject names an item. If the item has many
+	// copies, the further ones have subjects that also name their target. A merge holds the queued copies again.
 	PolicyWithheld = "withheld"
 )

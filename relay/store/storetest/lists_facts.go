@@ -98,7 +98,7 @@ func (f *factWriter) writeAdminViews(l string, k wire.PublicKey, sc Scope) {
 	}
 }
 
-type shareLister = func(of, after wire.PublicKey, each func(wire.PublicKey, store.Usage) bool) error
+type shareLister func(of, after wire.PublicKey, each func(wire.PublicKey, store.Usage) bool) error
 
 // writeShares writes shares in key order if the scope is global, and otherwise in label order.
 func (f *factWriter) writeShares(what string, k wire.PublicKey, sc Scope, list shareLister) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
@@ -45,7 +46,7 @@ func (m *Manager) PublishMonitors() {
 }
 
 // LoadWriter is like [offsite.Member.Load], and also works without a bucket.
-func (m *Manager) LoadWriter(ctx context.Context) (state []byte, place string, err error) {
+func (m *Manager) LoadWriter(ctx context.Context) (saved []byte, place string, err error) {
 	return bucketMember{store: m.Store, dir: m.Folder.StoreDir}.Load(ctx)
 }
 
@@ -55,18 +56,18 @@ func (m bucketMember) RecoveryDegraded(ctx context.Context) (bool, error) {
 }
 
 // Load implements [offsite.Member].
-func (m bucketMember) Load(ctx context.Context) (state []byte, identity string, err error) {
+func (m bucketMember) Load(ctx context.Context) (saved []byte, identity string, err error) {
 	err = m.store.View(store.WithRecurring(ctx, "bucket state"), func(r store.Reader) (err error) {
 		identity, err = r.Place()
 		if err == nil && identity == "" {
 			identity, err = folderIdentity(m.dir)
 		}
 		if err == nil {
-			state, err = store.State(r, offsite.StateName)
+			saved, err = store.State(r, state.OffsiteWriter)
 		}
 		return err
 	})
-	return state, identity, err
+	return saved, identity, err
 }
 
 // folderIdentity returns an identifier of dir that differs for a copy of it, and for a
@@ -85,12 +86,12 @@ func folderIdentity(dir string) (string, error) {
 // Swap implements [offsite.Member].
 func (m bucketMember) Swap(ctx context.Context, old, next []byte) (swapped bool, err error) {
 	err = m.store.Update(ctx, func(tx store.Tx) error {
-		state, err := store.State(tx, offsite.StateName)
-		swapped = err == nil && bytes.Equal(state, old)
+		saved, err := store.State(tx, state.OffsiteWriter)
+		swapped = err == nil && bytes.Equal(saved, old)
 		if !swapped {
 			return err
 		}
-		return tx.SetState(offsite.StateName, next)
+		return tx.SetState(state.OffsiteWriter, next)
 	})
 	return swapped, err
 }

@@ -117,7 +117,7 @@ func (m *Manager) MergeAtStart(ctx context.Context, replaced, readOnly bool) err
 func (m *Manager) inspectStore(ctx context.Context, replaced bool) (suspicion string, merged mergedRecord, err error) {
 	err = m.Store.View(ctx, func(r store.Reader) error {
 		in, infoErr := r.Info()
-		writer, writerErr := store.State(r, offsite.StateName)
+		writer, writerErr := store.State(r, state.OffsiteWriter)
 		database, databaseErr := r.Place()
 		marked, markErr := relay.AwaitingMerge(r)
 		merged, err = store.StateJSON[mergedRecord](r, state.OffsiteMerged)

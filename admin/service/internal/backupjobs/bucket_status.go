@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
@@ -34,7 +35,7 @@ func (b *bucket) readView(ctx context.Context) (v bucketView, err error) {
 	var listing bucketListing
 	var sync bucketSync
 	var epoch string
-	var state []byte
+	var saved []byte
 	if err := b.Store.View(store.WithRecurring(ctx, "bucket"), func(r store.Reader) error {
 		in, err := r.Info()
 		if err != nil {
@@ -46,10 +47,10 @@ func (b *bucket) readView(ctx context.Context) (v bucketView, err error) {
 		if v.suspicion, err = relay.AwaitingMerge(r); err != nil {
 			return err
 		}
-		if state, err = store.State(r, offsite.StateName); err != nil {
+		if saved, err = store.State(r, state.OffsiteWriter); err != nil {
 			return err
 		}
-		v.rival, epoch = offsite.ConflictIn(state), in.Epoch
+		v.rival, epoch = offsite.ConflictIn(saved), in.Epoch
 		listing, sync, err = b.readBucket(r, in.CreatedAt)
 		return err
 	}); err != nil {
@@ -59,7 +60,7 @@ func (b *bucket) readView(ctx context.Context) (v bucketView, err error) {
 	v.OffsiteStatus, v.damaged, v.missing = newBucketStatus(b.Bucket.URL(), listing, sync, change, now), contents.Damaged, sync.Missing
 	v.late = change.Count > 0 && min(now.Sub(change.Since), now.Sub(b.Started)) > maxLag
 	v.mergeLate = v.suspicion != "" && b.timeWaited(epoch, now) > maxLag
-	v.conflict = conflictText(state, now)
+	v.conflict = conflictText(saved, now)
 	v.unreadable = contents.Unreadable
 	v.earlierStore = contents.Others && v.Backup == nil && !b.NewStore
 	return v, nil

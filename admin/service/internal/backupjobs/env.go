@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 )
 
 // env is the configuration that the manager, the folder and the bucket share.
@@ -53,5 +53,5 @@ func (e *env) isLeader(ctx context.Context) bool { return e.Leader == nil || sto
 type Source interface {
 	backup.Source
 	// RevocationRecord returns everything that the bucket must know to keep revoked hosts out.
-	RevocationRecord(context.Context) (offsite.Access, error)
+	RevocationRecord(context.Context) (revocation.Record, error)
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/file"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
@@ -23,18 +24,18 @@ var (
 		{Kind: errkind.KindUnhealthy, Matches: hasAdminKind("UNHEALTHY")},
 	}
 	storeRules = []errkind.Rule{
-		{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(sqlite.ErrOtherKey, sqlite.ErrNewerSchema, sqlite.ErrNotAStore, sqlite.ErrInterrupted)},
+		{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(store.ErrOtherKey, store.ErrNewerSchema, store.ErrNotAStore, sqlite.ErrInterrupted)},
 		{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(postgres.ErrRejected, relay.ErrKeyLost, backup.ErrRefused)},
 		{Kind: errkind.KindRefused, Matches: errkind.HasType[*sqlite.LockedError]},
-		{Kind: errkind.KindNotFound, Matches: errkind.IsAnyOf(sqlite.ErrNoStore)},
+		{Kind: errkind.KindNotFound, Matches: errkind.IsAnyOf(store.ErrNoStore)},
 	}
 	importRules = []errkind.Rule{
-		{Kind: errkind.KindUnhealthy, Matches: errkind.IsAnyOf(sqlite.ErrNotImportable, sqlite.ErrNewerSchema)},
-		{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(sqlite.ErrStoreExists, sqlite.ErrInUse, relay.ErrKeyConflict)},
+		{Kind: errkind.KindUnhealthy, Matches: errkind.IsAnyOf(store.ErrNotImportable, store.ErrNewerSchema)},
+		{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(sqlite.ErrStoreExists, store.ErrInUse, relay.ErrKeyConflict)},
 	}
 	restoreRules = []errkind.Rule{
 		{Kind: errkind.KindUsage, Matches: errkind.IsAnyOf(backup.ErrEncrypted)},
-		{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(sqlite.ErrBusy)},
+		{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(store.ErrBusy)},
 	}
 	outboxRules = []errkind.Rule{
 		{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(file.ErrForeign, file.ErrNewer)},

@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/host"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
@@ -25,12 +26,12 @@ func TestClassify(t *testing.T) {
 		{"unknown error", Restore, errors.New("unknown"), errkind.KindFailed},
 		{"missing file in a restore", Restore, fs.ErrNotExist, errkind.KindNotFound},
 		{"missing file of a store", Store, fs.ErrNotExist, errkind.KindFailed},
-		{"newer store", Store, sqlite.ErrNewerSchema, errkind.KindRefused},
-		{"newer source of an import", Import, sqlite.ErrNewerSchema, errkind.KindUnhealthy},
+		{"newer store", Store, store.ErrNewerSchema, errkind.KindRefused},
+		{"newer source of an import", Import, store.ErrNewerSchema, errkind.KindUnhealthy},
 		{"locked store in an import", Import, &sqlite.LockedError{}, errkind.KindRefused},
 		{"encrypted backup in a restore", Restore, backup.ErrEncrypted, errkind.KindUsage},
-		{"other key in a restore", Restore, sqlite.ErrOtherKey, errkind.KindRefused},
-		{"a restore keeps the kind of a store's error", Restore, errkind.Usage(sqlite.ErrOtherKey), errkind.KindUsage},
+		{"other key in a restore", Restore, store.ErrOtherKey, errkind.KindRefused},
+		{"a restore keeps the kind of a store's error", Restore, errkind.Usage(store.ErrOtherKey), errkind.KindUsage},
 		{"a rule overrides an earlier kind", Admin, errkind.Usage(admin.ErrRefused), errkind.KindRefused},
 		{"wrapped error of a host", host.Classify, fmt.Errorf("open: %w", host.ErrNoHome), errkind.KindNotFound},
 	} {

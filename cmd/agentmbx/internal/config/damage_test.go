@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/backup"
 )
 
 const (
@@ -70,7 +72,7 @@ func fileErrors(t *testing.T, name string) func(text string) (Settings, error) {
 func TestDamagedFilesNameTheLineAndNoSecret(t *testing.T) {
 	for name, sample := range map[string]string{
 		"alerts.yaml": alertsSample,
-		settingsFile: "public_url: 'https://relay.example'\nheartbeat_url: 'https://beat.example/" + plantedSecret + "'\nbackup:\n  schedule: 0 3 * * *\n" +
+		backup.ConfigFile: "public_url: 'https://relay.example'\nheartbeat_url: 'https://beat.example/" + plantedSecret + "'\nbackup:\n  schedule: 0 3 * * *\n" +
 			"s3:\n  secret_access_key: " + plantedSecret + "\nalerts:" + strings.ReplaceAll(alertsSample, "\n", "\n  "),
 		storeEnvFile: strings.ReplaceAll("MBX_RELAY_PORT=7374\nMBX_RELAY_KEY=$==\nMBX_BACKUP_SCHEDULE='0 3 * * *'\nAWS_SECRET_ACCESS_KEY='$'\n"+
 			"MBX_RELAY_DATABASE_URL=postgres://relay:$@db.example/mbx?sslmode=require\n"+
@@ -112,7 +114,7 @@ func TestErrorsPointAtTheKey(t *testing.T) {
 		{"rules:", "rule:", "11", `unknown key "rule"`},
 		{"ops:", "o p s:", "3", "a name must be"},
 	} {
-		for name, sample := range map[string]string{"alerts.yaml": alertsSample, settingsFile: nested} {
+		for name, sample := range map[string]string{"alerts.yaml": alertsSample, backup.ConfigFile: nested} {
 			t.Run(name, func(t *testing.T) {
 				_, err := fileErrors(t, name)(strings.Replace(sample, tt.old, tt.damaged, 1))
 				if want := regexp.MustCompile(`(yaml:|: line )` + tt.line + ": .*" + tt.cause); err == nil || !want.MatchString(err.Error()) {
@@ -126,8 +128,8 @@ func TestErrorsPointAtTheKey(t *testing.T) {
 // Any text is a valid path, which later errors and "config show" would print.
 func TestSecretJoinedToAPathIsRefused(t *testing.T) {
 	for name, text := range map[string]string{
-		storeEnvFile: "MBX_RELAY_TLS_KEY=/key.pemMBX_RELAY_KEY=" + plantedSecret,
-		settingsFile: "tls_key: '/key.pem\ns3.session_token: " + plantedSecret + "'",
+		storeEnvFile:      "MBX_RELAY_TLS_KEY=/key.pemMBX_RELAY_KEY=" + plantedSecret,
+		backup.ConfigFile: "tls_key: '/key.pem\ns3.session_token: " + plantedSecret + "'",
 	} {
 		s, err := fileErrors(t, name)(text)
 		if wantUsage(t, err, name+":1 contains another setting"); s.TLSKey != "" {
@@ -137,7 +139,7 @@ func TestSecretJoinedToAPathIsRefused(t *testing.T) {
 }
 
 func TestMisplacedComments(t *testing.T) {
-	read := fileErrors(t, settingsFile) // clears the environment
+	read := fileErrors(t, backup.ConfigFile) // clears the environment
 	_, err := read("// web\nport: 80\n")
 	wantUsage(t, err, ":1: invalid YAML: start a comment with #")
 	t.Setenv("MBX_RELAY_PORT", "80 # web") // as systemd and Docker pass it on

@@ -12,6 +12,7 @@ import (
 	"filippo.io/age"
 	"github.com/spf13/cobra"
 
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -86,7 +87,7 @@ func TestOverriddenValuesAreReported(t *testing.T) {
 	for name, value := range map[string]string{"MBX_RELAY_DIR": dir, "MBX_RELAY_PORT": "3", "PORT": "4", "MBX_LOG_LEVEL": "warn", "MBX_HEARTBEAT_URL": "https://a.example/s3cret"} {
 		t.Setenv(name, value)
 	}
-	writePrivate(t, settingsFile, "port: 1\nbind: 127.0.0.2\nlog_level: Warn\nheartbeat_url: https://b.example/s3cret\n")
+	writePrivate(t, backup.ConfigFile, "port: 1\nbind: 127.0.0.2\nlog_level: Warn\nheartbeat_url: https://b.example/s3cret\n")
 	writePrivate(t, storeEnvFile, "MBX_RELAY_BIND=127.0.0.3\nAWS_ENDPOINT_URL_S3=https://a\nAWS_ENDPOINT_URL=https://b\nMBX_BACKUP_KEEP=1\nMBX_BACKUP_KEEP=2\n")
 	r := Bind(&cobra.Command{})
 	if _, err := r.Read(); err != nil {
@@ -140,7 +141,7 @@ func TestStoreEnvFile(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("MBX_RELAY_DIR", dir)
 	t.Setenv("MBX_RELAY_PORT", "3")
-	writePrivate(t, filepath.Join(dir, settingsFile), "port: 1\nbind: 127.0.0.2\nlog_level: Warn\n")
+	writePrivate(t, filepath.Join(dir, backup.ConfigFile), "port: 1\nbind: 127.0.0.2\nlog_level: Warn\n")
 	path := writePrivate(t, filepath.Join(dir, storeEnvFile),
 		"MBX_RELAY_PORT=2\nMBX_RELAY_BIND=127.0.0.3\nMBX_RELAY_KEY_FILE="+writePrivate(t, filepath.Join(dir, "k"), "seed\n"))
 	r := Bind(&cobra.Command{})

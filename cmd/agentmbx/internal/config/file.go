@@ -15,7 +15,6 @@ import (
 )
 
 const (
-	settingsFile    = backup.ConfigFile // in the store's folder
 	settingsFileYML = "agentmbx.yml"
 	maxSettingsFile = 1 << 20
 )
@@ -60,7 +59,7 @@ func (r *Reader) findFile(dir string) (found string) {
 	if dir == "" {
 		return ""
 	}
-	for _, name := range []string{settingsFileYML, settingsFile} {
+	for _, name := range []string{settingsFileYML, backup.ConfigFile} {
 		name = filepath.Join(dir, name)
 		// On a platform, the start-up checks explain an inaccessible volume better.
 		if _, err := os.Lstat(name); !errors.Is(err, fs.ErrNotExist) && !isInaccessible(err, r.platform) {
@@ -70,7 +69,7 @@ func (r *Reader) findFile(dir string) (found string) {
 	others, _ := os.ReadDir(dir) // only for the warning
 	for _, other := range others {
 		if name := filepath.Join(dir, other.Name()); name != found && likeSettingsFile().MatchString(other.Name()) {
-			r.cmd.PrintErrf("agentmbx: warning: %q is ignored: move its settings to %s\n", name, filepath.Base(cmp.Or(found, settingsFile)))
+			r.cmd.PrintErrf("agentmbx: warning: %q is ignored: move its settings to %s\n", name, filepath.Base(cmp.Or(found, backup.ConfigFile)))
 		}
 	}
 	return found
@@ -84,6 +83,6 @@ func FitsStore(file []byte) bool {
 
 // StoreDirIn returns the text of store_dir in a configuration file, and whether the file has it.
 func StoreDirIn(file []byte) (text string, ok bool) {
-	e, ok := parseFile(settingsFile, file).entries["store_dir"]
+	e, ok := parseFile(backup.ConfigFile, file).entries["store_dir"]
 	return e.text, ok
 }

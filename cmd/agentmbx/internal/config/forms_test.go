@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -109,7 +110,7 @@ func TestFileErrorsNameTheLine(t *testing.T) {
 		if err == nil {
 			_, err = s.Alerts.Delivery()
 		}
-		wantUsage(t, err, settingsFile+want)
+		wantUsage(t, err, backup.ConfigFile+want)
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/server"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 )
 
 const (
@@ -77,8 +77,8 @@ func (s *Settings) deriveMemory() {
 	// Connections have a fifth of the heap and the sockets' part. What their socket buffers
 	// need beyond that part comes out of the heap.
 	sockets := planned * socketPercent / 100
-	m.Connections = (heap/5 + sockets) / (connectionSize + server.SocketMemory) / 10 * 10
-	heap -= max(0, m.Connections*server.SocketMemory-sockets)
+	m.Connections = (heap/5 + sockets) / (connectionSize + netutil.SocketMemory) / 10 * 10
+	heap -= max(0, m.Connections*netutil.SocketMemory-sockets)
 
 	// A soft limit below the live heap would make the garbage collector run constantly.
 	m.GoLimit, m.NeededBytes = heap+extra, planned+extra*100/processPercent

@@ -12,7 +12,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/server"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 )
 
 func noContainer() (uint64, error) { return 0, memlimit.ErrNoLimit }
@@ -60,7 +60,7 @@ func TestEveryMemorySizeGivesValidLimits(t *testing.T) {
 		if m := s.Memory; m.NeededBytes != m.Bytes || m.GoLimit+outsideHeap >= m.Bytes || m.Connections < 100 {
 			t.Fatalf("got %#v", m)
 		}
-		if m := s.Memory; m.GoLimit+outsideHeap+m.Connections*server.SocketMemory > m.Bytes*95/100 {
+		if m := s.Memory; m.GoLimit+outsideHeap+m.Connections*netutil.SocketMemory > m.Bytes*95/100 {
 			t.Fatalf("%#v leaves no space for socket buffers", m)
 		}
 		for _, f := range relay.LimitFields(&s.Limits) {

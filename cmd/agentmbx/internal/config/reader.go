@@ -17,6 +17,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
@@ -98,7 +99,7 @@ func joinFaults(faults []Fault) error {
 
 // Bind adds --config and the named settings' flags to a command.
 func Bind(cmd *cobra.Command, names ...string) *Reader {
-	cmdutil.File.Unparsed().Flag(cmd, "config", "", "settings `file`, instead of "+settingsFile+" in the store's folder")
+	cmdutil.File.Unparsed().Flag(cmd, "config", "", "settings `file`, instead of "+backup.ConfigFile+" in the store's folder")
 	for _, st := range declaredSettings() {
 		if slices.Contains(names, st.flag) {
 			st.value.syntax().flagType().Unparsed().Flag(cmd, st.flag, st.def, st.doc)

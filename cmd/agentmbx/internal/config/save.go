@@ -13,6 +13,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
@@ -69,7 +70,7 @@ func (r *Reader) PlanSave(s Settings) (files []SavedFile, err error) {
 		return nil, errors.New("alerts: the settings cannot be saved as YAML") // err may quote a secret
 	}
 	if len(reloadable) > 0 {
-		f := SavedFile{Path: cmp.Or(r.lastFile, filepath.Join(s.StoreDir, settingsFile))}
+		f := SavedFile{Path: cmp.Or(r.lastFile, filepath.Join(s.StoreDir, backup.ConfigFile))}
 		if f.content, err = yaml.Marshal(reloadable); err != nil {
 			return nil, err
 		}

@@ -20,7 +20,6 @@ import (
 
 // The names in docs/install/agentmbx-relay.service.
 const (
-	serviceUser     = cmdutil.ServiceUser
 	serviceStoreDir = "/var/lib/agentmbx-relay"
 	serviceEnvFile  = "/etc/agentmbx/relay.env"
 )
@@ -49,7 +48,7 @@ func installedService() *service {
 	if _, err := os.Stat(filepath.Dir(serviceEnvFile)); err != nil {
 		return nil
 	}
-	u, err := user.Lookup(serviceUser)
+	u, err := user.Lookup(cmdutil.ServiceUser)
 	if err != nil {
 		return nil
 	}
@@ -139,7 +138,7 @@ func (r *Reader) BecomeServiceUser() error {
 		err = cmp.Or(groupsErr, gidErr, uidErr)
 	}
 	if err != nil {
-		return fmt.Errorf("switch to the user %s: %w", serviceUser, err)
+		return fmt.Errorf("switch to the user %s: %w", cmdutil.ServiceUser, err)
 	}
 	return nil
 }

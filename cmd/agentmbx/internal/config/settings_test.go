@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
 )
@@ -41,8 +42,8 @@ func (c settingsCase) read(t *testing.T) (s Settings, expand func(string) string
 		t.Setenv(k, expand(v))
 	}
 	for path, content := range map[string]string{
-		filepath.Join(store, settingsFile): c.file,
-		filepath.Join(home, "my.yaml"):     c.config,
+		filepath.Join(store, backup.ConfigFile): c.file,
+		filepath.Join(home, "my.yaml"):          c.config,
 	} {
 		if content == "" {
 			continue

@@ -21,9 +21,6 @@ func (r *Reader) Given(keys ...string) (names []string) {
 	return names
 }
 
-// Effective is a setting as "relay config show" prints it.
-type Effective = workflow.Setting
-
 // overrideWarnings returns a warning for each value that was given, but that the last read did not use.
 // The warnings name no value, which may be a secret.
 func (r *Reader) overrideWarnings() (warnings []string) {
@@ -41,11 +38,11 @@ func (r *Reader) Warnings(s Settings) []string {
 }
 
 // Describe lists s, which the last read returned.
-func (r *Reader) Describe(s Settings) (list []Effective) {
+func (r *Reader) Describe(s Settings) (list []workflow.Setting) {
 	const mask = "********"
 	for _, st := range s.Table() {
 		from := r.sources[st.name()]
-		e := Effective{Key: st.name(), Variable: st.Env[0], Value: st.value.String(), Source: from.kind, Origin: from.name, Secret: st.secret, Reloadable: st.reloadable}
+		e := workflow.Setting{Key: st.name(), Variable: st.Env[0], Value: st.value.String(), Source: from.kind, Origin: from.name, Secret: st.secret, Reloadable: st.reloadable}
 		for _, unused := range r.unused[st.name()] {
 			e.Overrides = append(e.Overrides, unused.String())
 		}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -70,7 +71,7 @@ func TestShortenedValuesAreRefused(t *testing.T) {
 		"s3.session_token: &used !hunter2 secret": "a value starts with !",
 	} {
 		_, _, err := settingsCase{file: "port: 1\n" + line}.read(t)
-		if wantUsage(t, err, settingsFile+":2: "+want); strings.Contains(err.Error(), "hunter2") {
+		if wantUsage(t, err, backup.ConfigFile+":2: "+want); strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("got %q; want no value in it", err)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
@@ -55,7 +56,7 @@ func newAlertFile(s config.Settings, name string) alertFile {
 // Any other folder must stay as it is.
 func isOwnFolder(dir string) bool {
 	err := sqlite.CheckFolder(dir)
-	isRepairable := sqlite.Damaged(err) && !errors.Is(err, sqlite.ErrOtherProgram)
+	isRepairable := sqlite.Damaged(err) && !errors.Is(err, store.ErrOtherProgram)
 	return err == nil || isRepairable
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/authority/jwks"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -54,7 +54,7 @@ func ProbeServices(ctx context.Context, s config.Settings) (probes []ServiceProb
 	for _, db := range [][2]string{{"database", s.DatabaseURL}, {"database's direct URL", s.DatabaseDirectURL}} {
 		if db[1] != "" {
 			add(db[0], func(ctx context.Context) error {
-				if _, err := storage.InfoOf(ctx, storage.Locate(config.Settings{DatabaseURL: db[1]})); !errors.Is(err, sqlite.ErrNoStore) {
+				if _, err := storage.InfoOf(ctx, storage.Locate(config.Settings{DatabaseURL: db[1]})); !errors.Is(err, store.ErrNoStore) {
 					return err
 				}
 				return nil

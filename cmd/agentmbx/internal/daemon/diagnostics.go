@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/buildinfo"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 )
 
 // Diagnostics implements [service.Process].
@@ -31,7 +31,7 @@ func (lr *liveRelay) Diagnostics() (admin.Diagnostics, error) {
 
 // describeSettings returns the settings in use with their sources. The reader knows only its last
 // read, so the list is kept from before the first reload. The caller must hold lr.reloading.
-func (lr *liveRelay) describeSettings() []config.Effective {
+func (lr *liveRelay) describeSettings() []workflow.Setting {
 	if lr.described == nil {
 		lr.described = lr.reader.Describe(lr.currentSettings())
 	}

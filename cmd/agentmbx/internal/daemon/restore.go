@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -143,7 +144,7 @@ func (p *restorePlan) Discard() {
 // reader cannot supply it, because it reflects the last reload, even one that failed.
 type inheritance struct {
 	authority relay.StoredAuthority // as configured
-	described []config.Effective
+	described []workflow.Setting
 }
 
 // inherit makes s continue the relay lr, which has stopped.

@@ -18,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
@@ -93,7 +94,7 @@ type liveRelay struct {
 	listening net.Addr // the mail port; set by run
 
 	reloading sync.Mutex                      // held during a reload, which uses reader
-	described []config.Effective              // see describeSettings
+	described []workflow.Setting              // see describeSettings
 	current   atomic.Pointer[config.Settings] // the configured settings with reloads applied
 
 	monitors atomic.Pointer[monitors]
@@ -132,7 +133,7 @@ func (s *starter) startWithRetries(ctx context.Context) (*liveRelay, error) {
 		err = backup.ExplainSpace(storage.ExplainStart(ctx, s.settings, err), s.settings.StoreDir)
 		text := display.OneLine(err)
 		isNew := withoutDigits(text) != lastError
-		if isNew && errors.Is(err, sqlite.ErrOtherKey) {
+		if isNew && errors.Is(err, store.ErrOtherKey) {
 			s.reportKeyMismatch(ctx)
 		}
 		if errors.Is(err, store.ErrUnknownOutcome) && storage.Locate(s.settings).Shared() { // the connection broke
@@ -209,12 +210,12 @@ func shouldRetryStart(err error, platform bool) (why string, retry bool) {
 			{offsite.ErrRejected, "the bucket rejects the relay's requests, and the store must be restored from it"},
 			{backup.ErrOtherIdentity, "the backup to restore is encrypted to a different age identity"},
 			{backup.ErrNoKey, "the relay key is missing, and a backup cannot be restored without it"},
-			{sqlite.ErrOtherKey, "the backup to restore belongs to another relay key"},
+			{store.ErrOtherKey, "the backup to restore belongs to another relay key"},
 			{backup.ErrEncrypted, "the backup to restore is encrypted, and no age identity is set"},
 			{backup.ErrNoSpace, "there is not enough disk space to restore the backup"},
 			{backup.ErrUnchecked, "the backup to restore could not be checked, and may be intact"},
 			{backup.ErrBad, "the backup to restore failed verification"},
-			{sqlite.ErrDamaged, "the store that the backup would replace is damaged"},
+			{store.ErrDamaged, "the store that the backup would replace is damaged"},
 			{fs.ErrNotExist, "the backup to restore does not exist"},
 		} {
 			if errors.Is(err, k.kind) {
@@ -226,10 +227,10 @@ func shouldRetryStart(err error, platform bool) (why string, retry bool) {
 	for _, k := range []known{
 		{relay.ErrKeyFile, "the configured relay key is invalid"},
 		{relay.ErrKeyLost, "the relay key is missing"},
-		{sqlite.ErrOtherKey, "the store belongs to another relay key"},
-		{sqlite.ErrNewerSchema, "the store was written by a newer version"},
-		{sqlite.ErrNotAStore, "the store's file is not a relay store"},
-		{sqlite.ErrDamaged, "the store is damaged"},
+		{store.ErrOtherKey, "the store belongs to another relay key"},
+		{store.ErrNewerSchema, "the store was written by a newer version"},
+		{store.ErrNotAStore, "the store's file is not a relay store"},
+		{store.ErrDamaged, "the store is damaged"},
 		{postgres.ErrLive, "the restore waits for the replicas of the previous deployment"},
 	} {
 		if errors.Is(err, k.kind) {

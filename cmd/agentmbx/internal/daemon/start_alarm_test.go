@@ -91,11 +91,11 @@ func TestOnlyRepeatedFailedStartsAlert(t *testing.T) {
 			}
 		}
 		fail(5, new(sqlite.LockedError))
-		fail(loopStarts-1, sqlite.ErrNewerSchema)
+		fail(loopStarts-1, store.ErrNewerSchema)
 		s.serve(time.Second)
-		fail(loopStarts-1, sqlite.ErrNewerSchema)
+		fail(loopStarts-1, store.ErrNewerSchema)
 		s.want("after the operator's mistakes")
-		fail(5, sqlite.ErrNewerSchema)
+		fail(5, store.ErrNewerSchema)
 		s.serve(time.Minute)
 		s.want("after a loop", "the relay cannot start: the store was written by a newer version; see its log", startedText)
 	})

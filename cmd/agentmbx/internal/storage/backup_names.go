@@ -50,7 +50,7 @@ func ResolveBackup(ctx context.Context, warnings io.Writer, s config.Settings, n
 			return findInRelay(ctx, warnings, s, running.Client, name)
 		}
 		// A lost or damaged store is when backups are needed, so go on without it.
-		key, states, _ := location.peekStates(ctx, offsite.StateName, state.BackupWarnings)
+		key, states, _ := location.peekStates(ctx, state.OffsiteWriter, state.BackupWarnings)
 		if key.IsZero() {
 			private, err := OptionalKey(s)
 			if err != nil {
@@ -58,7 +58,7 @@ func ResolveBackup(ctx context.Context, warnings io.Writer, s config.Settings, n
 			}
 			key = private.Public()
 		}
-		lineage := states[offsite.StateName]
+		lineage := states[state.OffsiteWriter]
 		hasOtherPlaces := location.Shared() || len(lineage) > 0
 		if restore.IsLatest(name) && hasOtherPlaces && s.BackupURL == "" {
 			if err := s.Catalog().CheckFolderHasLast(ctx, key, states[state.BackupWarnings]); err != nil {
@@ -67,7 +67,7 @@ func ResolveBackup(ctx context.Context, warnings io.Writer, s config.Settings, n
 		}
 		path, err := resolveBackupAs(ctx, warnings, s, name, key, lineage)
 		if errors.Is(err, admin.ErrNotFound) && hasNoRelay(s) {
-			err = fmt.Errorf("%w: %s: %w, no backup folder and no bucket; %s%s", admin.ErrNotFound, s.StoreDir, sqlite.ErrNoStore, config.ServiceHint(), storeLostHint)
+			err = fmt.Errorf("%w: %s: %w, no backup folder and no bucket; %s%s", admin.ErrNotFound, s.StoreDir, store.ErrNoStore, config.ServiceHint(), storeLostHint)
 		}
 		return path, err
 	})
@@ -82,7 +82,7 @@ func hasNoRelay(s config.Settings) bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// resolveBackupAs is ResolveBackup for the relay with this key and offsite.StateName. Either
+// resolveBackupAs is ResolveBackup for the relay with this key and state.OffsiteWriter. Either
 // may be zero if it is unknown. It uses neither the store nor the admin socket.
 func resolveBackupAs(ctx context.Context, warnings io.Writer, s config.Settings, name string, key wire.PublicKey, lineage []byte) (string, error) {
 	return resolveName(s, name, func() (string, error) {

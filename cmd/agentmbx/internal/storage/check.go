@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -82,9 +83,9 @@ func (l databaseLocation) checkStore(ctx context.Context) error {
 	}
 	in, err := InfoOf(ctx, l)
 	switch {
-	case errors.Is(err, sqlite.ErrNoStore) && l.s.RestoresAtStart():
+	case errors.Is(err, store.ErrNoStore) && l.s.RestoresAtStart():
 		return l.s.CheckRestoreSource()
-	case errors.Is(err, sqlite.ErrNoStore):
+	case errors.Is(err, store.ErrNoStore):
 		return l.s.CheckAuthorityChosen()
 	case err == nil && !key.IsZero() && in.RelayKey != key:
 		return fmt.Errorf("the database belongs to the relay key %s, not %s: check MBX_RELAY_KEY and %s", in.RelayKey.Fingerprint(), key.Fingerprint(), config.EnvDatabaseURL)

@@ -119,7 +119,7 @@ func FolderKey(ctx context.Context, dir string) (pub wire.PublicKey, err error) 
 // checkKey refuses a key that is not the one that the store is bound to.
 func checkKey(bound, key wire.PublicKey) error {
 	if bound != key {
-		return fmt.Errorf("%w: it has %s, not %s: check MBX_RELAY_KEY and relay.key", sqlite.ErrOtherKey, bound.Fingerprint(), key.Fingerprint())
+		return fmt.Errorf("%w: it has %s, not %s: check MBX_RELAY_KEY and relay.key", store.ErrOtherKey, bound.Fingerprint(), key.Fingerprint())
 	}
 	return nil
 }

@@ -31,7 +31,7 @@ type Location interface {
 	// the relay's key. It also returns where the key was found.
 	Open(ctx context.Context, o OpenOptions) (st service.Store, key wire.PrivateKey, keySource string, err error)
 	// OpenExisting opens the store for a command, whatever its key. The error matches
-	// sqlite.ErrNoStore if there is none.
+	// store.ErrNoStore if there is none.
 	OpenExisting(ctx context.Context) (service.Store, error)
 	// RecordKeyMismatch stores an alert about a start with the given key, unless the store is
 	// bound to that key.

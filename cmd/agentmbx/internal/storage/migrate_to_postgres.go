@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
@@ -57,7 +58,7 @@ func (m *migration) findSource() (string, error) {
 	case !exists && m.hasFile(migratedFile):
 		return "", errkind.Refused(fmt.Errorf("the store in %s was already migrated to PostgreSQL: start the relay with %s", dir, config.EnvDatabaseURL))
 	case !exists:
-		return "", fmt.Errorf("%s: %w: check --store-dir", dir, sqlite.ErrNoStore)
+		return "", fmt.Errorf("%s: %w: check --store-dir", dir, store.ErrNoStore)
 	case m.DryRun:
 		return m.path(sqlite.FileName), nil
 	}

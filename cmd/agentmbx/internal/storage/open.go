@@ -53,7 +53,7 @@ func upgradeOptions(s config.Settings) (sqlite.UpgradeOptions, error) {
 	return sqlite.UpgradeOptions{Recipients: recipients, AllowUnencrypted: s.AllowUnencrypted, RequireEncryption: s.EncryptionProblem != "", Verify: func(ctx context.Context, path string) error {
 		report, err := backup.Verify(ctx, path, backup.VerifyOptions{Scratch: s.StoreDir})
 		if err == nil && !report.Good {
-			return errkind.Unhealthy(fmt.Errorf("%w: %s%s", sqlite.ErrDamaged, report.Fault(), step))
+			return errkind.Unhealthy(fmt.Errorf("%w: %s%s", store.ErrDamaged, report.Fault(), step))
 		}
 		return err
 	}}, nil

@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -48,7 +49,7 @@ func (l databaseLocation) Open(ctx context.Context, o OpenOptions) (_ service.St
 // OpenExisting works while replicas serve the store.
 func (l databaseLocation) OpenExisting(ctx context.Context) (service.Store, error) {
 	st, err := postgres.Open(ctx, l.options())
-	if errors.Is(err, sqlite.ErrNoStore) {
+	if errors.Is(err, store.ErrNoStore) {
 		err = fmt.Errorf("%w; %s", err, storeLostHint)
 	}
 	if err != nil {

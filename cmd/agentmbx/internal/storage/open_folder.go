@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
@@ -152,8 +153,8 @@ func (l folderLocation) openFile(ctx context.Context) (*sqlite.Store, error) {
 		return nil, classify.Store(err)
 	}
 	st, err := sqlite.Open(ctx, o)
-	if errors.Is(err, sqlite.ErrNoStore) {
-		err = fmt.Errorf("%s: %w; %s%s; for a new relay, run: %s", dir, sqlite.ErrNoStore, config.ServiceHint(), storeLostHint, l.s.CreateCommand())
+	if errors.Is(err, store.ErrNoStore) {
+		err = fmt.Errorf("%s: %w; %s%s; for a new relay, run: %s", dir, store.ErrNoStore, config.ServiceHint(), storeLostHint, l.s.CreateCommand())
 	}
 	return st, classify.Store(err)
 }

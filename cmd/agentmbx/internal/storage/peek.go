@@ -86,14 +86,14 @@ func (l folderLocation) peekFingerprint(ctx context.Context) (fingerprint string
 		return nil
 	}
 	err = l.peek(ctx, fromRelay, fromFile)
-	if errors.Is(err, sqlite.ErrNotAtRest) {
+	if errors.Is(err, store.ErrNotAtRest) {
 		return "", sqlite.CheckFolder(l.s.StoreDir)
 	}
 	return fingerprint, err
 }
 
 // peek reads the store without its lock: from the running relay's status, or else from the file.
-// It returns sqlite.ErrNotAtRest for the store of a relay that crashed.
+// It returns store.ErrNotAtRest for the store of a relay that crashed.
 func (l folderLocation) peek(ctx context.Context, fromRelay func(admin.Status), fromFile func(*sqlite.File) error) error {
 	if c, _ := Dial(ctx, l.s.StoreDir); c != nil { // after an error, the file is read
 		status, err := c.Status(ctx)

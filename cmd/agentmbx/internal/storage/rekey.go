@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -28,7 +28,7 @@ type RekeyOptions struct {
 
 // RekeyResult is what `relay rekey --json` prints.
 type RekeyResult struct {
-	sqlite.Rekeyed
+	revocation.Rekey
 	KeySource string `json:"key_source"`          // where the new key is
 	OldKey    string `json:"old_key,omitempty"`   // where the old one is kept
 	Confirm   string `json:"confirm_on_hosts"`    // the command for each host's owner
@@ -55,8 +55,8 @@ func confirmCommand(s config.Settings, fingerprint string) string {
 }
 
 // recordRekey records the new epoch of a rekey as evidence, if that is on.
-func recordRekey(s config.Settings) func(store.Tx, sqlite.Rekeyed) error {
-	return func(tx store.Tx, outcome sqlite.Rekeyed) error {
+func recordRekey(s config.Settings) func(store.Tx, revocation.Rekey) error {
+	return func(tx store.Tx, outcome revocation.Rekey) error {
 		setting, _, err := embedded.ReadSetting(tx)
 		if err != nil {
 			return err

@@ -9,11 +9,12 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
-var errEmptyDatabase = fmt.Errorf("the PostgreSQL database: %w: check %s; %s", sqlite.ErrNoStore, config.EnvDatabaseURL, storeLostHint)
+var errEmptyDatabase = fmt.Errorf("the PostgreSQL database: %w: check %s; %s", store.ErrNoStore, config.EnvDatabaseURL, storeLostHint)
 
 // rekey never generates the key: this machine's disk
 // may be temporary, and every replica needs the key.
@@ -56,7 +57,7 @@ func (l databaseLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyO
 			if err != nil {
 				return unreadableStore(err)
 			}
-			if result.Rekeyed, err = st.Rekey(ctx, in.RelayKey, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(l.s)); err == nil {
+			if result.Rekey, err = st.Rekey(ctx, in.RelayKey, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(l.s)); err == nil {
 				result.Warnings = mergeOldRecord(ctx, l.s, in.RelayKey, st, have)
 			}
 			return err

@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -52,7 +53,7 @@ func (l folderLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyOpt
 	}
 	result.KeySource = source
 	if o.DryRun {
-		result.Rekeyed, err = planRekey(ctx, st, current, next)
+		result.Rekey, err = planRekey(ctx, st, current, next)
 		if l.s.Key == "" && o.KeyFile == "" { // the real run generates another key
 			result.To = ""
 		}
@@ -65,7 +66,7 @@ func (l folderLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyOpt
 		}
 		o.Step("staged")
 	}
-	if result.Rekeyed, err = st.Rekey(ctx, current, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(l.s)); errors.Is(err, store.ErrUnknownOutcome) {
+	if result.Rekey, err = st.Rekey(ctx, current, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(l.s)); errors.Is(err, store.ErrUnknownOutcome) {
 		// The open store still shows the old key, but recovery may find the commit in the WAL.
 		return result, fmt.Errorf("%w; keep both keys: the next start or rekey shows which one the store has", err)
 	} else if err != nil {
@@ -103,9 +104,9 @@ func (l folderLocation) refuseRunningRekey(ctx context.Context) error {
 }
 
 // planRekey runs the transaction of a rekey and rolls it back.
-func planRekey(ctx context.Context, st *sqlite.Store, from wire.PublicKey, to wire.PrivateKey) (plan sqlite.Rekeyed, err error) {
+func planRekey(ctx context.Context, st *sqlite.Store, from wire.PublicKey, to wire.PrivateKey) (plan revocation.Rekey, err error) {
 	rollBack := errors.New("dry run")
-	_, err = st.Rekey(ctx, from, to, time.Now(), cmdutil.Actor(), "", func(_ store.Tx, r sqlite.Rekeyed) error {
+	_, err = st.Rekey(ctx, from, to, time.Now(), cmdutil.Actor(), "", func(_ store.Tx, r revocation.Rekey) error {
 		plan = r
 		return rollBack
 	})

@@ -30,7 +30,7 @@ func unreadableStore(err error) error {
 // mergeOldRecord merges the refusals in the bucket's record for the old key, which the relay
 // will no longer read, into a store that lacks them, as a copy put in place by hand does. It
 // merges nothing else, because the key that signed the record may be stolen. It returns warnings.
-func mergeOldRecord(ctx context.Context, s config.Settings, old wire.PublicKey, st service.Store, have offsite.Access) []string {
+func mergeOldRecord(ctx context.Context, s config.Settings, old wire.PublicKey, st service.Store, have revocation.Record) []string {
 	folder := s.Catalog().Offsite(old)
 	if folder == nil {
 		return nil
@@ -52,7 +52,7 @@ func mergeOldRecord(ctx context.Context, s config.Settings, old wire.PublicKey, 
 const onlyRefusalsMerged = "the bucket has decisions that this store lacks, and a rekey merges only those that refuse hosts or hold mail"
 
 // mergeRefusals merges the refusals in folder's records, and reports whether the store lacked anything.
-func mergeRefusals(ctx context.Context, s config.Settings, folder *offsite.Folder, st service.Store, have offsite.Access) (lacked bool, warnings []string, err error) {
+func mergeRefusals(ctx context.Context, s config.Settings, folder *offsite.Folder, st service.Store, have revocation.Record) (lacked bool, warnings []string, err error) {
 	ids, identityErr := s.Identities("")
 	records, warnings, err := folder.Records(ctx, have.StoreCreated, ids)
 	if errors.Is(err, backup.ErrEncrypted) {
@@ -61,7 +61,7 @@ func mergeRefusals(ctx context.Context, s config.Settings, folder *offsite.Folde
 	if !slices.ContainsFunc(records, func(r offsite.Record) bool { return have.Lacks(r.Access, time.Now()) > 0 }) {
 		return false, warnings, err
 	}
-	var refusals []offsite.Access
+	var refusals []revocation.Record
 	for _, r := range records {
 		refusals = append(refusals, r.Refusals())
 	}

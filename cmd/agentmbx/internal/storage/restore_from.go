@@ -90,7 +90,7 @@ func isWrongValue(err error) bool {
 	}
 	return slices.ContainsFunc([]error{
 		fs.ErrNotExist, fs.ErrPermission, syscall.ENOTDIR, syscall.ENAMETOOLONG,
-		ErrIdentity, offsite.ErrRejected, sqlite.ErrOtherKey, sqlite.ErrNewerSchema,
+		ErrIdentity, offsite.ErrRejected, store.ErrOtherKey, store.ErrNewerSchema,
 		backup.ErrBad, backup.ErrEncrypted, backup.ErrOtherIdentity, backup.ErrNoSpace, errOwnFile,
 	}, matches)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/display"
@@ -98,7 +99,7 @@ func (l folderLocation) ExplainStopped(context.Context, bool) error {
 		return fmt.Errorf("%w: %w", api.ErrNotRunning, err)
 	}
 	if exists, err := sqlite.Exists(dir); err == nil && !exists {
-		return fmt.Errorf("%w: %s: %w; %sif it was lost, see agentmbx relay restore -h; for a new relay, run: %s", api.ErrNotRunning, dir, sqlite.ErrNoStore, config.ServiceHint(), l.s.CreateCommand())
+		return fmt.Errorf("%w: %s: %w; %sif it was lost, see agentmbx relay restore -h; for a new relay, run: %s", api.ErrNotRunning, dir, store.ErrNoStore, config.ServiceHint(), l.s.CreateCommand())
 	}
 	return fmt.Errorf("%w: %s; start one with: %s", api.ErrNotRunning, dir, l.s.StartCommand())
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -68,7 +69,7 @@ func explainLeftovers(s config.Settings, err error) error {
 // ExplainStart adds to the error of a start the variables that repair it. The store must be
 // closed and unlocked.
 func ExplainStart(ctx context.Context, s config.Settings, err error) error {
-	isOtherKey := errors.Is(err, sqlite.ErrOtherKey)
+	isOtherKey := errors.Is(err, store.ErrOtherKey)
 	isKeyFileBad := s.Key == "" && errors.Is(err, relay.ErrKeyFile)
 	isRestore := errors.As(err, new(RestoreError))
 	step := ""

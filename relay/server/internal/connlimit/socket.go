@@ -4,16 +4,14 @@ import (
 	"crypto/tls"
 	"net"
 	"time"
-)
 
-// SocketMemory is the most that the kernel buffers for one connection in one direction. A
-// container counts that memory, and the kernel would otherwise allow several megabytes.
-const SocketMemory = 128 << 10
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
+)
 
 // Linux doubles both sizes. It may also exceed the send buffer by one segment of 64 KiB.
 const (
-	sendBuffer    = SocketMemory / 4
-	receiveBuffer = SocketMemory / 2
+	sendBuffer    = netutil.SocketMemory / 4
+	receiveBuffer = netutil.SocketMemory / 2
 )
 
 const (

@@ -34,7 +34,7 @@ func (t Table) Query() string {
 }
 
 // Row holds values as SQLite stores them: nil, int64, string or a non-nil []byte.
-type Row = []driver.Value
+type Row []driver.Value
 
 // Source calls each for the rows of a table, and stops at its first error. All calls see
 // the same state of the store. each may change the row but must not keep it.

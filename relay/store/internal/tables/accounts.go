@@ -90,7 +90,7 @@ func (t *Tx) deletePublished(key wire.PublicKey) error {
 		return err
 	}
 	// The peers of a host that has left need its rotations to verify the mail that it sent.
-	_, err := t.Policy(store.PolicyLeft, key.String())
+	_, err := t.Policy(state.PolicyLeft, key.String())
 	if errors.Is(err, store.ErrNotFound) {
 		err = t.execAll(key, "DELETE FROM published_rotations WHERE publisher = ?")
 	}

@@ -138,18 +138,12 @@ const MaxDenialID = 1 << 53
 // damaged store.
 const SourceRebuilt = "restore"
 
-// Tombstone records that a denial was removed. Its JSON is a stored format.
-type Tombstone struct {
-	ID     int64  `json:"id"`
-	Digest string `json:"digest"`
-}
-
 // KeepLifted bounds the tombstones. Without one, a merge keeps the denial.
 const KeepLifted = 1000
 
 // LiftedDenials returns the tombstones, oldest first. A list that cannot be
 // decoded counts as empty, so that it never prevents an unblock or a restore.
-func (r Reader) LiftedDenials() (list []Tombstone, err error) {
+func (r Reader) LiftedDenials() (list []store.LiftedDenial, err error) {
 	value, err := r.State(state.LiftedDenials)
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return nil, err
@@ -161,7 +155,7 @@ func (r Reader) LiftedDenials() (list []Tombstone, err error) {
 }
 
 // AddLifted stores the tombstones that are not stored yet.
-func (t *Tx) AddLifted(more ...Tombstone) error {
+func (t *Tx) AddLifted(more ...store.LiftedDenial) error {
 	list, err := t.LiftedDenials()
 	if err != nil || len(more) == 0 {
 		return err
@@ -183,7 +177,7 @@ func (t *Tx) RemoveDenial(id int64) error {
 	if err := t.Conn.Run("DELETE FROM deny WHERE id = ?", id); err != nil {
 		return err
 	}
-	return t.AddLifted(Tombstone{id, DenialDigest(d)})
+	return t.AddLifted(store.LiftedDenial{id, DenialDigest(d)})
 }
 
 // DenialDigest identifies a denial by all its fields but the ID.

@@ -19,8 +19,5 @@ func Tag(err, other error) error {
 	return &taggedError{err, other}
 }
 
-// ErrDamaged means that the stored data contradicts itself.
-var ErrDamaged = errors.New("is damaged; restore a backup")
-
 // ErrStop ends a Query early without failing the connection.
 var ErrStop = errors.New("enough rows")

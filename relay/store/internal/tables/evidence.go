@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // EvidenceColumns are the columns that EvidenceOf reads.
@@ -135,7 +136,7 @@ func (r Reader) DeliveredEvidence(before int64, limit int) ([]store.Evidence, er
 }
 
 func (r Reader) RecordsEvidence() (on bool, err error) {
-	p, err := r.Policy(store.PolicyEvidence, "")
+	p, err := r.Policy(state.PolicyEvidence, "")
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return false, err
 	}

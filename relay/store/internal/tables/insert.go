@@ -156,7 +156,7 @@ func (c *Conn) insertDedupRows(items []store.Item) error {
 	}
 	n, err := c.Exec(insertDedups, len(items), lengths)
 	if err == nil && n != int64(len(items)) { // the rowids have run out
-		return c.recordFailure(fmt.Errorf("%w: %s got %s", ErrDamaged, display.Plural(len(items), "new item"), display.Plural(n, "dedup row")))
+		return c.recordFailure(fmt.Errorf("%w: %s got %s", store.ErrDamaged, display.Plural(len(items), "new item"), display.Plural(n, "dedup row")))
 	}
 	return err
 }

@@ -1,9 +1,11 @@
 package tables
 
 import (
-	"github.com/agentmbx/agentmbx/relay/store"
 	"strings"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 )
 
 // PolicyColumns are the columns of the policies table.
@@ -47,9 +49,9 @@ func (t *Tx) SetPolicy(p store.Policy) error {
 		p.Kind, p.Subject, Optional(string(p.Value)), p.ChangedAt)
 }
 
-// PruneWithheld deletes the [store.PolicyWithheld] rows that last changed before the given time.
+// PruneWithheld deletes the [state.PolicyWithheld] rows that last changed before the given time.
 func (t *Tx) PruneWithheld(before time.Time) error {
 	// The range covers the prefix, because "!" follows the space.
 	return t.Conn.Run("DELETE FROM policies WHERE subject > ? AND subject < ? AND kind = ? AND changed_at < ?",
-		store.WithheldPrefix, strings.TrimSpace(store.WithheldPrefix)+"!", store.PolicyWithheld, before)
+		store.WithheldPrefix, strings.TrimSpace(store.WithheldPrefix)+"!", state.PolicyWithheld, before)
 }

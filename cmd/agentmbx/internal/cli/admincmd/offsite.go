@@ -13,7 +13,7 @@ import (
 )
 
 // actionFunc is the function of a command that changes the relay.
-type actionFunc = func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error)
+type actionFunc func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error)
 
 // awaitingBucket wraps the function of a command that takes access away. The command then waits
 // for its change to reach the bucket, and otherwise warns. Its exit code stays.

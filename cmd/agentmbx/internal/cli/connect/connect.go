@@ -222,7 +222,7 @@ func NewClient(c config.Context) (*api.Client, error) {
 // readAdminToken reads a token from file. It rejects a file that other users can read.
 func readAdminToken(file string) (string, error) {
 	st, err := os.Stat(file)
-	if err != nil && strings.Contains(file, api.TokenPrefix) {
+	if err != nil && strings.Contains(file, admin.TokenPrefix) {
 		return "", errkind.NotFound(errors.New("the token file does not exist: give the path of a file, not the token itself"))
 	}
 	if errors.Is(err, fs.ErrNotExist) {
@@ -242,7 +242,7 @@ func readAdminToken(file string) (string, error) {
 	if token == "" || strings.ContainsAny(token, " \t\r\n") {
 		return "", errkind.Usage(fmt.Errorf("%s must contain one token and nothing else", file))
 	}
-	if strings.HasPrefix(token, api.TokenPrefix) {
+	if strings.HasPrefix(token, admin.TokenPrefix) {
 		return token, nil
 	}
 	return strings.TrimSpace(string(input.Text(b))), nil // quotes may be part of a token that the operator chose

@@ -9,7 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
@@ -19,7 +19,7 @@ const noContextSelected = "no-context-selected"
 // explainNoStore returns err, unless such a command found no store. It was then probably meant for
 // another relay, as when it is pasted from an alert, so the error names the contexts. Its kind stays.
 func explainNoStore(cmd *cobra.Command, err error) error {
-	if !errors.Is(err, sqlite.ErrNoStore) || !cmdutil.HasAnnotation(cmd, noContextSelected) {
+	if !errors.Is(err, store.ErrNoStore) || !cmdutil.HasAnnotation(cmd, noContextSelected) {
 		return err
 	}
 	all, readErr := config.ReadContexts()
@@ -37,5 +37,5 @@ func explainNoStore(cmd *cobra.Command, err error) error {
 		next = "add " + strings.Join(choices, " or ")
 	}
 	return errkind.With(errkind.Of(err), fmt.Errorf("%w on this machine: %s; %sif this machine has lost its store, see agentmbx relay restore -h",
-		sqlite.ErrNoStore, next, config.ServiceHint()))
+		store.ErrNoStore, next, config.ServiceHint()))
 }

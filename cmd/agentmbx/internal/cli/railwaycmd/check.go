@@ -213,7 +213,7 @@ func readDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, f *
 		return nil
 	})
 	f.Relay.Running, f.Store.Exists = f.Relay.Replicas > 0, err == nil
-	if !errors.Is(err, sqlite.ErrNoStore) {
+	if !errors.Is(err, store.ErrNoStore) {
 		f.Store.Fault = err
 	}
 }

@@ -53,9 +53,9 @@ Only --json shows a post-quantum age recipient in full.`,
 	target := connect.Bind(cmd, serveSettings...)
 	onlySet := cmd.Flags().Bool("only-set", false, "omit the settings that have their default")
 	asJSON := cmdutil.JSONFlag(cmd)
-	show := func(list []config.Effective) error {
+	show := func(list []workflow.Setting) error {
 		if *onlySet {
-			list = slices.DeleteFunc(list, func(v config.Effective) bool { return !v.IsSet() })
+			list = slices.DeleteFunc(list, func(v workflow.Setting) bool { return !v.IsSet() })
 		}
 		return cmdutil.Render(list, printSettings).Write(e, *asJSON)
 	}
@@ -74,7 +74,7 @@ Only --json shows a post-quantum age recipient in full.`,
 	return cmd
 }
 
-func showRemoteSettings(cmd *cobra.Command, target *connect.Target, show func([]config.Effective) error) error {
+func showRemoteSettings(cmd *cobra.Command, target *connect.Target, show func([]workflow.Setting) error) error {
 	if i := slices.IndexFunc(serveSettings, cmd.Flags().Changed); i >= 0 {
 		return errkind.Usage(fmt.Errorf("--%s applies only to a local store", serveSettings[i]))
 	}
@@ -93,8 +93,8 @@ func showRemoteSettings(cmd *cobra.Command, target *connect.Target, show func([]
 // postQuantumRecipient matches a key of about 2,000 characters, which would widen every row of a table.
 var postQuantumRecipient = lazyregexp.New(`(?i)(age1pq1\w{16})\w{1000,}(\w{8})`)
 
-func printSettings(e cmdutil.Streams, list []config.Effective) error {
-	return cmdutil.PrintTable(e.Out, "SETTING\tVALUE\tSOURCE", list, func(v config.Effective) []string {
+func printSettings(e cmdutil.Streams, list []workflow.Setting) error {
+	return cmdutil.PrintTable(e.Out, "SETTING\tVALUE\tSOURCE", list, func(v workflow.Setting) []string {
 		value := postQuantumRecipient().ReplaceAllString(v.Value, "$1…$2")
 		return []string{v.Key, cmp.Or(value, "-"), v.SourceText()}
 	})

@@ -21,6 +21,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/host"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
@@ -101,7 +102,7 @@ func refuseExisting(ctx context.Context, s config.Settings, location storage.Loc
 	}
 	exists, err := sqlite.Exists(s.StoreDir)
 	if err == nil && !exists && location.Shared() {
-		if _, err = storage.InfoOf(ctx, location); errors.Is(err, sqlite.ErrNoStore) {
+		if _, err = storage.InfoOf(ctx, location); errors.Is(err, store.ErrNoStore) {
 			return nil
 		}
 		exists = err == nil

@@ -21,7 +21,6 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
@@ -139,7 +138,7 @@ func readStatus(ctx context.Context, e cmdutil.Streams, s config.Settings) (o St
 		err = cmp.Or(err, ownErr)
 	}
 	switch {
-	case errors.Is(err, sqlite.ErrNoStore):
+	case errors.Is(err, store.ErrNoStore):
 		o.noStore = true
 		return o, nil
 	case errors.Is(err, store.ErrUnavailable) && !errors.Is(err, postgres.ErrRejected):

@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"github.com/agentmbx/agentmbx/relay/internal/sqliteos"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 )
 
@@ -87,7 +88,7 @@ func Background(fn func() error) (wait func() error) {
 
 // joinFaults returns the result of a check that found faults and ended with err.
 func joinFaults(faults []error, err error) error {
-	return errors.Join(tables.Tag(errors.Join(faults...), tables.ErrDamaged), err)
+	return errors.Join(tables.Tag(errors.Join(faults...), store.ErrDamaged), err)
 }
 
 // ErrUnreadPages replaces the result of an integrity check during which a read failed.

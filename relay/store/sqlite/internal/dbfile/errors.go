@@ -13,23 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/internal/sqliteos"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
-)
-
-// Errors that package sqlite exports under the same names.
-var (
-	ErrOtherKey    = errors.New("the store belongs to another relay key")
-	ErrNewerSchema = errors.New("the store was written by a newer agentmbx")
-	ErrNotAStore   = errors.New("not an agentmbx relay store")
-	ErrNoStore     = errors.New("there is no store")
-	ErrNotAtRest   = errors.New("not a self-contained database file")
-	ErrBusy        = errors.New("another program has locked it for writing")
-
-	// ErrOtherProgram is an ErrNotAStore for a valid database. A damaged header may also cause it.
-	ErrOtherProgram = fmt.Errorf("%w: it is another program's database", ErrNotAStore)
-	// ErrNeedsImport is an ErrNotAStore for the store of a TypeScript relay, or its backup.
-	ErrNeedsImport = fmt.Errorf("%w: it belongs to a TypeScript AgentMBX relay", ErrNotAStore)
 )
 
 // IsFull reports whether a write failed because the disk is full.
@@ -49,16 +33,16 @@ func TranslateError(err error, path string) error {
 	case sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_PERM, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_NOMEM, sqlite3.SQLITE_AUTH:
 		what = "cannot be opened for writing" + safefile.DescribeOwner(path)
 	case sqlite3.SQLITE_NOTADB:
-		return fmt.Errorf("%s: %w: not an SQLite database", path, ErrNotAStore)
+		return fmt.Errorf("%s: %w: not an SQLite database", path, store.ErrNotAStore)
 	case sqlite3.SQLITE_CORRUPT:
-		return fmt.Errorf("%s: %w: %w", path, tables.ErrDamaged, err)
+		return fmt.Errorf("%s: %w: %w", path, store.ErrDamaged, err)
 	case sqlite3.SQLITE_IOERR:
 		what = "I/O error, check whether the disk is failing or full"
 		if e, _ := errors.AsType[*driverpkg.Error](err); e.Code() == sqlite3.SQLITE_IOERR_GETTEMPPATH {
 			what = sqliteos.ErrNoTempDir.Error()
 		}
 	case sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED:
-		return fmt.Errorf("%s: %w: %w", path, ErrBusy, err)
+		return fmt.Errorf("%s: %w: %w", path, store.ErrBusy, err)
 	default:
 		return fmt.Errorf("%s: %w", path, err)
 	}
@@ -70,14 +54,14 @@ var ErrNotCheckpointed = errors.New("cannot checkpoint the write-ahead log")
 
 // Damaged reports whether err shows that a file is damaged or is not a store of any relay.
 func Damaged(err error) bool {
-	if errors.Is(err, ErrNeedsImport) {
+	if errors.Is(err, store.ErrNeedsImport) {
 		return false
 	}
 	switch sqlitefile.Code(err) {
 	case sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB:
 		return true
 	}
-	return errors.Is(err, tables.ErrDamaged) || errors.Is(err, ErrNotAStore)
+	return errors.Is(err, store.ErrDamaged) || errors.Is(err, store.ErrNotAStore)
 }
 
 // Unwritable reports whether err comes from the disk or from a file's permissions.

@@ -40,11 +40,11 @@ func OpenFile(path, scratch string) (_ *File, err error) {
 	for _, suffix := range []string{"-wal", "-journal"} {
 		if log, err := os.Lstat(path + suffix); err == nil && log.Size() > 0 {
 			return nil, fmt.Errorf("%s: %w: it belongs to a live store whose newest changes are in %s; back up that store with agentmbx relay backup instead",
-				path, ErrNotAtRest, path+suffix)
+				path, store.ErrNotAtRest, path+suffix)
 		}
 	}
 	if st.Size() == 0 {
-		return nil, fmt.Errorf("%s: %w: the file is empty", path, ErrNotAStore)
+		return nil, fmt.Errorf("%s: %w: the file is empty", path, store.ErrNotAStore)
 	}
 	if err := checkNotTruncated(path, st.Size()); err != nil {
 		return nil, err
@@ -72,10 +72,10 @@ func OpenFile(path, scratch string) (_ *File, err error) {
 		return nil, err
 	}
 	if cookie == 0 || id != ApplicationID {
-		return nil, fmt.Errorf("%w: it is empty or another program's database", ErrNotAStore)
+		return nil, fmt.Errorf("%w: it is empty or another program's database", store.ErrNotAStore)
 	}
 	if !meta {
-		return nil, fmt.Errorf(`%w: missing table "meta": it is empty or another program's database`, ErrNotAStore)
+		return nil, fmt.Errorf(`%w: missing table "meta": it is empty or another program's database`, store.ErrNotAStore)
 	}
 	if f.Info, err = (tables.Reader{Conn: c}).Info(); err != nil {
 		return nil, err
@@ -84,7 +84,7 @@ func OpenFile(path, scratch string) (_ *File, err error) {
 		return nil, err
 	}
 	if f.Info.Schema < 1 {
-		return nil, fmt.Errorf("%w: it has no schema version", ErrNotAStore)
+		return nil, fmt.Errorf("%w: it has no schema version", store.ErrNotAStore)
 	}
 	if err := checkSchemaObjects(c, f.Info.Schema); err != nil {
 		return nil, err
@@ -113,7 +113,7 @@ func readHeader(path string) (h [100]byte, err error) {
 	if err != nil || applicationID(h) == ApplicationID || isBlank(h) {
 		return h, err
 	}
-	return h, cmp.Or(CheckNotTypeScript(path), fmt.Errorf("%s: %w", path, ErrOtherProgram))
+	return h, cmp.Or(CheckNotTypeScript(path), fmt.Errorf("%s: %w", path, store.ErrOtherProgram))
 }
 
 // readSQLiteHeader is like readHeader, but accepts the database of any program.
@@ -130,7 +130,7 @@ func readSQLiteHeader(path string) (h [100]byte, err error) {
 	case err != nil && err != io.ErrUnexpectedEOF:
 		return h, err
 	case n < len(h) || string(h[:16]) != "SQLite format 3\x00":
-		return h, fmt.Errorf("%s: %w: not an SQLite database", path, ErrNotAStore)
+		return h, fmt.Errorf("%s: %w: not an SQLite database", path, store.ErrNotAStore)
 	}
 	return h, nil
 }
@@ -143,7 +143,7 @@ func CheckFormat(path string) (h [100]byte, err error) {
 		return h, err
 	}
 	if h[18] > 2 || h[19] > 2 || h[47] > 4 { // write, read and schema format
-		return h, fmt.Errorf("%s: %w: its header has an unknown file format", path, tables.ErrDamaged)
+		return h, fmt.Errorf("%s: %w: its header has an unknown file format", path, store.ErrDamaged)
 	}
 	return h, nil
 }
@@ -159,7 +159,7 @@ func checkNotTruncated(path string, size int64) error {
 		page = 1 << 16
 	}
 	if want := page * int64(binary.BigEndian.Uint32(h[28:])); size < want {
-		return fmt.Errorf("%s: %w: it is truncated to %d of %d bytes", path, ErrNotAStore, size, want)
+		return fmt.Errorf("%s: %w: it is truncated to %d of %d bytes", path, store.ErrNotAStore, size, want)
 	}
 	return nil
 }

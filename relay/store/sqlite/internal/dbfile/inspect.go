@@ -32,7 +32,7 @@ func Inspect(path string, key wire.PublicKey) (in store.Info, err error) {
 		})
 	}
 	switch {
-	case err == nil, errors.Is(err, ErrNotAStore), errors.Is(err, ErrNewerSchema), errors.Is(err, ErrOtherKey):
+	case err == nil, errors.Is(err, store.ErrNotAStore), errors.Is(err, store.ErrNewerSchema), errors.Is(err, store.ErrOtherKey):
 		return in, err
 	}
 	return store.Info{}, nil
@@ -50,7 +50,7 @@ func CheckNotTypeScript(path string) error {
 	if err != nil || applicationID(h) != 0 || !isTypeScript(path) {
 		return nil
 	}
-	return fmt.Errorf("%s: %w: %s", path, ErrNeedsImport, display.Advice(
+	return fmt.Errorf("%s: %w: %s", path, store.ErrNeedsImport, display.Advice(
 		"stop that relay, and run agentmbx relay import FILE --store-dir NEW_FOLDER; see docs/deploy/agentmbx-0.5.md",
 		"run agentmbx relay import FILE --store-dir NEW_FOLDER on your own machine; see docs/deploy/railway.md#replace-a-typescript-relay"))
 }

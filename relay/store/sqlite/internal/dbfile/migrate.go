@@ -38,15 +38,15 @@ func CheckStore(c *tables.Conn, key wire.PublicKey) (in store.Info, err error) {
 	}
 	switch {
 	case cookie == 0 && key.IsZero():
-		return in, ErrNoStore
+		return in, store.ErrNoStore
 	case cookie != 0 && id != ApplicationID:
-		return in, ErrOtherProgram
+		return in, store.ErrOtherProgram
 	case cookie != 0:
 		if in, err = r.Info(); err != nil {
 			return in, err
 		}
 		if !key.IsZero() && in.RelayKey != key {
-			return in, fmt.Errorf("%w: it belongs to %s, but the configured key is %s", ErrOtherKey, in.RelayKey.Fingerprint(), key.Fingerprint())
+			return in, fmt.Errorf("%w: it belongs to %s, but the configured key is %s", store.ErrOtherKey, in.RelayKey.Fingerprint(), key.Fingerprint())
 		}
 	}
 	return in, CheckSchema(in.Schema)
@@ -89,7 +89,7 @@ func Migrate(c *tables.Conn, o MigrateOptions) (err error) {
 
 func CheckSchema(schema int) error {
 	if schema > len(Migrations) {
-		return fmt.Errorf("%w: it has schema %d, but this binary supports up to %d; run the newer binary", ErrNewerSchema, schema, len(Migrations))
+		return fmt.Errorf("%w: it has schema %d, but this binary supports up to %d; run the newer binary", store.ErrNewerSchema, schema, len(Migrations))
 	}
 	return nil
 }

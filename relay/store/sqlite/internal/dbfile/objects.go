@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 )
 
@@ -31,7 +32,7 @@ func checkSchemaObjects(c *tables.Conn, version int) error {
 	}
 	maps.DeleteFunc(have, isStatistics)
 	if !maps.Equal(have, want) {
-		return fmt.Errorf("%w: its tables do not match schema %d: %s: the file was damaged or modified", ErrNotAStore, version, describeDifferences(have, want))
+		return fmt.Errorf("%w: its tables do not match schema %d: %s: the file was damaged or modified", store.ErrNotAStore, version, describeDifferences(have, want))
 	}
 	return nil
 }

@@ -26,7 +26,7 @@ func RestoredPaths(r tables.Reader) (map[string]time.Time, error) {
 // DecodeRestoredPaths parses the value of state.RestoredPaths.
 func DecodeRestoredPaths(value []byte) (paths map[string]time.Time, err error) {
 	if err := json.Unmarshal(value, &paths); err != nil || paths == nil {
-		return nil, tables.Tag(fmt.Errorf("the list of restored paths cannot be read: %.100q", value), tables.ErrDamaged)
+		return nil, tables.Tag(fmt.Errorf("the list of restored paths cannot be read: %.100q", value), store.ErrDamaged)
 	}
 	return paths, nil
 }

@@ -2,37 +2,17 @@ package dbfile
 
 import (
 	"context"
-	"time"
 
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
-)
-
-// Signed is a signed record read from a store file.
-type Signed struct {
-	What    string           // one of the Signed constants
-	Host    wire.PublicKey   // the host that it belongs to
-	Signers []wire.PublicKey // possible signers: the host's key and, if the record names another, its former keys
-	Name    string           // the host's name, if the record does not contain it
-	Record  []byte           // for SignedEncKey, the encryption key
-	Sig     string
-	At      time.Time
-	New     wire.PublicKey // for SignedRotation, the key that replaced Host
-}
-
-// Kinds of signed record.
-const (
-	SignedSenders  = "sender list"
-	SignedEncKey   = "v1 sealing key"
-	SignedEncAd    = "sealing key"
-	SignedRotation = "key rotation"
 )
 
 // maxFormerKeys limits how many rotations are followed to find a sender list's signer.
 const maxFormerKeys = 1000
 
 // EachSigned calls each for every signed record, and stops at its first error.
-func (f *File) EachSigned(ctx context.Context, each func(Signed) error) error {
+func (f *File) EachSigned(ctx context.Context, each func(store.Signed) error) error {
 	const selectRotations = "SELECT old_pubkey, record, '', host_name, at, new_pubkey FROM "
 	rotations := selectRotations + "rotations"
 	if f.Info.Schema >= 7 {
@@ -40,15 +20,15 @@ func (f *File) EachSigned(ctx context.Context, each func(Signed) error) error {
 	}
 	return f.Read(ctx, func() error {
 		for _, kind := range []struct{ what, query string }{
-			{SignedSenders, "SELECT target_pubkey, record, sig, '', iat, NULL FROM sender_lists"},
-			{SignedEncKey, "SELECT host_pubkey, CAST(enc_pub AS BLOB), sig, host_name, at, NULL FROM enc_ads"},
-			{SignedEncAd, "SELECT host_pubkey, record, sig, '', at, NULL FROM enc_ad_records"},
-			{SignedRotation, rotations},
+			{store.SignedSenders, "SELECT target_pubkey, record, sig, '', iat, NULL FROM sender_lists"},
+			{store.SignedEncKey, "SELECT host_pubkey, CAST(enc_pub AS BLOB), sig, host_name, at, NULL FROM enc_ads"},
+			{store.SignedEncAd, "SELECT host_pubkey, record, sig, '', at, NULL FROM enc_ad_records"},
+			{store.SignedRotation, rotations},
 		} {
 			if err := f.Conn.Query(func(r tables.Row) error {
-				s := Signed{What: kind.what, Host: r.Key(0), Record: r.Bytes(1), Sig: r.Text(2), Name: r.Text(3), At: r.Time(4), New: r.Key(5)}
+				s := store.Signed{What: kind.what, Host: r.Key(0), Record: r.Bytes(1), Sig: r.Text(2), Name: r.Text(3), At: r.Time(4), New: r.Key(5)}
 				s.Signers = []wire.PublicKey{s.Host}
-				if kind.what == SignedSenders && namedSigner(s.Record) != s.Host {
+				if kind.what == store.SignedSenders && namedSigner(s.Record) != s.Host {
 					former, err := tables.Reader{Conn: f.Conn}.RotatedFrom(s.Host, maxFormerKeys)
 					if err != nil {
 						return err

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -57,13 +58,13 @@ func (m *merger) findLostHosts() error {
 // forgotten, the latest first. A rotation moves these policies to the host's new key.
 func (m *merger) approvedExcept(known map[wire.PublicKey]bool) (hosts []ApprovedHost, err error) {
 	gone := map[string]bool{}
-	if err := m.tx.Policies(store.PolicyForgotten, "", func(p store.Policy) bool {
+	if err := m.tx.Policies(state.PolicyForgotten, "", func(p store.Policy) bool {
 		gone[p.Subject] = true
 		return true
 	}); err != nil {
 		return nil, err
 	}
-	err = m.tx.Policies(store.PolicyAdmission, "", func(p store.Policy) bool {
+	err = m.tx.Policies(state.PolicyAdmission, "", func(p store.Policy) bool {
 		var admission struct {
 			State, Name string
 			At          time.Time

@@ -131,7 +131,7 @@ func (mm mailMerger) findHoldReason(it store.Item, sender mailHost) (reason stri
 	default:
 		return "", nil
 	}
-	released, err := mm.tx.Conn.Exists("SELECT 1 FROM policies WHERE subject = ? AND kind = ? AND value IS NULL", store.WithheldPrefix+it.ID, store.PolicyWithheld)
+	released, err := mm.tx.Conn.Exists("SELECT 1 FROM policies WHERE subject = ? AND kind = ? AND value IS NULL", store.WithheldPrefix+it.ID, state.PolicyWithheld)
 	if released {
 		return "", err
 	}

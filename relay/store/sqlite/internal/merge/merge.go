@@ -174,7 +174,7 @@ func (m *merger) checksAfterCommit() bool { return m.opts.Disposable && m.opts.S
 func (m *merger) finishAfterCheck(ctx context.Context, checkErr error) error {
 	if checkErr != nil {
 		err := fmt.Errorf("the restored store failed its integrity check: %w", checkErr)
-		if m.replacedSchema > 0 && errors.Is(err, tables.ErrDamaged) { // the backup was consistent before the merge
+		if m.replacedSchema > 0 && errors.Is(err, store.ErrDamaged) { // the backup was consistent before the merge
 			err = tables.Tag(err, ErrReplaced)
 		}
 		return err
@@ -339,7 +339,7 @@ func (m *merger) attributeError(err error) error {
 	if failed := m.tx.Conn.Failed; failed != nil && !slices.Contains(rejected, sqlitefile.Code(failed)) {
 		return err
 	}
-	return tables.Tag(tables.Tag(err, tables.ErrDamaged), ErrReplaced)
+	return tables.Tag(tables.Tag(err, store.ErrDamaged), ErrReplaced)
 }
 
 // reportRestore reads the final totals and lets the caller record the restore.

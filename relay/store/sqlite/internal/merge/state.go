@@ -33,7 +33,7 @@ func (m *merger) keepIssuer(issuerKeys []byte) error {
 	if issuerKeys == nil {
 		return nil
 	}
-	if _, err := m.tx.Policy(store.PolicyAuthority, ""); !errors.Is(err, store.ErrNotFound) {
+	if _, err := m.tx.Policy(state.PolicyAuthority, ""); !errors.Is(err, store.ErrNotFound) {
 		return err
 	}
 	use, ok := state.DecodeIssuer(issuerKeys)

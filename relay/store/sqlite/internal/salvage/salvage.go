@@ -14,6 +14,7 @@ import (
 	sqlite3 "modernc.org/sqlite/lib"
 
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/pagefile"
@@ -76,7 +77,7 @@ var salvagedTables = []struct {
 }
 
 // Open copies the readable rows of the store at path, as sqlite.OpenSalvage describes.
-func Open(ctx context.Context, path string, now time.Time, verify func(dbfile.Signed) error) (_ *DB, err error) {
+func Open(ctx context.Context, path string, now time.Time, verify func(store.Signed) error) (_ *DB, err error) {
 	// An empty file name is a database that SQLite keeps in its cache, spills to a
 	// temporary file and deletes on close.
 	c, err := dbfile.OpenURI("file:?_pragma=temp_store(file)&_pragma=cache_size(-16384)"+dbfile.ScratchOption(filepath.Dir(path)), "a temporary database")
@@ -97,7 +98,7 @@ func Open(ctx context.Context, path string, now time.Time, verify func(dbfile.Si
 		return nil, err
 	}
 	if s.rowCount == 0 {
-		return nil, fmt.Errorf("%w: no row can be read", dbfile.ErrNotAStore)
+		return nil, fmt.Errorf("%w: no row can be read", store.ErrNotAStore)
 	}
 	if err := s.dropUnverified(ctx, verify); err != nil {
 		return nil, err
@@ -233,9 +234,9 @@ func isConsistentRow(table string, v tables.Row) bool {
 }
 
 // dropUnverified deletes damaged signed records, which would fail every later backup.
-func (s *DB) dropUnverified(ctx context.Context, verify func(dbfile.Signed) error) error {
-	var bad []dbfile.Signed
-	if err := s.EachSigned(ctx, func(r dbfile.Signed) error {
+func (s *DB) dropUnverified(ctx context.Context, verify func(store.Signed) error) error {
+	var bad []store.Signed
+	if err := s.EachSigned(ctx, func(r store.Signed) error {
 		if verify(r) != nil {
 			bad = append(bad, r)
 		}
@@ -245,11 +246,11 @@ func (s *DB) dropUnverified(ctx context.Context, verify func(dbfile.Signed) erro
 	}
 	for _, r := range bad {
 		for _, t := range []struct{ what, table, where string }{
-			{dbfile.SignedSenders, "sender_lists", "target_pubkey = ?1 AND record = ?2"},
-			{dbfile.SignedEncKey, "enc_ads", "host_pubkey = ?1 AND CAST(enc_pub AS BLOB) = ?2"},
-			{dbfile.SignedEncAd, "enc_ad_records", "host_pubkey = ?1 AND record = ?2"},
-			{dbfile.SignedRotation, "rotations", "old_pubkey = ?1 AND record = ?2"},
-			{dbfile.SignedRotation, "published_rotations", "old_pubkey = ?1 AND record = ?2"},
+			{store.SignedSenders, "sender_lists", "target_pubkey = ?1 AND record = ?2"},
+			{store.SignedEncKey, "enc_ads", "host_pubkey = ?1 AND CAST(enc_pub AS BLOB) = ?2"},
+			{store.SignedEncAd, "enc_ad_records", "host_pubkey = ?1 AND record = ?2"},
+			{store.SignedRotation, "rotations", "old_pubkey = ?1 AND record = ?2"},
+			{store.SignedRotation, "published_rotations", "old_pubkey = ?1 AND record = ?2"},
 		} {
 			if t.what != r.What {
 				continue

@@ -90,7 +90,7 @@ func (o *Job) logSuffixes() (list []string, err error) {
 			return nil, err
 		}
 		if !st.Mode().IsRegular() {
-			return nil, fmt.Errorf("%s: %w: it is not a regular file", o.realPath+suffix, ErrNotImportable)
+			return nil, fmt.Errorf("%s: %w: it is not a regular file", o.realPath+suffix, store.ErrNotImportable)
 		}
 		if st.Size() > 0 {
 			list = append(list, suffix)
@@ -127,7 +127,7 @@ func (o *Job) checkNotInUse() error {
 		return err
 	}
 	if !st.Mode().IsRegular() {
-		return fmt.Errorf("%s: %w: it is not a regular file", o.File, ErrNotImportable)
+		return fmt.Errorf("%s: %w: it is not a regular file", o.File, store.ErrNotImportable)
 	}
 	f, err := os.Open(o.File)
 	if err != nil {
@@ -139,7 +139,7 @@ func (o *Job) checkNotInUse() error {
 	if err := unix.FcntlFlock(f.Fd(), unix.F_GETLK, &lock); err != nil || lock.Type == unix.F_UNLCK {
 		return nil // if locks are unsupported, rely on the heartbeat check
 	}
-	return fmt.Errorf("%s: %w: process %d has it open; stop that relay first", o.File, ErrInUse, lock.Pid)
+	return fmt.Errorf("%s: %w: process %d has it open; stop that relay first", o.File, store.ErrInUse, lock.Pid)
 }
 
 // checkUnchanged rejects the source if a relay opened or changed it during the import.
@@ -152,7 +152,7 @@ func (o *Job) checkUnchanged() error {
 		return err
 	}
 	if !os.SameFile(now, o.sourceInfo) || now.Size() != o.sourceInfo.Size() || !now.ModTime().Equal(o.sourceInfo.ModTime()) {
-		return fmt.Errorf("%s: %w: it changed during the import; stop that relay first", o.File, ErrInUse)
+		return fmt.Errorf("%s: %w: it changed during the import; stop that relay first", o.File, store.ErrInUse)
 	}
 	return nil
 }

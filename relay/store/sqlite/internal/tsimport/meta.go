@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -43,9 +44,9 @@ func (f *tsStore) readMeta(ctx context.Context) (m tsMeta, err error) {
 	})
 	switch {
 	case err == nil && m.key.IsZero():
-		err = fmt.Errorf("%s: %w: table meta has no relay_pubkey", f.path, ErrNotImportable)
+		err = fmt.Errorf("%s: %w: table meta has no relay_pubkey", f.path, store.ErrNotImportable)
 	case err == nil && m.epoch == "":
-		err = fmt.Errorf("%s: %w: table meta has no epoch", f.path, ErrNotImportable)
+		err = fmt.Errorf("%s: %w: table meta has no epoch", f.path, store.ErrNotImportable)
 	}
 	return m, err
 }

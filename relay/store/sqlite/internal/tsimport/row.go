@@ -8,6 +8,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -26,7 +27,7 @@ type tsRow struct {
 // reject records that a column's value is invalid, and returns the row's first error.
 func (r *tsRow) reject(column, what string) error {
 	if r.err == nil {
-		where := fmt.Sprintf("%s: %v: table %s, row %d", r.source.path, ErrNotImportable, r.table.name, r.index)
+		where := fmt.Sprintf("%s: %v: table %s, row %d", r.source.path, store.ErrNotImportable, r.table.name, r.index)
 		var names []string
 		for i, c := range r.table.columns { // identify the row by its primary key
 			if s, ok := r.values[i].(string); ok && len(names) < 3 && strings.Contains(","+r.table.key+",", ","+c.name+",") {
@@ -47,7 +48,7 @@ func (r *tsRow) reject(column, what string) error {
 type rowError struct{ text string }
 
 func (e *rowError) Error() string { return e.text }
-func (e *rowError) Unwrap() error { return ErrNotImportable }
+func (e *rowError) Unwrap() error { return store.ErrNotImportable }
 
 func (r *tsRow) columnValue(column string) driver.Value {
 	for i, c := range r.table.columns {

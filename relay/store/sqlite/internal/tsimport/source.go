@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/internal/sqliteos"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/util/input"
@@ -112,23 +113,23 @@ func openSource(path, name string) (_ *tsStore, err error) {
 
 // notImportable returns an ErrNotImportable that names the file and the reason.
 func notImportable(name, format string, args ...any) error {
-	return fmt.Errorf("%s: %w: %s", name, ErrNotImportable, fmt.Sprintf(format, args...))
+	return fmt.Errorf("%s: %w: %s", name, store.ErrNotImportable, fmt.Sprintf(format, args...))
 }
 
 // translateSourceError explains a driver error from the source. It leaves errors that are
 // already translated unchanged.
 func translateSourceError(name string, err error) error {
 	switch {
-	case err == nil, errors.Is(err, ErrNotImportable), errors.Is(err, dbfile.ErrNewerSchema):
+	case err == nil, errors.Is(err, store.ErrNotImportable), errors.Is(err, store.ErrNewerSchema):
 		return err
-	case errors.Is(err, dbfile.ErrNotAStore):
-		return fmt.Errorf("%s: %w: it is not an SQLite database", name, ErrNotImportable)
+	case errors.Is(err, store.ErrNotAStore):
+		return fmt.Errorf("%s: %w: it is not an SQLite database", name, store.ErrNotImportable)
 	case sqlitefile.Code(err) == 0:
 		return err
 	case dbfile.Unwritable(err), sqlitefile.Code(err) == sqlite3.SQLITE_NOMEM:
 		return dbfile.TranslateError(err, name)
 	}
-	return fmt.Errorf("%s: %w: it is damaged: %w", name, ErrNotImportable, err)
+	return fmt.Errorf("%s: %w: it is damaged: %w", name, store.ErrNotImportable, err)
 }
 
 // readSchema reads and validates the source's tables, columns and schema version.
@@ -160,7 +161,7 @@ func (f *tsStore) readSchema() error {
 		return notImportable(f.path, "its schema_version is %.20q; expected 1 or 2", version)
 	}
 	if f.schema > newestTSSchema {
-		return fmt.Errorf("%s: %w: it has schema %d of the TypeScript relay, but this binary supports up to %d; use a newer agentmbx", f.path, dbfile.ErrNewerSchema, f.schema, newestTSSchema)
+		return fmt.Errorf("%s: %w: it has schema %d of the TypeScript relay, but this binary supports up to %d; use a newer agentmbx", f.path, store.ErrNewerSchema, f.schema, newestTSSchema)
 	}
 	for _, t := range tsTables {
 		if f.columns[t.name] == nil {
@@ -213,7 +214,7 @@ func (f *tsStore) checkIntegrity() error {
 	if len(faults) > 0 && sqliteos.FailedReads() != failedReads {
 		return dbfile.ErrUnreadPages
 	} else if len(faults) > 0 {
-		return fmt.Errorf("%s: %w: it is damaged: %.300s", f.path, ErrNotImportable, strings.Join(faults, "; "))
+		return fmt.Errorf("%s: %w: it is damaged: %.300s", f.path, store.ErrNotImportable, strings.Join(faults, "; "))
 	}
 	return nil
 }

@@ -18,12 +18,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Errors that package sqlite exports under the same names.
-var (
-	ErrNotImportable = errors.New("not a relay store that can be imported")
-	ErrInUse         = errors.New("the store is in use")
-)
-
 // Job is one import. sqlite.ImportOptions documents the fields of the same names, and all
 // functions but Fault must be set. Call Open, Build and Close in that order.
 type Job struct {
@@ -110,7 +104,7 @@ func (o *Job) Build(ctx context.Context, path string) (result Result, err error)
 			return store.AdvanceHeartbeat(tables.NewTx(c, nil, nil), o.Now().UTC().Truncate(time.Millisecond))
 		})
 	})
-	if sqlitefile.Code(err) != 0 && !errors.Is(err, ErrNotImportable) { // errors from the source are already translated
+	if sqlitefile.Code(err) != 0 && !errors.Is(err, store.ErrNotImportable) { // errors from the source are already translated
 		err = dbfile.TranslateError(err, path)
 	}
 	if err := errors.Join(err, c.Close()); err != nil {
@@ -133,15 +127,15 @@ func (o *Job) fillStore(ctx context.Context, f *tsStore, c *tables.Conn) (result
 	}
 	now := o.Now().UTC().Truncate(time.Millisecond)
 	if m.key != o.Key {
-		return result, fmt.Errorf("%s: %w: it belongs to %s, but the given key is %s", f.path, dbfile.ErrOtherKey, m.key.Fingerprint(), o.Key.Fingerprint())
+		return result, fmt.Errorf("%s: %w: it belongs to %s, but the given key is %s", f.path, store.ErrOtherKey, m.key.Fingerprint(), o.Key.Fingerprint())
 	}
 	if age := now.Sub(m.heartbeat); !m.heartbeat.IsZero() && age < minHeartbeatAge && !o.Force {
 		if age < 0 { // a short wait will not help
 			return result, fmt.Errorf("%s: %w: its last heartbeat is %s in the future; stop that relay and check both clocks, then use --force",
-				f.path, ErrInUse, (-age).Round(time.Second))
+				f.path, store.ErrInUse, (-age).Round(time.Second))
 		}
 		return result, fmt.Errorf("%s: %w: its last heartbeat was %s ago; stop that relay first and wait %s, or use --force if it has already stopped",
-			f.path, ErrInUse, age.Round(time.Second), minHeartbeatAge)
+			f.path, store.ErrInUse, age.Round(time.Second), minHeartbeatAge)
 	}
 	o.Progress("checking the source", 0, 1)
 	if err := f.checkIntegrity(); err != nil {
