@@ -10,16 +10,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
-// tokenWarning is how long before and after its expiry a token has a notice.
-const tokenWarning = relay.ShortTokenLife
-
 // checkTokens finds the admin tokens that expire soon or have just expired. It reports those that
 // are in use, and the last with full access, which may be unused until an incident.
 func (s *survey) checkTokens(r store.Reader) error {
 	if !s.thorough {
 		return nil
 	}
-	list, err := s.l.o.Relay.ExpiringAdminTokens(r, tokenWarning)
+	// A token has a notice for this long before and after its expiry.
+	list, err := s.l.o.Relay.ExpiringAdminTokens(r, relay.ShortTokenLife)
 	if err != nil {
 		return err
 	}

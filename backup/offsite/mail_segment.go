@@ -130,7 +130,7 @@ var errUnknownFormat = errors.New("it has a format that this version cannot read
 // openSegment checks the object that is stored under name, and returns its header and its items.
 func (f *Folder) openSegment(name string, body []byte, ids []age.Identity) (segmentHeader, []store.Item, error) {
 	header, payload, _ := bytes.Cut(body, []byte{0})
-	h, err := parseSigned[segmentHeader](f, mailContext, header)
+	h, err := f.parseSigned[segmentHeader](mailContext, header)
 	sum := sha256.Sum256(payload)
 	var in io.Reader = bytes.NewReader(payload)
 	switch {

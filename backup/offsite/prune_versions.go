@@ -161,7 +161,7 @@ func (f *Folder) removeIfOurs(ctx context.Context, s folderScan, r Retention, si
 		if err != nil {
 			return translateObjectError(ctx, "download an old version of", last.at, err)
 		}
-		d, damage := parseSigned[struct {
+		d, damage := f.parseSigned[struct {
 			ID, Writer    string    // a marker has the first, and other documents the second
 			StoreCreated  time.Time `json:"store_created"`
 			N             int64
@@ -171,7 +171,7 @@ func (f *Folder) removeIfOurs(ctx context.Context, s folderScan, r Retention, si
 			Unscheduled   bool
 			AfterRestore  bool `json:"after_restore"`
 			NewHosts      bool `json:"new_hosts"`
-		}](f, signedAs, signed)
+		}](signedAs, signed)
 		id := cmp.Or(d.Writer, d.ID)
 		_, known := s.findWriter(id)
 		gone := !known && s.isAbandoned(last.modified) && !s.isCopy() && !s.spareOthers // its marker was pruned

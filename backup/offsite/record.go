@@ -66,7 +66,7 @@ func (f *Folder) scanRecords(ctx context.Context, s *folderScan) error {
 		ref := parseRecordName(o.name)
 		defer f.client.reserveRead(ctx, o.size)()
 		b, err := f.client.readListed(ctx, dir, o, maxRecord)
-		if e, damage := parseSigned[envelope](f, recordContext, b); damage == nil && e.Name == o.name {
+		if e, damage := f.parseSigned[envelope](recordContext, b); damage == nil && e.Name == o.name {
 			ref.writer, ref.number.Record, ref.pinned = e.Writer, ref.n, e.Pinned
 		}
 		return ref, err
@@ -115,7 +115,7 @@ func (f *Folder) readCurrentRecords(ctx context.Context, s folderScan, refs []re
 			b, err = f.client.readListed(ctx, f.at.join(recordFolder), ref.listed, maxRecord)
 		}
 		usable[name] = false
-		switch e, damage := parseSigned[envelope](f, recordContext, b); {
+		switch e, damage := f.parseSigned[envelope](recordContext, b); {
 		case err != nil && ref.n <= s.findRecord(merged).n:
 			usable[name] = true
 		case err != nil:

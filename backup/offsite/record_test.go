@@ -108,7 +108,7 @@ func TestUnencryptedRecordOmitsTheConfiguration(t *testing.T) {
 	testkit.Must(r.PutRecord(t.Context(), Record{Access: revocation.Record{StoreCreated: created}, Config: []byte("secret")}, PutOptions{Key: r.key}))
 	r.record(2, "", 0)
 	for i, key := range r.server.Keys() {
-		e := testkit.Must(parseSigned[envelope](r.Folder, recordContext, r.server.Get(key)))
+		e := testkit.Must(r.Folder.parseSigned[envelope](recordContext, r.server.Get(key)))
 		encrypted := bytes.HasPrefix(e.Payload, []byte("age-encryption.org/"))
 		if record := testkit.Must(e.openRecord([]age.Identity{identity})); encrypted != (i == 1) || encrypted != (record.Config != nil) {
 			t.Errorf("%s: got encrypted %v, configuration %q", key, encrypted, record.Config)

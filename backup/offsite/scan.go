@@ -124,11 +124,11 @@ type signedObject struct {
 func (f *Folder) readSigned(ctx context.Context, o object) (v signedObject, err error) {
 	if _, ok := writerOf(o.name); ok {
 		b, err := f.client.readListed(ctx, f.at, o, maxWriter)
-		v.writer, v.damage = parseSigned[writer](f, writerContext, b)
+		v.writer, v.damage = f.parseSigned[writer](writerContext, b)
 		return v, err
 	}
 	v.raw, err = f.client.readListed(ctx, f.at, o, maxManifest)
-	if v.manifest, v.damage = parseSigned[signedManifest](f, manifestContext, v.raw); v.damage != nil {
+	if v.manifest, v.damage = f.parseSigned[signedManifest](manifestContext, v.raw); v.damage != nil {
 		v.raw = nil // cache only what the relay signed
 	}
 	return v, err

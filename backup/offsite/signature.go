@@ -38,7 +38,7 @@ func signDocument[T any](key wire.PrivateKey, context string, v T) ([]byte, erro
 
 // parseSigned decodes what signDocument wrote, if its relay_pubkey member signed it and is the
 // key of the folder.
-func parseSigned[T any](f *Folder, context string, b []byte) (v T, err error) {
+func (f *Folder) parseSigned[T any](context string, b []byte) (v T, err error) {
 	var d document
 	var key wire.PublicKey
 	var signature string

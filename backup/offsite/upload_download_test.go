@@ -286,7 +286,7 @@ func FuzzManifest(f *testing.F) {
 	f.Add([]byte("null"))
 	f.Fuzz(func(t *testing.T, signed []byte) {
 		o := signedObject{raw: signed}
-		o.manifest, o.damage = parseSigned[signedManifest](folder, manifestContext, signed)
+		o.manifest, o.damage = folder.parseSigned[signedManifest](manifestContext, signed)
 		b := folder.describeBackup(m.objectName(), readResult[signedObject]{value: o}, map[string]int64{m.objectName(): 5})
 		if b.Ours && (b.Receipt.Bytes != 5 || b.Receipt.N != 1) || b.Verified != b.Ours {
 			t.Errorf("got %+v", b)

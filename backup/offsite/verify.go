@@ -79,7 +79,7 @@ func (f *Folder) Mark(ctx context.Context, key wire.PrivateKey, b Backup, r back
 	case b.protected && !r.Good:
 		return nil
 	}
-	m, err := parseSigned[signedManifest](f, manifestContext, b.manifest)
+	m, err := f.parseSigned[signedManifest](manifestContext, b.manifest)
 	if err != nil || key.Public().String() != m.RelayKey || m.Verified == r.Good {
 		return nil
 	}

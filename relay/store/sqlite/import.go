@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/tsimport"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -51,10 +52,6 @@ type ImportOptions struct {
 	fault func(query string, done bool) error // for tests: fails a statement
 }
 
-// Imported is the result of an import, and its entry in the relay log. [tsimport.Result]
-// describes its fields.
-type Imported = tsimport.Result
-
 // Import creates a store in o.Dir from a TypeScript relay's store. It preserves the relay
 // key, the sequence numbers and every queued item byte for byte. The source may be an old copy,
 // so the store gets a new epoch, in which hosts resend unconfirmed mail. The import is atomic, because one rename puts the complete store in place. The
@@ -63,15 +60,15 @@ type Imported = tsimport.Result
 // Import leaves nothing behind when it refuses with ErrStoreExists, ErrInUse (a relay has
 // the source open, or recently had), ErrOtherKey, ErrNotImportable (the source is damaged or
 // is not such a store; the error names the table and row), ErrNewerSchema or store.ErrFull.
-func Import(ctx context.Context, o ImportOptions) (_ Imported, err error) {
+func Import(ctx context.Context, o ImportOptions) (_ store.Imported, err error) {
 	if o.Lock == nil {
-		return Imported{}, errors.New("import: the caller must hold the store's lock")
+		return store.Imported{}, errors.New("import: the caller must hold the store's lock")
 	}
 	if err := checkNoStore(o.Dir); err != nil {
-		return Imported{}, err
+		return store.Imported{}, err
 	}
 	if err := removeImportFiles(o.Dir); err != nil {
-		return Imported{}, err
+		return store.Imported{}, err
 	}
 	defer func() {
 		if err != nil {
@@ -80,7 +77,7 @@ func Import(ctx context.Context, o ImportOptions) (_ Imported, err error) {
 	}()
 	job := o.newJob()
 	if err := job.Open(filepath.Join(o.Dir, importSourceName)); err != nil {
-		return Imported{}, err
+		return store.Imported{}, err
 	}
 	defer func() { err = errors.Join(err, job.Close()) }()
 	path := filepath.Join(o.Dir, importPartialName)
@@ -110,9 +107,9 @@ func Import(ctx context.Context, o ImportOptions) (_ Imported, err error) {
 
 // PreviewImport runs an import in a temporary folder, which it then removes. It returns
 // what Import would import, or the error that Import would return.
-func PreviewImport(ctx context.Context, o ImportOptions) (_ Imported, err error) {
+func PreviewImport(ctx context.Context, o ImportOptions) (_ store.Imported, err error) {
 	if err := checkNoStore(o.Dir); err != nil {
-		return Imported{}, err
+		return store.Imported{}, err
 	}
 	scratch, err := os.MkdirTemp("", "agentmbx-import-")
 	if err != nil { // only the store's volume may be writable
@@ -121,14 +118,14 @@ func PreviewImport(ctx context.Context, o ImportOptions) (_ Imported, err error)
 		}
 		scratch = filepath.Join(o.Dir, importPreviewName)
 		if e := errors.Join(os.RemoveAll(scratch), safefile.Mkdir(scratch, 0o700)); e != nil {
-			return Imported{}, errors.Join(err, e)
+			return store.Imported{}, errors.Join(err, e)
 		}
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(scratch)) }()
 	o.Dir = scratch
 	job := o.newJob()
 	if err := job.Open(filepath.Join(scratch, importSourceName)); err != nil {
-		return Imported{}, err
+		return store.Imported{}, err
 	}
 	defer func() { err = errors.Join(err, job.Close()) }()
 	return job.Build(ctx, filepath.Join(scratch, importPartialName))

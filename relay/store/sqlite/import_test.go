@@ -60,7 +60,7 @@ func importOptions(t *testing.T, file, dir string) ImportOptions {
 }
 
 // importInto runs Import while holding the lock of o.Dir.
-func importInto(t *testing.T, o ImportOptions) (Imported, error) {
+func importInto(t *testing.T, o ImportOptions) (store.Imported, error) {
 	t.Helper()
 	o.Lock = mustLock(t, o.Dir)
 	defer mustRelease(t, o.Lock)
@@ -104,7 +104,7 @@ func TestImportOfTheFixture(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	counts := Imported{V: 1, Type: "relay-import", At: fixtureNow, Actor: "test", Source: filepath.Join(fixtureDir, "relay.db"), Schema: 2,
+	counts := store.Imported{V: 1, Type: "relay-import", At: fixtureNow, Actor: "test", Source: filepath.Join(fixtureDir, "relay.db"), Schema: 2,
 		RelayKey: fixtureKey(t).String(), Fingerprint: "2241-28fe-77cd-67ad", Epoch: result.Epoch, SourceEpoch: want.Epoch, LastSign: time.UnixMilli(1795161660000).UTC(),
 		Enrolments: 3, Revoked: 1, SenderLists: 1, EncAds: 1, EncAdRecords: 1, Items: 6, ItemBytes: 5*809 + 247, Dedup: 7, Queues: 2, Acked: 1,
 		LogLines: 1, RestoredPaths: 1, Warnings: result.Warnings}

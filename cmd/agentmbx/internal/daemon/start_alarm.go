@@ -29,7 +29,7 @@ const (
 	// relapseTime is how long after a resolution another alert counts as the same fault.
 	relapseTime = 6 * time.Hour
 
-	startAlertKind, startAlertSubject = alert.KindFailing, "start"
+	startAlertSubject = "start"
 )
 
 // startAlarm sends one alert for a relay that cannot start or keeps exiting, however often it is
@@ -59,7 +59,7 @@ func newStartAlarm(s config.Settings, alerts alert.Settings, log *slog.Logger) *
 		one := alerts
 		one.Channels = []alert.Channel{ch}
 		dispatcher := alert.New(alert.Options{Settings: one, Relay: RelayName(s.PublicURL, wire.PublicKey{}), Log: log})
-		if len(dispatcher.Channels(store.Alert{Kind: startAlertKind})) > 0 {
+		if len(dispatcher.Channels(store.Alert{Kind: alert.KindFailing})) > 0 {
 			a.channels[ch.Name()] = dispatcher
 		}
 	}
@@ -93,7 +93,7 @@ func (a *startAlarm) failAttempt(ctx context.Context, why string) {
 		a.save()
 	}
 	if a.FailedStarts >= loopStarts || time.Since(a.began) >= startAlertDelay {
-		a.raise(ctx, store.Alert{At: time.Now(), Kind: startAlertKind, Subject: startAlertSubject, Text: "the relay cannot start: " + why + "; see its log"})
+		a.raise(ctx, store.Alert{At: time.Now(), Kind: alert.KindFailing, Subject: startAlertSubject, Text: "the relay cannot start: " + why + "; see its log"})
 	}
 }
 
@@ -143,7 +143,7 @@ func (a *startAlarm) resolve(ctx context.Context) {
 	}
 	pause := backoff.Step(a.Relapses, 15*time.Second, time.Minute, 10*time.Minute, time.Hour)
 	for ; len(a.SentAt) > 0 && backoff.Sleep(ctx, pause) == nil; pause = retryDelay {
-		resolved := alert.Resolved(startAlertKind, a.Subject, "resolved: the relay has started", time.Now())
+		resolved := alert.Resolved(alert.KindFailing, a.Subject, "resolved: the relay has started", time.Now())
 		for _, name := range a.send(ctx, slices.Collect(maps.Keys(a.SentAt)), resolved) {
 			delete(a.SentAt, name)
 			a.ResolvedAt = resolved.At

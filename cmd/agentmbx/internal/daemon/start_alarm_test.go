@@ -53,7 +53,7 @@ func (s *supervisor) serve(d time.Duration) {
 
 func (s *supervisor) exitAfter(d time.Duration) {
 	s.serve(d)
-	s.start().raise(s.t.Context(), store.Alert{At: time.Now(), Kind: startAlertKind, Subject: "exited", Text: "down"})
+	s.start().raise(s.t.Context(), store.Alert{At: time.Now(), Kind: alert.KindFailing, Subject: "exited", Text: "down"})
 }
 
 func (s *supervisor) want(when string, texts ...string) {

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -26,7 +27,7 @@ type ImportOptions struct {
 
 // ImportResult is what `relay import --json` prints.
 type ImportResult struct {
-	sqlite.Imported
+	store.Imported
 	DryRun    bool   `json:"dry_run"`
 	Dir       string `json:"store_dir"`
 	KeySource string `json:"key_source"`
@@ -68,7 +69,7 @@ func Import(ctx context.Context, e cmdutil.Streams, s config.Settings, o ImportO
 
 // importUnderLock runs the import under the store's lock. If no store results, it removes
 // any folders that it created.
-func importUnderLock(ctx context.Context, o sqlite.ImportOptions) (outcome sqlite.Imported, err error) {
+func importUnderLock(ctx context.Context, o sqlite.ImportOptions) (outcome store.Imported, err error) {
 	undo, err := makeFolder(o.Dir)
 	if err != nil {
 		return outcome, err

@@ -22,7 +22,7 @@ type importer struct {
 	ctx      context.Context // an importer serves a single call
 	source   *tsStore
 	tx       *tables.Tx
-	result   *Result
+	result   *store.Imported
 	now      time.Time
 	step     func(string)
 	progress func(done int64)

@@ -37,44 +37,13 @@ type Job struct {
 	realPath   string      // File without symbolic links, because SQLite looks for the WAL there
 }
 
-// Result describes an import. It is stored in the relay log under "import".
-type Result struct {
-	V           int       `json:"v"`    // 1
-	Type        string    `json:"type"` // "relay-import"
-	At          time.Time `json:"at"`
-	Actor       string    `json:"actor"`
-	Source      string    `json:"source"`
-	Schema      int       `json:"source_schema"`
-	RelayKey    string    `json:"relay_pubkey"`
-	Fingerprint string    `json:"relay_fingerprint"`
-	Epoch       string    `json:"epoch"` // always new
-	SourceEpoch string    `json:"from_epoch"`
-	// LastSign is the source's last heartbeat, or zero if it had none.
-	LastSign      time.Time `json:"last_sign,omitzero"`
-	Enrolments    int64     `json:"enrolments"`
-	Revoked       int64     `json:"revoked"` // how many of the enrolments are revoked
-	SenderLists   int64     `json:"sender_lists"`
-	EncAds        int64     `json:"enc_ads"`            // v1
-	EncAdRecords  int64     `json:"enc_ad_records"`     // v2
-	Unsigned      int64     `json:"unsigned,omitempty"` // v1 and v2 keys skipped because their hosts did not sign them
-	Items         int64     `json:"items"`
-	ItemBytes     int64     `json:"item_bytes"`
-	Dedup         int64     `json:"dedup"`
-	DedupAdded    int64     `json:"dedup_added"` // rows added for queued items that had none
-	Queues        int64     `json:"queues"`
-	Acked         int64     `json:"acked"`
-	LogLines      int64     `json:"log_lines"`
-	RestoredPaths int64     `json:"restored_paths"`
-	Warnings      []string  `json:"warnings,omitempty"`
-}
-
 // minHeartbeatAge is the heartbeat age at which the source's relay must have stopped. It is
 // three times that relay's heartbeat interval.
 const minHeartbeatAge = 90 * time.Second
 
 // Build writes the new store to path in one transaction, checks it and syncs it. It fails
 // if the source has changed since Open.
-func (o *Job) Build(ctx context.Context, path string) (result Result, err error) {
+func (o *Job) Build(ctx context.Context, path string) (result store.Imported, err error) {
 	file, err := safefile.OpenOwned(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return result, err
@@ -120,7 +89,7 @@ func (o *Job) Build(ctx context.Context, path string) (result Result, err error)
 }
 
 // fillStore creates the schema and copies all rows.
-func (o *Job) fillStore(ctx context.Context, f *tsStore, c *tables.Conn) (result Result, err error) {
+func (o *Job) fillStore(ctx context.Context, f *tsStore, c *tables.Conn) (result store.Imported, err error) {
 	m, err := f.readMeta(ctx)
 	if err != nil {
 		return result, err
@@ -152,7 +121,7 @@ func (o *Job) fillStore(ctx context.Context, f *tsStore, c *tables.Conn) (result
 	if err != nil {
 		return result, err
 	}
-	result = Result{V: 1, Type: "relay-import", At: now, Actor: o.Actor, Source: f.path, Schema: f.schema, RelayKey: m.key.String(),
+	result = store.Imported{V: 1, Type: "relay-import", At: now, Actor: o.Actor, Source: f.path, Schema: f.schema, RelayKey: m.key.String(),
 		Fingerprint: m.key.Fingerprint(), Epoch: created.Epoch, SourceEpoch: m.epoch, LastSign: m.heartbeat,
 		RestoredPaths: int64(len(m.paths)), Warnings: m.listWarnings(f)}
 	if err := c.Run("BEGIN IMMEDIATE"); err != nil {
