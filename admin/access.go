@@ -100,7 +100,7 @@ type DenyResult struct {
 }
 
 // UnblockAction removes the denial with the given ID. HostFP and AddedAt are optional;
-// if set, they must match too, or the action fails with [ErrNotFound].
+// if set, they must match too, or the action fails with [errkind.ErrNotFound].
 type UnblockAction struct {
 	Action
 	ID      int64     `json:"id"`

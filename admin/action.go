@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // Action is the actor and reason of an admin action. Actor is required and has at most
@@ -27,11 +28,11 @@ type Plan struct {
 func (a Action) Validate(needsReason bool) error {
 	switch {
 	case strings.TrimSpace(a.Actor) == "" || len(a.Actor) > 200 || len(a.Reason) > 1000 || !utf8.ValidString(a.Actor+a.Reason):
-		return fmt.Errorf("%w: the actor must be 1 to 200 bytes and the reason at most 1000 bytes of UTF-8", ErrBadRequest)
+		return fmt.Errorf("%w: the actor must be 1 to 200 bytes and the reason at most 1000 bytes of UTF-8", errkind.ErrBadRequest)
 	case strings.ContainsFunc(a.Actor+a.Reason, IsControlChar):
-		return fmt.Errorf("%w: the actor and the reason must each be one line, without control characters", ErrBadRequest)
+		return fmt.Errorf("%w: the actor and the reason must each be one line, without control characters", errkind.ErrBadRequest)
 	case needsReason && strings.TrimSpace(a.Reason) == "":
-		return fmt.Errorf("%w: this action requires a reason", ErrBadRequest)
+		return fmt.Errorf("%w: this action requires a reason", errkind.ErrBadRequest)
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // WithBackupAccess returns an API like [ReadOnly] that may also take a regular backup, and download
@@ -24,7 +25,7 @@ type backupAccess struct {
 }
 
 func refuseBackupAccess(what string) error {
-	return fmt.Errorf("%w: %s access may not %s", ErrRefused, relay.TokenForBackups, what)
+	return fmt.Errorf("%w: %s access may not %s", errkind.ErrRefused, relay.TokenForBackups, what)
 }
 
 func (b backupAccess) Status(ctx context.Context) (Status, error) {
@@ -65,7 +66,7 @@ func (b backupAccess) allowedRequest(ctx context.Context, q jobs.Request) (allow
 		Identity string `json:"identity"`
 	}
 	if len(q.Args) > 0 && json.Unmarshal(q.Args, &a) != nil {
-		return allowed, fmt.Errorf("%w: the job's arguments are malformed", ErrBadRequest)
+		return allowed, fmt.Errorf("%w: the job's arguments are malformed", errkind.ErrBadRequest)
 	}
 	allowed = jobs.Request{Job: q.Job, By: q.By}
 	switch {

@@ -16,8 +16,8 @@ type ConditionReader interface {
 
 // ConditionWriter has the writes that concern conditions.
 type ConditionWriter interface {
-	// Acknowledge ends a condition and returns it. It returns ErrNotFound if the condition is
-	// not active, and ErrRefused if it ends by itself. It also resolves the alerts that are still
+	// Acknowledge ends a condition and returns it. It returns errkind.ErrNotFound if the condition is
+	// not active, and errkind.ErrRefused if it ends by itself. It also resolves the alerts that are still
 	// open for a condition that is no longer active.
 	Acknowledge(ctx context.Context, a AcknowledgeAction) (AcknowledgeResult, error)
 }

@@ -92,7 +92,7 @@ type EnrolmentFilter struct {
 	// They are live ones unless State is StateRevoked. See [relay.Control.AbsenceCutoff].
 	NotSeenSince time.Time `json:"not_seen_since,omitzero"`
 	// NotMoved selects the live hosts that have not been seen at the announced URL. Without
-	// an announcement, it causes ErrNotFound.
+	// an announcement, it causes errkind.ErrNotFound.
 	NotMoved bool `json:"not_moved,omitempty"`
 }
 

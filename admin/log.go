@@ -31,7 +31,7 @@ type LogFilter struct {
 	// "token:oncall" matches only a token that the relay verified.
 	Actor string `json:"actor,omitempty"`
 	// Host is a current or former name, fingerprint or key. A name selects every host that
-	// has had it, and an unknown name is ErrNotFound.
+	// has had it, and an unknown name is errkind.ErrNotFound.
 	Host string `json:"host,omitempty"`
 }
 

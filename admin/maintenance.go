@@ -13,7 +13,7 @@ type MaintenanceWriter interface {
 	// SetMove announces a URL, which requires a reason, or withdraws the announcement.
 	SetMove(ctx context.Context, a MoveAction) (MoveResult, error)
 	// Reload reads the configuration again and applies it. If the configuration is
-	// invalid, it changes nothing and returns ErrBadRequest.
+	// invalid, it changes nothing and returns errkind.ErrBadRequest.
 	Reload(ctx context.Context, a Action) (ReloadResult, error)
 	// PlanReload is the dry run of Reload.
 	PlanReload(ctx context.Context, a Action) (ReloadResult, error)

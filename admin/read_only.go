@@ -3,10 +3,12 @@ package admin
 import (
 	"context"
 	"fmt"
+
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // ReadOnly returns an API that passes reads to s and refuses every change, including
-// dry runs, with ErrRefused.
+// dry runs, with errkind.ErrRefused.
 func ReadOnly(s APIReader) API { return readOnly{s} }
 
 // readOnly holds only the reads, so it cannot forward a write, and a new write does not
@@ -14,7 +16,7 @@ func ReadOnly(s APIReader) API { return readOnly{s} }
 type readOnly struct{ APIReader }
 
 func refuseWrite(what string) error {
-	return fmt.Errorf("%w: read-only access may not %s", ErrRefused, what)
+	return fmt.Errorf("%w: read-only access may not %s", errkind.ErrRefused, what)
 }
 
 func (r readOnly) Status(ctx context.Context) (Status, error) {

@@ -7,11 +7,12 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // RestoreReader has the reads that concern restores and uploads.
 type RestoreReader interface {
-	// RestoreState follows a restore, also after a crash. It returns ErrNotFound for a restore that the
+	// RestoreState follows a restore, also after a crash. It returns errkind.ErrNotFound for a restore that the
 	// relay has forgotten, and so will never carry out.
 	RestoreState(ctx context.Context, id string) (RestoreState, error)
 }
@@ -23,7 +24,7 @@ type RestoreWriter interface {
 	// calls in order.
 	BeginUpload(ctx context.Context, a UploadAction) (Upload, error)
 	// WriteUpload stores a part of an upload. It keeps what has arrived of a part that is cut short,
-	// and ignores bytes that it already has. It returns ErrNotFound if the upload must begin again.
+	// and ignores bytes that it already has. It returns errkind.ErrNotFound if the upload must begin again.
 	WriteUpload(ctx context.Context, p UploadPart, content io.Reader) (Upload, error)
 	// PlanRestore begins to fetch and check a backup, and returns at once. The relay restarts to
 	// restore it. workflow.Restore makes the calls in order.
@@ -80,13 +81,13 @@ type RestoreState struct {
 }
 
 // ErrRestoreReplicas is the refusal to restore a shared store by restarting one replica.
-var ErrRestoreReplicas error = &kindError{ErrRefused, "a replica cannot restore the database that it shares: " + display.Advice(
+var ErrRestoreReplicas = errkind.Refused(errors.New("a replica cannot restore the database that it shares: " + display.Advice(
 	"stop every replica, then on a replica's machine run agentmbx relay restore FILE with MBX_RELAY_DATABASE_URL and without --restart, or start the replicas with MBX_RELAY_RESTORE_FROM",
-	"set MBX_RELAY_RESTORE_FROM to the backup's s3:// URL, and follow docs/operate/replicas.md#on-railway")}
+	"set MBX_RELAY_RESTORE_FROM to the backup's s3:// URL, and follow docs/operate/replicas.md#on-railway")))
 
 // ErrRevokedByRestore is the refusal of a token that a restore has revoked, because neither an
 // intact store nor the bucket showed that it was still valid.
-var ErrRevokedByRestore error = &kindError{ErrRefused, "this admin token is revoked since the restore: create another on the relay's machine with agentmbx relay admin tokens create NAME"}
+var ErrRevokedByRestore = errkind.Refused(errors.New("this admin token is revoked since the restore: create another on the relay's machine with agentmbx relay admin tokens create NAME"))
 
 // UploadAction describes a backup on the caller's machine.
 type UploadAction struct {

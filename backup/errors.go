@@ -4,7 +4,8 @@ import (
 	"errors"
 )
 
-// Errors that callers can test for with [errors.Is].
+// Errors that callers can test for with [errors.Is]. A safety check that stops an operation
+// returns errkind.ErrRefused.
 var (
 	// ErrBad means that a file is not a restorable backup. Its Report says why.
 	ErrBad = errors.New("not a good backup")
@@ -20,8 +21,6 @@ var (
 	ErrEncrypted = errors.New("the backup is encrypted: provide its age identity")
 	// ErrNoKey means that a restore requires the relay's key, which is missing.
 	ErrNoKey = errors.New("a restore requires the relay key, which is missing")
-	// ErrRefused means that a safety check stopped the operation.
-	ErrRefused = errors.New("refused")
 )
 
 // Damaged reports whether err shows that a backup itself is at fault. It is false for an

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/backup/internal/fileio"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
@@ -25,7 +26,7 @@ const (
 
 // ErrFolderGone means that the backup folder is not the one that held this store's
 // backups, for example because its disk is not mounted. Such an error also matches
-// [ErrRefused].
+// [errkind.ErrRefused].
 var ErrFolderGone = errors.New("is not the one that held this store's backups")
 
 // Check returns an error if the folder cannot be reached, or [ErrFolderGone] if it is
@@ -42,7 +43,7 @@ func (f *Folder) Check() error {
 	}
 	if _, err = os.Lstat(filepath.Join(f.Dir, marker)); fileio.IsNotExist(err) {
 		return fmt.Errorf("%w: the backup folder %s %w: mount its disk, or start a new folder there with: agentmbx relay backup --new-folder",
-			ErrRefused, f.Dir, ErrFolderGone)
+			errkind.ErrRefused, f.Dir, ErrFolderGone)
 	} else if err != nil {
 		return fmt.Errorf("access the backup folder: %w; check its disk and its permissions", err)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 )
 
@@ -143,7 +144,7 @@ func (m app) updateRun(id int, msg runMsg) (app, tea.Cmd) {
 	switch {
 	case msg.err == nil:
 		r.Run = msg.run
-	case admin.Kind(msg.err) == admin.Kind(admin.ErrNotFound):
+	case admin.Kind(msg.err) == admin.Kind(errkind.ErrNotFound):
 		r.Outcome, r.Detail = store.OutcomeCrashed, "the relay has no record of this run; see the job's recent runs"
 	case !m.isDisconnected(msg.err): // the relay may recover, so the polls go on
 		m = m.setStatus("", msg.err)

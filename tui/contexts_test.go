@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // withContexts starts the TUI on the context "staging", and adds "prod".
@@ -63,7 +64,7 @@ func TestSwitchIsRefusedOrCancelled(t *testing.T) {
 func TestReadOnlyFlagAppliesToEveryContext(t *testing.T) {
 	t.Parallel()
 	s := newDriver(t, newFullService(), withContexts(newFullService()), readOnly).command("ctx prod").sees("prod", "read-only")
-	if _, err := s.app.service.RotateEpoch(t.Context(), admin.Action{}); !errors.Is(err, admin.ErrRefused) {
+	if _, err := s.app.service.RotateEpoch(t.Context(), admin.Action{}); !errors.Is(err, errkind.ErrRefused) {
 		t.Errorf("got %v; want a refusal", err)
 	}
 }

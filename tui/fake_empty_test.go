@@ -6,6 +6,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // The fakeService has no data for these reads.
@@ -64,5 +65,5 @@ func (*fakeService) Stats(context.Context, admin.StatsFilter) (none relay.StatsR
 
 // ChangeMailBatch fails, also as a dry run.
 func (*fakeService) ChangeMailBatch(context.Context, admin.MailBatchAction) (relay.MailBatch, error) {
-	return relay.MailBatch{}, admin.ErrRefused
+	return relay.MailBatch{}, errkind.ErrRefused
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 func (f *fakeService) Evidence(_ context.Context, q admin.Paging) (p admin.Page[evidence.Row], err error) {
@@ -26,7 +27,7 @@ func (f *fakeService) ResolveEvidence(_ context.Context, a admin.EvidenceAction)
 	}
 	i := slices.IndexFunc(f.poison, func(e evidence.Row) bool { return e.ID == a.ID })
 	if i < 0 {
-		return r, fmt.Errorf("%w: event %d", admin.ErrNotFound, a.ID)
+		return r, fmt.Errorf("%w: event %d", errkind.ErrNotFound, a.ID)
 	}
 	r = admin.EvidenceResult{Event: f.poison[i], DryRun: a.DryRun}
 	if !a.DryRun {

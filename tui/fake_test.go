@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -85,7 +86,7 @@ func (f *fakeService) recordCall(what string, n int, a admin.Action) {
 // pageOf returns one page of list. The cursor is an index.
 func pageOf[T any](list []T, p admin.Paging) (admin.Page[T], error) {
 	if p.Limit < 1 || p.Limit > admin.MaxPage {
-		return admin.Page[T]{}, fmt.Errorf("%w: limit %d", admin.ErrBadRequest, p.Limit)
+		return admin.Page[T]{}, fmt.Errorf("%w: limit %d", errkind.ErrBadRequest, p.Limit)
 	}
 	from := 0
 	if p.After != "" {
@@ -231,7 +232,7 @@ func (f *fakeService) Item(_ context.Context, ref relay.ItemRef) (v admin.Item, 
 	if i := f.heldIndex(ref); i >= 0 {
 		return *f.quarantine[i].Item, nil
 	}
-	return v, fmt.Errorf("%w: item %s", admin.ErrNotFound, ref.ID)
+	return v, fmt.Errorf("%w: item %s", errkind.ErrNotFound, ref.ID)
 }
 
 func sameItem(a, b relay.ItemRef) bool {
@@ -271,7 +272,7 @@ func (f *fakeService) Enrolment(_ context.Context, key wire.PublicKey) (e admin.
 	if i := f.enrolmentIndex(key); i >= 0 {
 		return f.enrolments[i], nil
 	}
-	return e, fmt.Errorf("%w: host", admin.ErrNotFound)
+	return e, fmt.Errorf("%w: host", errkind.ErrNotFound)
 }
 
 func (f *fakeService) Resolve(_ context.Context, text string) ([]admin.Enrolment, error) {
@@ -300,7 +301,7 @@ func (f *fakeService) SenderList(_ context.Context, key wire.PublicKey) (l admin
 			return l, nil
 		}
 	}
-	return l, fmt.Errorf("%w: sender list", admin.ErrNotFound)
+	return l, fmt.Errorf("%w: sender list", errkind.ErrNotFound)
 }
 
 func (f *fakeService) Denials(_ context.Context, q admin.DenialFilter) (p admin.Page[admin.Denial], err error) {
@@ -352,7 +353,7 @@ func (f *fakeService) Delivery(_ context.Context, id string) (d admin.Delivery, 
 	if i := f.deliveryIndex(id); i >= 0 {
 		return f.deliveries[i], nil
 	}
-	return d, fmt.Errorf("%w: delivery %s", admin.ErrNotFound, id)
+	return d, fmt.Errorf("%w: delivery %s", errkind.ErrNotFound, id)
 }
 
 func (f *fakeService) ResolveDelivery(_ context.Context, a admin.DeliveryAction) (r admin.DeliveryResult, err error) {
@@ -363,7 +364,7 @@ func (f *fakeService) ResolveDelivery(_ context.Context, a admin.DeliveryAction)
 	}
 	i := f.deliveryIndex(a.ID)
 	if i < 0 {
-		return r, fmt.Errorf("%w: delivery %s", admin.ErrNotFound, a.ID)
+		return r, fmt.Errorf("%w: delivery %s", errkind.ErrNotFound, a.ID)
 	}
 	d := f.deliveries[i]
 	d.State = map[string]string{"delivered": store.DeliveryDelivered, "resend": store.DeliveryPending, "discard": store.DeliveryDiscarded}[a.As]
@@ -489,7 +490,7 @@ func (f *fakeService) applyToHost(what string, a admin.HostAction, do func(e *ad
 	}
 	i := f.enrolmentIndex(a.Key)
 	if i < 0 {
-		return r, fmt.Errorf("%w: host", admin.ErrNotFound)
+		return r, fmt.Errorf("%w: host", errkind.ErrNotFound)
 	}
 	e := f.enrolments[i]
 	r.Changed, r.DryRun = do(&e), a.DryRun
@@ -552,7 +553,7 @@ func (f *fakeService) Unblock(_ context.Context, a admin.UnblockAction) (d admin
 	}
 	i := slices.IndexFunc(f.denials, func(d admin.Denial) bool { return d.ID == a.ID })
 	if i < 0 {
-		return d, fmt.Errorf("%w: denial %d", admin.ErrNotFound, a.ID)
+		return d, fmt.Errorf("%w: denial %d", errkind.ErrNotFound, a.ID)
 	}
 	d = f.denials[i]
 	if !a.DryRun {

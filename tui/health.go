@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 )
 
@@ -27,7 +28,7 @@ func (m app) staleReason() string {
 		return m.task.Name
 	case m.disconnected:
 		return "disconnected"
-	case m.statusRequestErr != nil, err != nil && !kit.IsFilterError(err) && !errors.Is(err, admin.ErrRefused): // a refusal concerns one screen
+	case m.statusRequestErr != nil, err != nil && !kit.IsFilterError(err) && !errors.Is(err, errkind.ErrRefused): // a refusal concerns one screen
 		return "request failed"
 	case m.statusInFlight && slow(m.statusRequestedAt), slices.ContainsFunc(m.tabs, func(t tab) bool { return t.loading && slow(t.requestedAt) }):
 		return "no response"

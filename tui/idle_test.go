@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
@@ -180,7 +181,7 @@ func TestStatusArrivesWithoutTheOverview(t *testing.T) {
 	t.Parallel()
 	f := failingOverview{newHealthyService(), new(error)}
 	s := newDriver(t, f).press("1")
-	*f.err, f.overview.Pending = admin.ErrRefused, 7
+	*f.err, f.overview.Pending = errkind.ErrRefused, 7
 	s.idle(DefaultRefresh).sees("7 waiting")
 
 	*f.err = nil

@@ -20,6 +20,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/restore"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -123,7 +124,7 @@ func TestRestoreThatFails(t *testing.T) {
 
 	s.planErr, s.app.options.Unsent = nil, func(err error) bool { return admin.Kind(err) != "" }
 	s.press("R")
-	s.confirm()(restore.Receipt{}, admin.ErrorOfKind(admin.Kind(admin.ErrRefused), "the disk is full"))
+	s.confirm()(restore.Receipt{}, errkind.Errorf(errkind.ErrRefused, "the disk is full"))
 	s.sees("The restore failed", "the disk is full; the relay serves its old store").lacks("nothing was changed").lacks("✓")
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // The routes that concern revocations and the deny list.
@@ -98,7 +99,7 @@ func (c *Client) CreateToken(ctx context.Context, a admin.CreateTokenAction) (ad
 func (c *Client) RevokeToken(ctx context.Context, a admin.RevokeTokenAction) (admin.TokenResult, error) {
 	r, err := c.invoke(ctx, revokeToken, a)
 	isRenewal := a.KeepDescendants && !a.Stolen
-	if isRenewal && errors.Is(err, admin.ErrBadRequest) && c.alwaysKeepsDescendants(ctx) {
+	if isRenewal && errors.Is(err, errkind.ErrBadRequest) && c.alwaysKeepsDescendants(ctx) {
 		a.KeepDescendants = false
 		return c.invoke(ctx, revokeToken, a)
 	}

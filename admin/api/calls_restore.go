@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // The routes that concern restores and uploads.
@@ -39,7 +40,7 @@ var beginUpload = writeRoute("BeginUpload", "/v1/uploads", admin.APIWriter.Begin
 
 func refuseUnlistedBackup(a admin.RestoreAction) error {
 	if a.File != "" || a.CopyOf != "" {
-		return fmt.Errorf("%w: a remote caller may restore only an upload, or a backup that agentmbx relay backups lists", admin.ErrRefused)
+		return fmt.Errorf("%w: a remote caller may restore only an upload, or a backup that agentmbx relay backups lists", errkind.ErrRefused)
 	}
 	return nil
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/input"
 	"github.com/agentmbx/agentmbx/relay/util/netutil"
 )
@@ -118,7 +119,7 @@ func (c *Client) fetchJSON(ctx, caller context.Context, method, path string, bod
 	case err != nil:
 		return false, c.transportError(caller, err)
 	case len(b) > maxResponse || input.CountValues(b, 2) > maxResponseRows:
-		return false, fmt.Errorf("%w: the response is too large: use a lower limit", admin.ErrBadRequest)
+		return false, fmt.Errorf("%w: the response is too large: use a lower limit", errkind.ErrBadRequest)
 	case resp.StatusCode != http.StatusOK:
 		return isDefiniteFailure(resp.StatusCode, b), c.responseError(resp, b)
 	case json.Unmarshal(b, out) != nil:

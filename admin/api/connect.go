@@ -14,7 +14,7 @@ import (
 )
 
 // dialSocket connects to the admin socket of the store in dir. It returns ErrNotRunning if
-// no process is listening, and admin.ErrRefused if an untrusted user owns the socket.
+// no process is listening, and errkind.ErrRefused if an untrusted user owns the socket.
 func dialSocket(ctx context.Context, dir string) (net.Conn, error) {
 	path := filepath.Join(dir, socketName)
 	if other, err := readAddressFile(filepath.Join(dir, addressName)); err == nil {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 func TestTrusted(t *testing.T) {
@@ -65,13 +65,13 @@ func TestWrongSocketOwner(t *testing.T) {
 				}
 			}
 			_, err = Dial(t.Context(), dir)
-			if tt.want != (err == nil) || err != nil && (!errors.Is(err, admin.ErrRefused) || !strings.Contains(err.Error(), "4242")) {
+			if tt.want != (err == nil) || err != nil && (!errors.Is(err, errkind.ErrRefused) || !strings.Contains(err.Error(), "4242")) {
 				t.Errorf("got %v; want trust %v", err, tt.want)
 			}
 			if tt.want { // nothing serves l, so a call would hang
 				return
 			}
-			if _, err := At(dir).Status(t.Context()); !errors.Is(err, admin.ErrRefused) {
+			if _, err := At(dir).Status(t.Context()); !errors.Is(err, errkind.ErrRefused) {
 				t.Errorf("Status: got %v; want a refusal", err)
 			}
 		})

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 var errUnknownRoute = errors.New("this relay's version does not support this feature: upgrade it, and restart it")
@@ -22,7 +23,7 @@ const (
 // explainBadRequest adds a hint to a bad request if the relay, or any of its live replicas, is older
 // than lastAddedField. A relay refuses a field that it does not know like any other bad request.
 func (c *Client) explainBadRequest(ctx context.Context, err error) error {
-	if !errors.Is(err, admin.ErrBadRequest) {
+	if !errors.Is(err, errkind.ErrBadRequest) {
 		return err
 	}
 	list, listErr := c.Replicas(ctx)

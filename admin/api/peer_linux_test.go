@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // asOtherUser runs fn on a thread with another user ID. The thread exits afterwards.
@@ -87,7 +87,7 @@ func TestOtherUserAtTheSocket(t *testing.T) {
 	if err := os.Chown(socket, 0, 0); err != nil { // leave only the peer check
 		t.Fatal(err)
 	}
-	if _, err := Dial(t.Context(), dir); !errors.Is(err, admin.ErrRefused) {
+	if _, err := Dial(t.Context(), dir); !errors.Is(err, errkind.ErrRefused) {
 		t.Errorf("Dial: got %v; want a refusal", err)
 	}
 }

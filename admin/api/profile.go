@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // ProfileKinds lists the profiles that a relay can take of itself. "cpu" and "trace" record
@@ -38,7 +38,7 @@ func (h *handler) serveProfile(w http.ResponseWriter, r *http.Request, kind stri
 		n, err := strconv.ParseUint(s, 10, 16)
 		length = time.Duration(n) * time.Second
 		if err != nil || length == 0 || length > MaxProfile {
-			h.writeResult(w, nil, fmt.Errorf("%w: seconds must be 1 to %d", admin.ErrBadRequest, MaxProfile/time.Second))
+			h.writeResult(w, nil, fmt.Errorf("%w: seconds must be 1 to %d", errkind.ErrBadRequest, MaxProfile/time.Second))
 			return
 		}
 	}
@@ -60,7 +60,7 @@ func (h *handler) serveProfile(w http.ResponseWriter, r *http.Request, kind stri
 	case "allocs", "goroutine", "threadcreate":
 		_ = pprof.Lookup(kind).WriteTo(w, 0)
 	default:
-		h.writeResult(w, nil, fmt.Errorf("%w: unknown profile: use one of %s", admin.ErrBadRequest, strings.Join(ProfileKinds, ", ")))
+		h.writeResult(w, nil, fmt.Errorf("%w: unknown profile: use one of %s", errkind.ErrBadRequest, strings.Join(ProfileKinds, ", ")))
 	}
 }
 
@@ -68,7 +68,7 @@ func (h *handler) serveProfile(w http.ResponseWriter, r *http.Request, kind stri
 // profiler of each kind can run at a time.
 func (h *handler) recordProfile(w http.ResponseWriter, r *http.Request, length time.Duration, start func(io.Writer) error, stop func()) {
 	if err := start(w); err != nil {
-		h.writeResult(w, nil, fmt.Errorf("%w: a profile of this kind is already running: try again when it has finished", admin.ErrRefused))
+		h.writeResult(w, nil, fmt.Errorf("%w: a profile of this kind is already running: try again when it has finished", errkind.ErrRefused))
 		return
 	}
 	defer stop()

@@ -20,6 +20,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -224,7 +225,7 @@ func TestBackupTokenMakesNoOtherChange(t *testing.T) {
 	eachCall(t, remote(t, "http://"+address, token), func(call string, _ []any, _ any, err error) {
 		reached, _ := f.lastCall()
 		allowed := isRead(call) || call == "DownloadBackup"
-		refused := errors.Is(err, admin.ErrRefused) && reached == ""
+		refused := errors.Is(err, errkind.ErrRefused) && reached == ""
 		if allowed == refused {
 			t.Errorf("%s: got %v and %q of the service; want it allowed: %v", call, err, reached, allowed)
 		}

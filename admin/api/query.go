@@ -10,7 +10,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // The arguments of a read call are a flat struct, sent as the URL's query. Each field is
@@ -35,17 +35,17 @@ func encodeQuery(q any) (string, error) {
 	})
 	s := values.Encode()
 	if failed == nil && len(s) > maxQuery {
-		failed = fmt.Errorf("%w: the filter is too long", admin.ErrBadRequest)
+		failed = fmt.Errorf("%w: the filter is too long", errkind.ErrBadRequest)
 	}
 	return s, failed
 }
 
 // decodeQuery decodes a query string into the struct that to points to. It returns
-// admin.ErrBadRequest for an unknown, repeated or invalid parameter.
+// errkind.ErrBadRequest for an unknown, repeated or invalid parameter.
 func decodeQuery(raw string, to any) error {
 	values, err := url.ParseQuery(raw)
 	if err != nil || len(raw) > maxQuery {
-		return fmt.Errorf("%w: the query string is malformed or too long", admin.ErrBadRequest)
+		return fmt.Errorf("%w: the query string is malformed or too long", errkind.ErrBadRequest)
 	}
 	var failed error
 	eachParam(reflect.ValueOf(to).Elem(), func(name string, f reflect.Value) {
@@ -62,14 +62,14 @@ func decodeQuery(raw string, to any) error {
 	})
 	for name := range values {
 		if failed == nil {
-			failed = fmt.Errorf("%w: unknown parameter %.40q", admin.ErrBadRequest, name)
+			failed = fmt.Errorf("%w: unknown parameter %.40q", errkind.ErrBadRequest, name)
 		}
 	}
 	return failed
 }
 
 func badParam(name, what string) error {
-	return fmt.Errorf("%w: %s: %s", admin.ErrBadRequest, name, what)
+	return fmt.Errorf("%w: %s: %s", errkind.ErrBadRequest, name, what)
 }
 
 // eachParam calls fn for each field of v, including the fields of embedded structs.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -38,13 +39,13 @@ func TestDecodeQuery(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			var got admin.ItemFilter
 			err := decodeQuery(tt.query, &got)
-			if tt.bad != errors.Is(err, admin.ErrBadRequest) || !tt.bad && (err != nil || !reflect.DeepEqual(got, tt.want)) {
+			if tt.bad != errors.Is(err, errkind.ErrBadRequest) || !tt.bad && (err != nil || !reflect.DeepEqual(got, tt.want)) {
 				t.Errorf("got %+v, %v; want %+v, bad %v", got, err, tt.want, tt.bad)
 			}
 		})
 	}
 	var all admin.DenialFilter
-	if err := decodeQuery("all=yes", &all); !errors.Is(err, admin.ErrBadRequest) {
+	if err := decodeQuery("all=yes", &all); !errors.Is(err, errkind.ErrBadRequest) {
 		t.Errorf("all=yes: got %v; want a bad request", err)
 	}
 }
@@ -57,7 +58,7 @@ func FuzzDecodeQuery(f *testing.F) {
 	f.Fuzz(func(t *testing.T, query string) {
 		var first, second admin.ItemFilter
 		if err := decodeQuery(query, &first); err != nil {
-			if !errors.Is(err, admin.ErrBadRequest) {
+			if !errors.Is(err, errkind.ErrBadRequest) {
 				t.Fatalf("got %v; want a bad request", err)
 			}
 			return

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 func TestRemoteURL(t *testing.T) {
@@ -147,7 +148,7 @@ func TestWrongTokenOverTCP(t *testing.T) {
 	t.Parallel()
 	_, address := startListener(t, nil)
 	_, err := remote(t, "http://"+address, "a-guess-that-is-wrong").Status(t.Context())
-	if !errors.Is(err, admin.ErrRefused) || errors.Is(err, ErrNotRunning) {
+	if !errors.Is(err, errkind.ErrRefused) || errors.Is(err, ErrNotRunning) {
 		t.Errorf("got %v; want a refusal", err)
 	}
 }

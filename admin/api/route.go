@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // route describes one call for both the client and the server. A read is a GET with its
@@ -100,7 +101,7 @@ func (rt *route[Q, A]) handleRequest(w http.ResponseWriter, r *http.Request, s a
 		return rt.serve(s, r.Context(), q)
 	}
 	if r.URL.RawQuery != "" {
-		return nil, fmt.Errorf("%w: a POST request must not have a query string", admin.ErrBadRequest)
+		return nil, fmt.Errorf("%w: a POST request must not have a query string", errkind.ErrBadRequest)
 	}
 	if err := decodeBody(w, r, rt.bodyLimit, &q); err != nil {
 		return nil, err
@@ -139,7 +140,7 @@ func (rt *route[Q, A]) encodeRequest(q Q) (path string, body []byte, err error) 
 	}
 	body, err = encodeJSON(q)
 	if err == nil && int64(len(body)) > rt.bodyLimit {
-		err = fmt.Errorf("%w: the request is too large: split it into smaller ones", admin.ErrBadRequest)
+		err = fmt.Errorf("%w: the request is too large: split it into smaller ones", errkind.ErrBadRequest)
 	}
 	return rt.path, body, err
 }

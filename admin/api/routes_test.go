@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -73,7 +74,7 @@ func TestEveryCallRoundTrips(t *testing.T) {
 // An error keeps its text and its kind across the API.
 func TestErrorsRoundTrip(t *testing.T) {
 	t.Parallel()
-	for _, kind := range []error{admin.ErrBadRequest, admin.ErrRefused, admin.ErrNotFound, admin.ErrUnhealthy, errors.New("a failure")} {
+	for _, kind := range []error{errkind.ErrBadRequest, errkind.ErrRefused, errkind.ErrNotFound, errkind.ErrUnhealthy, errors.New("a failure")} {
 		f := &fake{}
 		f.failWith(fmt.Errorf("%w: because", kind))
 		eachCall(t, inProcessClient(f), func(call string, _ []any, response any, err error) {
@@ -113,7 +114,7 @@ func TestReadOnlyServiceOverHTTP(t *testing.T) {
 	f := &fake{}
 	eachCall(t, inProcessClient(admin.ReadOnly(f)), func(call string, _ []any, _ any, err error) {
 		got, _ := f.lastCall()
-		if writes := !isRead(call); writes && (!errors.Is(err, admin.ErrRefused) || got != "") || !writes && err != nil {
+		if writes := !isRead(call); writes && (!errors.Is(err, errkind.ErrRefused) || got != "") || !writes && err != nil {
 			t.Errorf("%s: got %v and %q of the service; want reads only", call, err, got)
 		}
 	})
@@ -136,7 +137,7 @@ func TestLargestItemActionFits(t *testing.T) {
 	}
 	a.Items = append(a.Items, a.Items...)
 	a.Items = append(a.Items, a.Items...)
-	if _, err := inProcessClient(f).Hold(t.Context(), a); !errors.Is(err, admin.ErrBadRequest) {
+	if _, err := inProcessClient(f).Hold(t.Context(), a); !errors.Is(err, errkind.ErrBadRequest) {
 		t.Errorf("four times as many: got %v; want a bad request", err)
 	}
 }
@@ -154,7 +155,7 @@ type panics struct{ admin.API }
 func TestTooLongAFilter(t *testing.T) {
 	t.Parallel()
 	f := &fake{}
-	if _, err := inProcessClient(f).Queues(t.Context(), admin.QueueFilter{Text: strings.Repeat("x", maxQuery)}); !errors.Is(err, admin.ErrBadRequest) {
+	if _, err := inProcessClient(f).Queues(t.Context(), admin.QueueFilter{Text: strings.Repeat("x", maxQuery)}); !errors.Is(err, errkind.ErrBadRequest) {
 		t.Errorf("got %v; want a bad request", err)
 	}
 }

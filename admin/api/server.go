@@ -18,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/fault"
 	"github.com/agentmbx/agentmbx/relay/util/input"
 	"github.com/agentmbx/agentmbx/relay/util/netutil"
@@ -147,21 +148,21 @@ func decodeBody(w http.ResponseWriter, r *http.Request, limit int64, to any) err
 	var large *http.MaxBytesError
 	switch {
 	case errors.As(err, &large):
-		return fmt.Errorf("%w: the request body exceeds %d bytes", admin.ErrBadRequest, limit)
+		return fmt.Errorf("%w: the request body exceeds %d bytes", errkind.ErrBadRequest, limit)
 	case admin.Kind(err) != "": // see checkedBody
 		return err
 	case err != nil:
-		return fmt.Errorf("%w: the request body is incomplete", admin.ErrBadRequest)
+		return fmt.Errorf("%w: the request body is incomplete", errkind.ErrBadRequest)
 	}
 	if input.CountValues(b, len(b)) > maxBodyValues {
-		return fmt.Errorf("%w: the request body has more than %d values", admin.ErrBadRequest, maxBodyValues)
+		return fmt.Errorf("%w: the request body has more than %d values", errkind.ErrBadRequest, maxBodyValues)
 	}
 	b = bytes.TrimSpace(b)
 	if len(b) == 0 || b[0] != '{' || wire.CheckJSON(b) != nil || wire.HasLoneSurrogate(b) {
-		return fmt.Errorf("%w: the request body must be one JSON object", admin.ErrBadRequest)
+		return fmt.Errorf("%w: the request body must be one JSON object", errkind.ErrBadRequest)
 	}
 	if err := exact.Unmarshal(b, to, exact.RejectUnknownMembers(true)); err != nil {
-		return fmt.Errorf("%w: %.300s", admin.ErrBadRequest, err.Error())
+		return fmt.Errorf("%w: %.300s", errkind.ErrBadRequest, err.Error())
 	}
 	return nil
 }
@@ -198,7 +199,7 @@ func (h *handler) setResponseDeadline(w http.ResponseWriter) {
 
 func statusOf(err error, code string) int {
 	switch {
-	case errors.Is(err, admin.ErrBadRequest):
+	case errors.Is(err, errkind.ErrBadRequest):
 		return http.StatusBadRequest
 	case errors.Is(err, store.ErrUnavailable):
 		return http.StatusServiceUnavailable

@@ -18,6 +18,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/netutil/certtest"
 	"github.com/agentmbx/agentmbx/relay/util/ratelimit"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
@@ -81,7 +82,7 @@ func TestEveryCallOverTCP(t *testing.T) {
 	eachCall(t, remote(t, "http://"+address, fullToken), func(call string, args []any, _ any, err error) {
 		got, gotArgs := f.lastCall()
 		if call == "PlanRestore" { // its request names a file, which only the socket accepts
-			testkit.ErrorIs(t, call, err, admin.ErrRefused)
+			testkit.ErrorIs(t, call, err, errkind.ErrRefused)
 			return
 		}
 		if err != nil || got != call {
@@ -111,7 +112,7 @@ func TestReadOnlyTokenReadsOnly(t *testing.T) {
 	f, address := startListener(t, nil)
 	eachCall(t, remote(t, "http://"+address, readOnlyToken), func(call string, _ []any, _ any, err error) {
 		got, _ := f.lastCall()
-		if writes := !isRead(call); writes && (!errors.Is(err, admin.ErrRefused) || got != "") || !writes && err != nil {
+		if writes := !isRead(call); writes && (!errors.Is(err, errkind.ErrRefused) || got != "") || !writes && err != nil {
 			t.Errorf("%s: got %v and %q of the service; want reads only", call, err, got)
 		}
 	})

@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -103,7 +104,7 @@ func (l *Local) Deny(ctx context.Context, a admin.DenyAction) (r admin.DenyResul
 		return r, err
 	}
 	if a.HostFP == "" && a.ClientID == "" {
-		return r, fmt.Errorf("%w: a denial requires host_fp, client_id or both", admin.ErrBadRequest)
+		return r, fmt.Errorf("%w: a denial requires host_fp, client_id or both", errkind.ErrBadRequest)
 	}
 	if a.HostFP, err = parseDenialSubject(a.HostFP, a.ClientID); err != nil {
 		return r, err
@@ -125,7 +126,7 @@ func (l *Local) Unblock(ctx context.Context, a admin.UnblockAction) (d admin.Den
 	}
 	was, err := l.o.Relay.Unblock(ctx, relay.DenialRef{ID: a.ID, HostFP: a.HostFP, AddedAt: a.AddedAt}, a.ForRelay(a.DryRun))
 	if err != nil {
-		return d, translateError(translateNotFound(err, fmt.Errorf("%w: there is no denial %d: see agentmbx relay admin deny", admin.ErrNotFound, a.ID)))
+		return d, translateError(translateNotFound(err, fmt.Errorf("%w: there is no denial %d: see agentmbx relay admin deny", errkind.ErrNotFound, a.ID)))
 	}
 	return newDenial(was, a.DryRun && isInForce(was, l.o.Now())), nil
 }
@@ -136,7 +137,7 @@ func (l *Local) checkUntil(until time.Time, orNone string) error {
 		return nil
 	}
 	if now := l.o.Now(); !until.After(now) || until.UnixMilli() > maxUnixMilli {
-		return fmt.Errorf("%w: until must be in the future (it is now %s); omit it to %s", admin.ErrBadRequest, wire.FormatTime(now), orNone)
+		return fmt.Errorf("%w: until must be in the future (it is now %s); omit it to %s", errkind.ErrBadRequest, wire.FormatTime(now), orNone)
 	}
 	return nil
 }
@@ -145,11 +146,11 @@ func (l *Local) checkUntil(until time.Time, orNone string) error {
 // which may be empty. It returns the fingerprint in its canonical form.
 func parseDenialSubject(fp, clientID string) (_ string, err error) {
 	if clientID != "" && !relay.ValidClientID(clientID) {
-		return "", fmt.Errorf("%w: client_id must be at most %d printable characters", admin.ErrBadRequest, relay.MaxClientID)
+		return "", fmt.Errorf("%w: client_id must be at most %d printable characters", errkind.ErrBadRequest, relay.MaxClientID)
 	}
 	if fp != "" {
 		if fp, err = wire.ParseFingerprint(fp); err != nil {
-			return "", fmt.Errorf("%w: host_fp: %w", admin.ErrBadRequest, err)
+			return "", fmt.Errorf("%w: host_fp: %w", errkind.ErrBadRequest, err)
 		}
 	}
 	return fp, nil

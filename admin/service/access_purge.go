@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // PurgeAccount implements [admin.API].
@@ -74,7 +75,7 @@ func (l *Local) startPurge(ctx context.Context, a admin.AccountAction, r *admin.
 func (l *Local) planPurge(ctx context.Context, a admin.Account) (relay.PurgeCounts, error) {
 	plan, err := store.View(ctx, l.o.Store, func(reader store.Reader) (relay.PurgeCounts, error) { return relay.PlanPurge(reader, a.Name) })
 	if err == nil && plan.Keys == 0 && !isListedAccount(a) {
-		err = fmt.Errorf("%w: there is no account %q: names are case-sensitive; see agentmbx relay admin accounts", admin.ErrNotFound, a.Name)
+		err = fmt.Errorf("%w: there is no account %q: names are case-sensitive; see agentmbx relay admin accounts", errkind.ErrNotFound, a.Name)
 	}
 	return plan, err
 }

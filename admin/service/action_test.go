@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -142,7 +143,7 @@ func unblock(host string) func(*rig, bool) (string, error) {
 			"another host": {Action: why, ID: seen.ID, HostFP: key("Alpha").Fingerprint(), AddedAt: seen.AddedAt},
 			"another time": {Action: why, ID: seen.ID, HostFP: seen.HostFP, AddedAt: seen.AddedAt.Add(-time.Second)},
 		} {
-			if _, err := r.Unblock(r.T.Context(), a); !errors.Is(err, admin.ErrNotFound) {
+			if _, err := r.Unblock(r.T.Context(), a); !errors.Is(err, errkind.ErrNotFound) {
 				r.T.Errorf("unblock of %s under that number: got %v; want not found", what, err)
 			}
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 const (
@@ -20,7 +21,7 @@ const (
 func revocationScope(a admin.RevokeTokenAction) (relay.TokenScope, error) {
 	switch {
 	case a.Stolen && a.KeepDescendants:
-		return 0, fmt.Errorf("%w: a stolen token's descendants cannot be kept", admin.ErrBadRequest)
+		return 0, fmt.Errorf("%w: a stolen token's descendants cannot be kept", errkind.ErrBadRequest)
 	case a.Stolen:
 		return relay.AsStolen, nil
 	case a.KeepDescendants:
@@ -54,7 +55,7 @@ func (l *Local) CreateToken(ctx context.Context, a admin.CreateTokenAction) (adm
 	inRange := a.ExpiresIn >= 0 && a.ExpiresIn <= int64(maxTokenLife/time.Second)
 	contradicts := a.NeverExpires && a.ExpiresIn != 0
 	if !inRange || contradicts {
-		return admin.TokenResult{}, fmt.Errorf("%w: a token must expire either after 1 second to 10 years, or never", admin.ErrBadRequest)
+		return admin.TokenResult{}, fmt.Errorf("%w: a token must expire either after 1 second to 10 years, or never", errkind.ErrBadRequest)
 	}
 	life := cmp.Or(time.Duration(a.ExpiresIn)*time.Second, defaultTokenLife)
 	if a.NeverExpires {

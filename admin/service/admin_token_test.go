@@ -16,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -58,12 +59,12 @@ func TestTokenExpiryAndLastUse(t *testing.T) {
 		}
 	}
 	r.Clock.Set(began.Add(time.Hour))
-	if _, err := c.Jobs(t.Context()); !errors.Is(err, admin.ErrRefused) {
+	if _, err := c.Jobs(t.Context()); !errors.Is(err, errkind.ErrRefused) {
 		t.Errorf("at its expiry: got %v; want a refusal", err)
 	}
 	r.revokeToken("oncall")
 	r.Clock.Set(began)
-	if _, err := c.Jobs(t.Context()); !errors.Is(err, admin.ErrRefused) {
+	if _, err := c.Jobs(t.Context()); !errors.Is(err, errkind.ErrRefused) {
 		t.Errorf("revoked, and the clock has gone back: got %v; want a refusal", err)
 	}
 }
@@ -76,7 +77,7 @@ func TestRevokedTokenLocksNobodyOut(t *testing.T) {
 	current, _ := r.connectAs(url, "current")
 	r.revokeToken("former")
 	for range 20 {
-		if _, err := former.Jobs(t.Context()); !errors.Is(err, admin.ErrRefused) {
+		if _, err := former.Jobs(t.Context()); !errors.Is(err, errkind.ErrRefused) {
 			t.Fatalf("got %v; want a refusal", err)
 		}
 	}
@@ -142,7 +143,7 @@ func TestRevocationAppliesToADelayedBody(t *testing.T) {
 	c, _ := r.connectAs(url, "former")
 	_, refusal := c.CreateToken(t.Context(), admin.CreateTokenAction{Action: byAnn, Name: "spare"})
 	page, err := r.Tokens(t.Context(), admin.Paging{Limit: 10})
-	if !errors.Is(refusal, admin.ErrRefused) || err != nil || len(page.Items) != 1 {
+	if !errors.Is(refusal, errkind.ErrRefused) || err != nil || len(page.Items) != 1 {
 		t.Errorf("got %v, then %+v, %v; want a refusal and no new token", refusal, page.Items, err)
 	}
 }

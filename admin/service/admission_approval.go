@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/backoff"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/fault"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -21,7 +22,7 @@ import (
 func (l *Local) JoinRequests(ctx context.Context, f admin.JoinFilter) (page admin.Page[relay.JoinRequest], err error) {
 	f.State = cmp.Or(f.State, relay.StatePending)
 	if !slices.Contains([]string{relay.StatePending, relay.StateApproved, relay.StateRejected, relay.StateUnreviewed}, f.State) {
-		return page, fmt.Errorf("%w: state must be pending, approved, rejected or unreviewed", admin.ErrBadRequest)
+		return page, fmt.Errorf("%w: state must be pending, approved, rejected or unreviewed", errkind.ErrBadRequest)
 	}
 	if err := checkText("text", f.Text); err != nil {
 		return page, err
@@ -52,7 +53,7 @@ func (l *Local) JoinRequests(ctx context.Context, f admin.JoinFilter) (page admi
 func (l *Local) Approve(ctx context.Context, a admin.ApprovalAction) (admin.ApprovalResult, error) {
 	for _, name := range a.Names {
 		if name != "" && !wire.ValidHostName(name) {
-			return admin.ApprovalResult{}, fmt.Errorf("%w: %.70q is not a host name", admin.ErrRefused, name)
+			return admin.ApprovalResult{}, fmt.Errorf("%w: %.70q is not a host name", errkind.ErrRefused, name)
 		}
 	}
 	return l.decideAdmission(ctx, a, reasonOptional, func(ctx context.Context, keys []wire.PublicKey, d relay.Action) ([]relay.Decision, error) {
@@ -72,7 +73,7 @@ func (l *Local) decideAdmission(ctx context.Context, a admin.ApprovalAction, nee
 		return admin.ApprovalResult{}, err
 	}
 	if len(a.Hosts) == 0 || len(a.Hosts) > relay.MaxItems {
-		return admin.ApprovalResult{}, fmt.Errorf("%w: specify 1 to %d hosts, not %d", admin.ErrBadRequest, relay.MaxItems, len(a.Hosts))
+		return admin.ApprovalResult{}, fmt.Errorf("%w: specify 1 to %d hosts, not %d", errkind.ErrBadRequest, relay.MaxItems, len(a.Hosts))
 	}
 	var keys []wire.PublicKey
 	err := l.view(ctx, func(snap *snapshot) error {
@@ -118,7 +119,7 @@ func (f *applicantFinder) findKey(text string) (wire.PublicKey, error) {
 		return f.findByFingerprint(fp)
 	}
 	if !wire.ValidHostName(text) || strings.HasPrefix(text, wire.InvitePrefix) {
-		return wire.PublicKey{}, fmt.Errorf("%w: a host must be given by its name, fingerprint or key", admin.ErrBadRequest)
+		return wire.PublicKey{}, fmt.Errorf("%w: a host must be given by its name, fingerprint or key", errkind.ErrBadRequest)
 	}
 	return f.findByName(text)
 }
@@ -128,7 +129,7 @@ func (f *applicantFinder) findByName(name string) (wire.PublicKey, error) {
 	i := slices.IndexFunc(f.pending, func(j relay.JoinRequest) bool { return strings.EqualFold(j.Name, name) })
 	if i < 0 {
 		// A name never selects a rejected host, which may have copied it from the one that is expected.
-		return wire.PublicKey{}, &kindError{admin.ErrNotFound, fmt.Sprintf("no pending host is called %s: %s; for a host that is already approved or rejected, give its fingerprint", name, seePending)}
+		return wire.PublicKey{}, errkind.Errorf(errkind.ErrNotFound, "no pending host is called %s: %s; for a host that is already approved or rejected, give its fingerprint", name, seePending)
 	}
 	key := f.pending[i].Key
 	hosts, errHosts := f.resolveHosts(name)
@@ -156,8 +157,8 @@ func (f *applicantFinder) findByName(name string) (wire.PublicKey, error) {
 		}
 	}
 	if len(others) > 0 {
-		return key, &kindError{admin.ErrBadRequest, fmt.Sprintf("several hosts are called %s, or were: %s %s (pending), %s; give the fingerprint that agentmbx doctor shows on yours",
-			name, f.pending[i].Name, key.Fingerprint(), strings.Join(others[:min(len(others), admin.MaxResolved)], ", "))}
+		return key, errkind.Errorf(errkind.ErrBadRequest, "several hosts are called %s, or were: %s %s (pending), %s; give the fingerprint that agentmbx doctor shows on yours",
+			name, f.pending[i].Name, key.Fingerprint(), strings.Join(others[:min(len(others), admin.MaxResolved)], ", "))
 	}
 	return key, nil
 }
@@ -178,9 +179,9 @@ func (f *applicantFinder) findByFingerprint(fp string) (wire.PublicKey, error) {
 	case err != nil:
 		return wire.PublicKey{}, err
 	case len(keys) == 0:
-		return wire.PublicKey{}, &kindError{admin.ErrNotFound, fmt.Sprintf("no pending host has the fingerprint %s: %s, or give the host_pubkey from agentmbx doctor --json", fp, seePending)}
+		return wire.PublicKey{}, errkind.Errorf(errkind.ErrNotFound, "no pending host has the fingerprint %s: %s, or give the host_pubkey from agentmbx doctor --json", fp, seePending)
 	case len(keys) > 1:
-		return wire.PublicKey{}, &kindError{admin.ErrBadRequest, fmt.Sprintf("several keys have the fingerprint %s: give the key", fp)}
+		return wire.PublicKey{}, errkind.Errorf(errkind.ErrBadRequest, "several keys have the fingerprint %s: give the key", fp)
 	}
 	return keys[0], nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -50,9 +51,9 @@ func TestApproveResolvesHosts(t *testing.T) {
 		{"laptop", laptop, nil},
 		{laptop.Fingerprint(), laptop, nil},
 		{unknownHost.String(), unknownHost, nil},
-		{unknownHost.Fingerprint(), wire.PublicKey{}, admin.ErrNotFound},
-		{"server", wire.PublicKey{}, admin.ErrBadRequest},
-		{"\x1b[2J", wire.PublicKey{}, admin.ErrBadRequest},
+		{unknownHost.Fingerprint(), wire.PublicKey{}, errkind.ErrNotFound},
+		{"server", wire.PublicKey{}, errkind.ErrBadRequest},
+		{"\x1b[2J", wire.PublicKey{}, errkind.ErrBadRequest},
 	} {
 		res, err := r.Approve(t.Context(), admin.ApprovalAction{Action: byAnn, Hosts: []string{c.host, c.host}, DryRun: true})
 		if !errors.Is(err, c.err) || err == nil && (len(res.Hosts) != 1 || res.Hosts[0].Key != c.want) {
@@ -120,8 +121,8 @@ func TestPendingHostsAlertOnce(t *testing.T) {
 
 func TestBadActionMatchesBothSentinels(t *testing.T) {
 	_, err := newApprovalRig(t).CreateInvite(t.Context(), admin.CreateInviteAction{Action: byAnn, Uses: -1})
-	if !errors.Is(err, admin.ErrBadRequest) || !errors.Is(err, relay.ErrBadAction) {
-		t.Errorf("got %v; want it to match admin.ErrBadRequest and the relay's own error", err)
+	if !errors.Is(err, errkind.ErrBadRequest) || !errors.Is(err, relay.ErrBadAction) {
+		t.Errorf("got %v; want it to match errkind.ErrBadRequest and the relay's own error", err)
 	}
 }
 
@@ -146,7 +147,7 @@ func TestApproveByNameCountsEveryCandidate(t *testing.T) {
 	for name, other := range map[string]wire.PublicKey{"approved": approved, "revoked": key("revoked"), "former": renamed.Pub()} {
 		pending := r.apply(name)
 		err := approve(name)
-		if !errors.Is(err, admin.ErrBadRequest) || !strings.Contains(err.Error(), pending.Fingerprint()) || !strings.Contains(err.Error(), other.Fingerprint()) {
+		if !errors.Is(err, errkind.ErrBadRequest) || !strings.Contains(err.Error(), pending.Fingerprint()) || !strings.Contains(err.Error(), other.Fingerprint()) {
 			t.Errorf("%s: got %v; want a refusal that names both keys", name, err)
 		}
 		testkit.NoError(t, approve(pending.Fingerprint()))

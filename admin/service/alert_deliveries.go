@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -49,7 +50,7 @@ const listDeliveries = "deliveries"
 // Deliveries implements [admin.API].
 func (l *Local) Deliveries(ctx context.Context, f admin.DeliveryFilter) (page admin.Page[admin.Delivery], err error) {
 	if f.State != "" && !slices.Contains(store.DeliveryStates, f.State) {
-		return page, fmt.Errorf("%w: state must be one of %s", admin.ErrBadRequest, strings.Join(store.DeliveryStates, ", "))
+		return page, fmt.Errorf("%w: state must be one of %s", errkind.ErrBadRequest, strings.Join(store.DeliveryStates, ", "))
 	}
 	if err := checkText("channel", f.Channel); err != nil {
 		return page, err
@@ -91,7 +92,7 @@ func (l *Local) Delivery(ctx context.Context, id string) (admin.Delivery, error)
 }
 
 func deliveryNotFound(id string) error {
-	return fmt.Errorf("%w: there is no alert delivery %.80q: see agentmbx relay admin alerts", admin.ErrNotFound, id)
+	return fmt.Errorf("%w: there is no alert delivery %.80q: see agentmbx relay admin alerts", errkind.ErrNotFound, id)
 }
 
 func deliveryView(d store.Delivery) admin.Delivery {

@@ -18,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // channel is a stub alert channel that cannot send.
@@ -78,14 +79,14 @@ func TestDeliveriesAreFoundAndFiltered(t *testing.T) {
 			t.Errorf("%+v: got %q, %v; want %q", tt.f, got, err, tt.want)
 		}
 	}
-	if _, err := r.Deliveries(t.Context(), admin.DeliveryFilter{Paging: admin.Paging{Limit: 1}, State: "lost"}); !errors.Is(err, admin.ErrBadRequest) {
+	if _, err := r.Deliveries(t.Context(), admin.DeliveryFilter{Paging: admin.Paging{Limit: 1}, State: "lost"}); !errors.Is(err, errkind.ErrBadRequest) {
 		t.Errorf("no such state: got %v; want a bad request", err)
 	}
 	d, err := r.Delivery(t.Context(), "id-4")
 	if err != nil || d.Text != "the backup failed\ntwice" || !slices.Equal(d.Confirmed, []int{1, 3}) || d.Parts != 3 || d.State != store.DeliveryReview {
 		t.Errorf("got %+v, %v; want all of it, and parts 1 and 3 confirmed", d, err)
 	}
-	if _, err := r.Delivery(t.Context(), "id-9"); !errors.Is(err, admin.ErrNotFound) {
+	if _, err := r.Delivery(t.Context(), "id-9"); !errors.Is(err, errkind.ErrNotFound) {
 		t.Errorf("no such delivery: got %v; want not found", err)
 	}
 }
@@ -129,7 +130,7 @@ func TestResolveADelivery(t *testing.T) {
 			t.Errorf("%s as %s: got %v of kind %q; want %s", tt.id, tt.as, err, admin.Kind(err), tt.want)
 		}
 	}
-	if _, err := r.ResolveDelivery(t.Context(), admin.DeliveryAction{ID: "b", As: "discard"}); !errors.Is(err, admin.ErrBadRequest) {
+	if _, err := r.ResolveDelivery(t.Context(), admin.DeliveryAction{ID: "b", As: "discard"}); !errors.Is(err, errkind.ErrBadRequest) {
 		t.Errorf("without an actor: got %v; want a bad request", err)
 	}
 }

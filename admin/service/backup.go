@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/service/internal/backupjobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/restore"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
@@ -21,7 +22,7 @@ import (
 // where it would displace a full one and be chosen by a recovery.
 func (l *Local) startRedactedBackup(ctx context.Context, q jobs.Request, a admin.BackupArgs) (run jobs.Run, err error) {
 	if a.TakeOver || q.Confirm {
-		return run, fmt.Errorf("%w: a redacted backup goes into neither the backup folder nor the bucket: omit --redact", admin.ErrBadRequest)
+		return run, fmt.Errorf("%w: a redacted backup goes into neither the backup folder nor the bucket: omit --redact", errkind.ErrBadRequest)
 	}
 	q.Job, a.File = admin.JobBackupFile, l.o.Backups.StoreDir+"/"
 	if q.Args, err = json.Marshal(a); err != nil {
@@ -62,7 +63,7 @@ func (l *Local) drillBackup(ctx context.Context, t *jobs.Task, a admin.DrillArgs
 	switch {
 	case err == nil:
 		a.File = path
-	case restore.IsLatest(a.File), !errors.Is(err, admin.ErrNotFound): // DrillFile rejects any other relative path
+	case restore.IsLatest(a.File), !errors.Is(err, errkind.ErrNotFound): // DrillFile rejects any other relative path
 		return o, err
 	}
 	return l.backups.DrillFile(ctx, t, a)

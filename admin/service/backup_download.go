@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup/restore"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 const opDownload = "backup-download"
@@ -34,11 +35,11 @@ func (l *Local) DownloadBackup(ctx context.Context, a admin.DownloadAction, w io
 		return err
 	}
 	if a.Offset < 0 || a.Offset > max(e.Receipt.Bytes-1, 0) {
-		return fmt.Errorf("%w: the offset is outside the backup", admin.ErrBadRequest)
+		return fmt.Errorf("%w: the offset is outside the backup", errkind.ErrBadRequest)
 	}
 	encrypts := len(l.o.Backups.Recipients) > 0 || l.o.EncryptionProblem() != ""
 	if a.RefusePlain && !e.Receipt.Encrypted && encrypts {
-		return fmt.Errorf("%w: %s is not encrypted, unlike this relay's regular backups, so its download requires full access", admin.ErrRefused, filepath.Base(e.Path))
+		return fmt.Errorf("%w: %s is not encrypted, unlike this relay's regular backups, so its download requires full access", errkind.ErrRefused, filepath.Base(e.Path))
 	}
 	entry := downloadLogEntry{newLogHeader(opDownload, l.now(), a.Action), e.Path, a.Offset, e.Receipt.Bytes}
 	if err := l.appendLog(ctx, opDownload, entry); err != nil {

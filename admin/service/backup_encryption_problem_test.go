@@ -7,6 +7,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -17,9 +18,9 @@ func TestEncryptionProblemKeepsPlainBackupsFromABackupToken(t *testing.T) {
 	})
 	c := r.connectForBackups()
 	_, err := c.PlanJob(t.Context(), jobs.Request{Job: admin.JobBackup, By: "cli:cron"})
-	testkit.ErrorIs(t, "plan a backup", err, admin.ErrRefused)
+	testkit.ErrorIs(t, "plan a backup", err, errkind.ErrRefused)
 
 	download := admin.DownloadAction{Action: byAnn, Name: manifestOf(t, r.MustRunJob(admin.JobBackup, admin.BackupArgs{Plain: true})).File}
-	testkit.ErrorIs(t, "download with the token", c.DownloadBackup(t.Context(), download, io.Discard), admin.ErrRefused)
+	testkit.ErrorIs(t, "download with the token", c.DownloadBackup(t.Context(), download, io.Discard), errkind.ErrRefused)
 	testkit.NoError(t, r.DownloadBackup(t.Context(), download, io.Discard))
 }

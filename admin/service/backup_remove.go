@@ -6,6 +6,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // RemoveBackups implements [APIWriter].
@@ -14,7 +15,7 @@ func (l *Local) RemoveBackups(ctx context.Context, a admin.RemoveBackupsAction) 
 		return nil, err
 	}
 	if len(a.Names) == 0 {
-		return nil, fmt.Errorf("%w: name the backups to remove", admin.ErrBadRequest)
+		return nil, fmt.Errorf("%w: name the backups to remove", errkind.ErrBadRequest)
 	}
 	return l.backups.RemoveNamed(ctx, a.Names, a.DryRun, a.Actor, a.Reason)
 }

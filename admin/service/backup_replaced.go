@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // replacedLogEntry has the fields of every "backup-prune" entry, and sets Replaced.
@@ -97,7 +98,7 @@ func (s *Restores) withPendingSource(fn func(source string) error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.confirmed != nil {
-		return fmt.Errorf("%w: the relay is restarting for a restore: try again when it has finished", admin.ErrRefused)
+		return fmt.Errorf("%w: the relay is restarting for a restore: try again when it has finished", errkind.ErrRefused)
 	}
 	if err := s.checkIdle(); err != nil {
 		return err

@@ -6,28 +6,29 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
-// translateError maps a relay error to one of this package's error kinds, keeping its text.
+// translateError gives a relay error its kind.
 func translateError(err error) error {
 	var refusal *relay.Error
 	switch {
 	case errors.Is(err, relay.ErrBadAction): // a Client returns it as ErrBadRequest
-		return &kindError{errors.Join(admin.ErrBadRequest, err), err.Error()}
+		return errkind.Usage(err)
 	case err == nil || admin.Kind(err) != "":
 		return err
 	case errors.Is(err, store.ErrNotFound):
-		return &kindError{admin.ErrNotFound, err.Error()}
+		return errkind.NotFound(err)
 	case !errors.As(err, &refusal):
 		return err
 	}
 	switch refusal.Kind {
 	case relay.BadRequest:
-		return &kindError{admin.ErrBadRequest, err.Error()}
+		return errkind.Usage(err)
 	case relay.Unauthorized, relay.Forbidden, relay.Conflict, relay.TooMany:
-		return &kindError{admin.ErrRefused, err.Error()}
+		return errkind.Refused(err)
 	case relay.NotFound:
-		return &kindError{admin.ErrNotFound, err.Error()}
+		return errkind.NotFound(err)
 	}
 	return err // a temporary failure, not a refusal
 }
@@ -39,13 +40,3 @@ func translateNotFound(err, notFound error) error {
 	}
 	return err
 }
-
-// kindError is an error that matches kind without adding kind's text to its message.
-type kindError struct {
-	kind error
-	text string
-}
-
-func (e *kindError) Error() string { return e.text }
-
-func (e *kindError) Unwrap() error { return e.kind }

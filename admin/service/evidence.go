@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // Projector writes evidence to its sink; see package relay/evidence/embedded. It must be
@@ -67,7 +68,7 @@ func (l *Local) ResolveEvidence(ctx context.Context, a admin.EvidenceAction) (ad
 		return admin.EvidenceResult{}, err
 	}
 	if a.As != admin.EvidenceRequeue && a.As != admin.EvidenceDiscard {
-		return admin.EvidenceResult{}, fmt.Errorf("%w: \"as\" must be %s or %s", admin.ErrBadRequest, admin.EvidenceRequeue, admin.EvidenceDiscard)
+		return admin.EvidenceResult{}, fmt.Errorf("%w: \"as\" must be %s or %s", errkind.ErrBadRequest, admin.EvidenceRequeue, admin.EvidenceDiscard)
 	}
 	var was store.Evidence
 	err := l.applyLogged(ctx, "resolve-evidence", a.Action, a.DryRun, func(tx store.Tx, now time.Time, h logHeader) (_ any, err error) {
@@ -83,7 +84,7 @@ func (l *Local) ResolveEvidence(ctx context.Context, a admin.EvidenceAction) (ad
 	})
 	switch {
 	case errors.Is(err, evidence.ErrNoEvent):
-		return admin.EvidenceResult{}, fmt.Errorf("%w: there is no poison event %d: see agentmbx relay admin evidence list", admin.ErrNotFound, a.ID)
+		return admin.EvidenceResult{}, fmt.Errorf("%w: there is no poison event %d: see agentmbx relay admin evidence list", errkind.ErrNotFound, a.ID)
 	case err != nil:
 		return admin.EvidenceResult{}, err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // rebuildLogEntry is the relay log entry of a rebuild.
@@ -22,7 +23,7 @@ func (l *Local) RebuildEvidence(ctx context.Context, a admin.RebuildAction) (adm
 		return admin.RebuildResult{}, err
 	}
 	if !l.o.Evidence {
-		return admin.RebuildResult{}, fmt.Errorf("%w: evidence is off: restart the relay with MBX_EVIDENCE=on first", admin.ErrRefused)
+		return admin.RebuildResult{}, fmt.Errorf("%w: evidence is off: restart the relay with MBX_EVIDENCE=on first", errkind.ErrRefused)
 	}
 	now := l.now()
 	n, err := embedded.Rebuild(ctx, l.o.Store, now, a.DryRun, func(tx store.Tx, replayed int64) error {

@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -109,12 +110,12 @@ func TestPoisonedEvidence(t *testing.T) {
 	}{
 		{"dry", admin.EvidenceAction{Action: why, ID: ids[0], As: admin.EvidenceDiscard, DryRun: true}, nil, 5},
 		{"discard", admin.EvidenceAction{Action: why, ID: ids[0], As: admin.EvidenceDiscard}, nil, 4},
-		{"discard again", admin.EvidenceAction{Action: why, ID: ids[0], As: admin.EvidenceDiscard}, admin.ErrNotFound, 4},
+		{"discard again", admin.EvidenceAction{Action: why, ID: ids[0], As: admin.EvidenceDiscard}, errkind.ErrNotFound, 4},
 		{"requeue", admin.EvidenceAction{Action: admin.Action{Actor: "anna"}, ID: ids[1], As: admin.EvidenceRequeue}, nil, 3},
-		{"requeue again", admin.EvidenceAction{Action: why, ID: ids[1], As: admin.EvidenceRequeue}, admin.ErrNotFound, 3},
-		{"discard without a reason", admin.EvidenceAction{Action: admin.Action{Actor: "anna"}, ID: ids[2], As: admin.EvidenceDiscard}, admin.ErrBadRequest, 3},
-		{"neither", admin.EvidenceAction{Action: why, ID: ids[2], As: "delivered"}, admin.ErrBadRequest, 3},
-		{"no actor", admin.EvidenceAction{ID: ids[2], As: admin.EvidenceRequeue}, admin.ErrBadRequest, 3},
+		{"requeue again", admin.EvidenceAction{Action: why, ID: ids[1], As: admin.EvidenceRequeue}, errkind.ErrNotFound, 3},
+		{"discard without a reason", admin.EvidenceAction{Action: admin.Action{Actor: "anna"}, ID: ids[2], As: admin.EvidenceDiscard}, errkind.ErrBadRequest, 3},
+		{"neither", admin.EvidenceAction{Action: why, ID: ids[2], As: "delivered"}, errkind.ErrBadRequest, 3},
+		{"no actor", admin.EvidenceAction{ID: ids[2], As: admin.EvidenceRequeue}, errkind.ErrBadRequest, 3},
 	} {
 		res, err := r.ResolveEvidence(t.Context(), tt.a)
 		if !errors.Is(err, tt.kind) || err == nil && (res.Event.ID != tt.a.ID || res.DryRun != tt.a.DryRun) {
@@ -129,7 +130,7 @@ func TestPoisonedEvidence(t *testing.T) {
 	if len(lines) != 2 || json.Unmarshal(lines[1].Receipt, &line) != nil || line.Actor != "anna" || line.As != "discard" {
 		t.Errorf("got %v; want the two that were done", lines)
 	}
-	if _, err := admin.ReadOnly(r.Local).ResolveEvidence(t.Context(), admin.EvidenceAction{Action: why, ID: ids[2], As: admin.EvidenceRequeue}); !errors.Is(err, admin.ErrRefused) {
+	if _, err := admin.ReadOnly(r.Local).ResolveEvidence(t.Context(), admin.EvidenceAction{Action: why, ID: ids[2], As: admin.EvidenceRequeue}); !errors.Is(err, errkind.ErrRefused) {
 		t.Errorf("read-only: got %v; want it refused", err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 const opAcknowledge = "acknowledge"
@@ -37,7 +38,7 @@ func (l *Local) Acknowledge(ctx context.Context, a admin.AcknowledgeAction) (adm
 	}
 	kind := health.Lookup(a.ID)
 	if kind.ID != a.ID {
-		return admin.AcknowledgeResult{}, fmt.Errorf("%w: there is no condition %.80q: see agentmbx relay admin conditions", admin.ErrNotFound, a.ID)
+		return admin.AcknowledgeResult{}, fmt.Errorf("%w: there is no condition %.80q: see agentmbx relay admin conditions", errkind.ErrNotFound, a.ID)
 	}
 	if kind.Acknowledge == "" {
 		return l.acknowledgeAlerts(ctx, a)
@@ -56,10 +57,10 @@ func (l *Local) acknowledgeAlerts(ctx context.Context, a admin.AcknowledgeAction
 		return admin.AcknowledgeResult{}, err
 	}
 	list := slices.DeleteFunc(s.ledger.ListAbsent(s.listActive()), func(c health.Condition) bool { return c.Kind != kind })
-	errNone := fmt.Errorf("%w: %s cannot be acknowledged, because it ends when its cause is repaired: %s", admin.ErrRefused, kind.ID, kind.Next)
+	errNone := fmt.Errorf("%w: %s cannot be acknowledged, because it ends when its cause is repaired: %s", errkind.ErrRefused, kind.ID, kind.Next)
 	if kind == health.AlertUnconfirmed {
 		list = l.monitor.Unconfirmed(s.ledger, s.listActive())
-		errNone = fmt.Errorf("%w: no alert is waiting for a success", admin.ErrNotFound)
+		errNone = fmt.Errorf("%w: no alert is waiting for a success", errkind.ErrNotFound)
 	}
 	if len(list) == 0 {
 		return admin.AcknowledgeResult{}, errNone

@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/fault"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -35,7 +36,7 @@ func TestUnconfirmedAlertCanBeAcknowledged(t *testing.T) {
 	for _, id := range []string{"request-failing", "alert-unconfirmed"} {
 		fault.Report(hub.Logger(slog.New(slog.DiscardHandler)), fault.Request, "push", errors.New("a gremlin"))
 		r.monitor()
-		testkit.ErrorIs(t, "while it is active", r.acknowledgeCondition("request-failing", false), admin.ErrRefused)
+		testkit.ErrorIs(t, "while it is active", r.acknowledgeCondition("request-failing", false), errkind.ErrRefused)
 		r.restartCleanly(withHub)
 		testkit.NoError(t, r.acknowledgeCondition(id, true))
 		r.wantConditions("alert-unconfirmed")
@@ -45,7 +46,7 @@ func TestUnconfirmedAlertCanBeAcknowledged(t *testing.T) {
 		r.wantConditions()
 		r.wantAlerts(t, "at the end", "resolved failing request-failing push: resolved by the operator's acknowledgement")
 	}
-	testkit.ErrorIs(t, "with no open alert", r.acknowledgeCondition("alert-unconfirmed", false), admin.ErrNotFound)
+	testkit.ErrorIs(t, "with no open alert", r.acknowledgeCondition("alert-unconfirmed", false), errkind.ErrNotFound)
 }
 
 // With nothing active, an acknowledgement does not find its condition, and any other ID is refused.
@@ -53,9 +54,9 @@ func TestAcknowledgeAcceptsTheDeclaredConditions(t *testing.T) {
 	t.Parallel()
 	r := newRestartableRig(t)
 	for _, k := range health.Kinds() {
-		want := admin.ErrRefused
+		want := errkind.ErrRefused
 		if k.Acknowledge != "" {
-			want = admin.ErrNotFound
+			want = errkind.ErrNotFound
 		}
 		testkit.ErrorIs(t, k.ID, r.acknowledgeCondition(k.ID, true), want)
 	}

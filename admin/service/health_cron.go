@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // This file checks on programs that call the relay regularly, such as cron. The relay is not
@@ -129,7 +130,7 @@ func (l *Local) dismissStoppedBackups(ctx context.Context, a admin.AcknowledgeAc
 			return c, err
 		}
 		if !c.Active() {
-			return c, fmt.Errorf("%w: the running relay does not report that its backups have stopped", admin.ErrNotFound)
+			return c, fmt.Errorf("%w: the running relay does not report that its backups have stopped", errkind.ErrNotFound)
 		}
 		return c, store.SetStateJSON(tx, state.BackupsStopped, last)
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/state"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -202,7 +203,7 @@ func TestBackupsThatStopAlert(t *testing.T) {
 		r.Clock.Advance(oneDay)
 		r.MustRunJob(admin.JobBackup, nil)
 	}
-	testkit.ErrorIs(t, "while they come", acknowledge(false), admin.ErrNotFound)
+	testkit.ErrorIs(t, "while they come", acknowledge(false), errkind.ErrNotFound)
 	r.wantNoticesAfter(3*oneDay, "backups-stopped")
 	r.monitor()
 	r.wantAlerts(t, "stopped", "backup-overdue unscheduled: the relay has no backup schedule, and its backups have stopped")

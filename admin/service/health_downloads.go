@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // This file finds that regular downloads of backups have stopped. Without a bucket, they make the
@@ -114,7 +115,7 @@ func (l *Local) dismissStoppedDownloads(ctx context.Context, a admin.Acknowledge
 			return c, err
 		}
 		if !c.Active() {
-			return c, fmt.Errorf("%w: the relay does not report that downloads have stopped", admin.ErrNotFound)
+			return c, fmt.Errorf("%w: the relay does not report that downloads have stopped", errkind.ErrNotFound)
 		}
 		// The row stays, or a restore would bring back the backup's.
 		return c, store.SetStateJSON(tx, state.Downloads, downloadHistory{})

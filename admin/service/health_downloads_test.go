@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup/restore"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -79,7 +80,7 @@ func TestDownloadsThatStopAlert(t *testing.T) {
 	t.Parallel()
 	r := newDownloadRig(t)
 	r.download(oneDay, oneDay)
-	testkit.ErrorIs(t, "while they come", r.acknowledgeDownloads(false), admin.ErrNotFound)
+	testkit.ErrorIs(t, "while they come", r.acknowledgeDownloads(false), errkind.ErrNotFound)
 	r.wantNoticesAfter(6*oneDay, downloadsStopped)
 	r.monitor()
 	r.wantAlerts(t, "stopped", "degraded downloads-stopped: regular downloads of backups have stopped")

@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -190,7 +191,7 @@ func (l *Local) acknowledgeExpiry(ctx context.Context, a admin.AcknowledgeAction
 	}
 	at := slices.IndexFunc(s.found, func(c health.Condition) bool { return c.Kind == health.MailExpiring })
 	if at < 0 {
-		return admin.AcknowledgeResult{}, fmt.Errorf("%w: the relay does not report that mail is close to its expiry", admin.ErrNotFound)
+		return admin.AcknowledgeResult{}, fmt.Errorf("%w: the relay does not report that mail is close to its expiry", errkind.ErrNotFound)
 	}
 	err = l.applyLogged(ctx, opAcknowledge, a.Action, a.DryRun, func(tx store.Tx, _ time.Time, h logHeader) (any, error) {
 		epochs, err := acknowledgedEpochs(tx) // repeated, because only the latest entries are read

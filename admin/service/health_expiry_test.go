@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -181,7 +182,7 @@ func TestAcknowledgementCoversOnlyTheReportedMail(t *testing.T) {
 		r.put(host, fmt.Sprint(i), "sender")
 		r.wait(oneDay)
 	}
-	if err := r.acknowledgeExpiry(false); !errors.Is(err, admin.ErrNotFound) {
+	if err := r.acknowledgeExpiry(false); !errors.Is(err, errkind.ErrNotFound) {
 		t.Errorf("without the notice: got %v; want ErrNotFound", err)
 	}
 	r.wantNoticesAfter(8*oneDay+time.Hour, mailExpiring) // day 12

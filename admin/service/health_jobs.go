@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // checkedJob describes a job whose stored runs the survey checks. Other jobs report their
@@ -90,7 +91,7 @@ func describeFailure(run jobs.Run) string {
 		return ": the database was unavailable"
 	case errors.Is(err, offsite.ErrUnavailable), errors.Is(err, offsite.ErrRejected):
 		return ": the bucket cannot be used"
-	case errors.Is(err, backup.ErrBad), errors.Is(err, admin.ErrUnhealthy):
+	case errors.Is(err, backup.ErrBad), errors.Is(err, errkind.ErrUnhealthy):
 		return ": a check did not pass"
 	}
 	return ""

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/state"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // Probes test the parts of a serving relay that are outside this package. Each may be nil.
@@ -82,14 +83,14 @@ func concernsOnlyRequest(run jobs.Run) bool {
 	if run.Job == admin.JobPurge || errors.As(run.Err, new(*relay.HeldSweepError)) {
 		return false
 	}
-	refusals := []error{admin.ErrBadRequest, admin.ErrRefused, admin.ErrNotFound, relay.ErrDetached, backupjobs.ErrGivenIdentity}
+	refusals := []error{errkind.ErrBadRequest, errkind.ErrRefused, errkind.ErrNotFound, relay.ErrDetached, backupjobs.ErrGivenIdentity}
 	return slices.ContainsFunc(refusals, func(refusal error) bool { return errors.Is(run.Err, refusal) })
 }
 
 // unlessExplained returns nil for the error of a run that found a held sweep or a full disk.
 // Those have their own conditions.
 func unlessExplained(err error) error {
-	if errors.As(err, new(*relay.HeldSweepError)) || errors.Is(err, admin.ErrUnhealthy) {
+	if errors.As(err, new(*relay.HeldSweepError)) || errors.Is(err, errkind.ErrUnhealthy) {
 		return nil
 	}
 	return err

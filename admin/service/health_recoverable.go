@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/state"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // checkRecoverable finds settings with which the relay could not be recovered after the loss of
@@ -79,7 +80,7 @@ func (l *Local) dismissBucket(ctx context.Context, a admin.AcknowledgeAction) (a
 			return nil, err
 		}
 		if use == "" || l.hasBucket() {
-			return nil, fmt.Errorf("%w: the relay has not lost a bucket", admin.ErrNotFound)
+			return nil, fmt.Errorf("%w: the relay has not lost a bucket", errkind.ErrNotFound)
 		}
 		return acknowledgeLogEntry{h, a.ID, []string{}}, store.SetStateJSON(tx, state.BucketDismissed, use)
 	})

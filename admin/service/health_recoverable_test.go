@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -85,7 +86,7 @@ func TestLostBucketCanBeAcknowledged(t *testing.T) {
 		_, err := r.Acknowledge(t.Context(), admin.AcknowledgeAction{Action: byAnn, ID: "bucket-unset", DryRun: dryRun})
 		return err
 	}
-	testkit.ErrorIs(t, "with the bucket", acknowledge(false), admin.ErrNotFound)
+	testkit.ErrorIs(t, "with the bucket", acknowledge(false), errkind.ErrNotFound)
 	r.restart(withoutBucket)
 	testkit.NoError(t, acknowledge(true))
 	r.wantConditions("bucket-unset")

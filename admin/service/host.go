@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -39,13 +40,13 @@ func (snap *snapshot) currentHost(key wire.PublicKey) (_ admin.Host, err error) 
 
 func checkKey(what string, key wire.PublicKey) error {
 	if key.IsZero() {
-		return fmt.Errorf("%w: %s must be a host's public key", admin.ErrBadRequest, what)
+		return fmt.Errorf("%w: %s must be a host's public key", errkind.ErrBadRequest, what)
 	}
 	return nil
 }
 
 func hostNotFound(key wire.PublicKey) error {
-	return fmt.Errorf("%w: no host is enrolled with the key %s", admin.ErrNotFound, key)
+	return fmt.Errorf("%w: no host is enrolled with the key %s", errkind.ErrNotFound, key)
 }
 
 // validateHostAction checks the actor, the reason and the host's key.

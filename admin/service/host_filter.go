@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -36,7 +37,7 @@ func (snap *snapshot) findHostSet(ctx context.Context, text string) (hostSet, er
 		return nil, err
 	}
 	if len(live) == admin.MaxResolved { // matchingKeys omits the rest
-		return nil, fmt.Errorf("%w: too many hosts have the name %s: give a fingerprint or key", admin.ErrBadRequest, text)
+		return nil, fmt.Errorf("%w: too many hosts have the name %s: give a fingerprint or key", errkind.ErrBadRequest, text)
 	}
 	for _, key := range append(known, logged...) {
 		if set[key.String()] {
@@ -51,7 +52,7 @@ func (snap *snapshot) findHostSet(ctx context.Context, text string) (hostSet, er
 		}
 	}
 	if len(set) == 0 {
-		return nil, fmt.Errorf("%w: the relay remembers no host with that name: give a fingerprint or key, or see agentmbx relay admin hosts", admin.ErrNotFound)
+		return nil, fmt.Errorf("%w: the relay remembers no host with that name: give a fingerprint or key, or see agentmbx relay admin hosts", errkind.ErrNotFound)
 	}
 	return set, nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -26,7 +27,7 @@ func (l *Local) Enrolments(ctx context.Context, f admin.EnrolmentFilter) (page a
 	case admin.StateBlocked:
 		lists = []string{listBlocked, listByAccount}
 	default:
-		return page, fmt.Errorf("%w: state must be %s, %s, %s or %s", admin.ErrBadRequest, admin.StateAll, admin.StateLive, admin.StateRevoked, admin.StateBlocked)
+		return page, fmt.Errorf("%w: state must be %s, %s, %s or %s", errkind.ErrBadRequest, admin.StateAll, admin.StateLive, admin.StateRevoked, admin.StateBlocked)
 	}
 	if err := checkText("text", f.Text); err != nil {
 		return page, err
@@ -45,7 +46,7 @@ func (l *Local) Enrolments(ctx context.Context, f admin.EnrolmentFilter) (page a
 				return err
 			}
 			if snap.move == nil {
-				return fmt.Errorf("%w: no new URL is announced", admin.ErrNotFound)
+				return fmt.Errorf("%w: no new URL is announced", errkind.ErrNotFound)
 			}
 		}
 		if f.State != admin.StateBlocked {

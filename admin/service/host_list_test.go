@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -82,7 +83,7 @@ func TestEnrolmentFilters(t *testing.T) {
 	if e, err = r.Enrolment(t.Context(), key("gamma")); err != nil || e.Denial != nil || e.Senders != nil || !e.LastSeen.IsZero() {
 		t.Errorf("got %+v, %v; want no denial, no list and no sign of life", e, err)
 	}
-	if _, err := r.Enrolment(t.Context(), key("nobody")); !errors.Is(err, admin.ErrNotFound) {
+	if _, err := r.Enrolment(t.Context(), key("nobody")); !errors.Is(err, errkind.ErrNotFound) {
 		t.Errorf("unknown key: got %v; want not found", err)
 	}
 	l, err := r.SenderList(t.Context(), key("beta"))
@@ -94,7 +95,7 @@ func TestEnrolmentFilters(t *testing.T) {
 			t.Errorf("got %+v; want a name where one is known", h)
 		}
 	}
-	if _, err := r.SenderList(t.Context(), key("gamma")); !errors.Is(err, admin.ErrNotFound) {
+	if _, err := r.SenderList(t.Context(), key("gamma")); !errors.Is(err, errkind.ErrNotFound) {
 		t.Errorf("no list: got %v; want not found", err)
 	}
 

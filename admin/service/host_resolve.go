@@ -11,13 +11,14 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Resolve implements [admin.API].
 func (l *Local) Resolve(ctx context.Context, text string) (list []admin.Enrolment, err error) {
 	if text = strings.TrimSpace(text); text == "" {
-		return nil, fmt.Errorf("%w: specify a host by its name, fingerprint or key", admin.ErrBadRequest)
+		return nil, fmt.Errorf("%w: specify a host by its name, fingerprint or key", errkind.ErrBadRequest)
 	}
 	if err := checkText("host", text); err != nil {
 		return nil, err
@@ -171,7 +172,7 @@ func (snap *snapshot) enrolmentsNamed(name string) ([]store.Enrolment, error) {
 		return snap.Enrolments(&store.Enrolment{Name: name}, func(e store.Enrolment) bool { return wire.FoldName(e.Name) == name && each(e) })
 	})
 	if more { // one of the rest may belong to another live host
-		return nil, fmt.Errorf("%w: too many keys have had the name %s: give a fingerprint or key", admin.ErrBadRequest, name)
+		return nil, fmt.Errorf("%w: too many keys have had the name %s: give a fingerprint or key", errkind.ErrBadRequest, name)
 	}
 	return rows, err
 }

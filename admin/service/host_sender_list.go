@@ -6,6 +6,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -37,7 +38,7 @@ func (l *Local) SenderList(ctx context.Context, key wire.PublicKey) (list admin.
 		}
 		s, err := snap.SenderList(target.Key)
 		if err != nil {
-			return translateNotFound(err, fmt.Errorf("%w: %s has not published a sender list", admin.ErrNotFound, key.Fingerprint()))
+			return translateNotFound(err, fmt.Errorf("%w: %s has not published a sender list", errkind.ErrNotFound, key.Fingerprint()))
 		}
 		list = admin.SenderList{Target: target, Count: len(s.Senders), IAT: s.IAT, Senders: make([]admin.Host, len(s.Senders))}
 		snap.prefetchEach(s.Senders, func(k wire.PublicKey) { _, _ = snap.hostView(k) })

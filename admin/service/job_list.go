@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // jobList returns the jobs that apply to this relay's configuration.
@@ -110,7 +111,7 @@ func (l *Local) runSweep(ctx context.Context, t *jobs.Task) (string, error) {
 	r, err := do(ctx)
 	if err != nil {
 		if _, ok := errors.AsType[*relay.HeldSweepError](err); ok {
-			return "", fmt.Errorf("%w: %w", admin.ErrRefused, err)
+			return "", fmt.Errorf("%w: %w", errkind.ErrRefused, err)
 		}
 		return "", err
 	}
@@ -141,7 +142,7 @@ func (l *Local) runDiskCheck(ctx context.Context, _ *jobs.Task) (string, error) 
 		detail = display.Size(size.Data) + " used; free space is unknown"
 	}
 	if size.Low {
-		return "", fmt.Errorf("%w: the disk is nearly full: new mail is refused: %s", admin.ErrUnhealthy, detail)
+		return "", fmt.Errorf("%w: the disk is nearly full: new mail is refused: %s", errkind.ErrUnhealthy, detail)
 	}
 	return detail, nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -42,7 +43,7 @@ func (l *Local) StartJob(ctx context.Context, q jobs.Request) (jobs.Run, error) 
 		return jobs.Run{}, err
 	}
 	if q.By == jobs.BySchedule {
-		return jobs.Run{}, fmt.Errorf("%w: the actor name %q is reserved", admin.ErrBadRequest, q.By)
+		return jobs.Run{}, fmt.Errorf("%w: the actor name %q is reserved", errkind.ErrBadRequest, q.By)
 	}
 	// A run would make a refused request count as a failed backup.
 	var a admin.BackupArgs
@@ -141,7 +142,7 @@ func (l *Local) planSweep(ctx context.Context, confirmed bool) (effect string, e
 	expired, err := l.o.Relay.PlanSweep(ctx, confirmed)
 	effect = "delete " + display.Plural(expired, "expired item") + ", notify their senders and prune old dedup rows"
 	if errors.As(err, new(*relay.HeldSweepError)) {
-		err = fmt.Errorf("%w: %w", admin.ErrRefused, err)
+		err = fmt.Errorf("%w: %w", errkind.ErrRefused, err)
 	}
 	if err != nil {
 		return effect, err

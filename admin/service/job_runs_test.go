@@ -18,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -149,18 +150,18 @@ func TestRequestsAreChecked(t *testing.T) {
 		q    jobs.Request
 		want error
 	}{
-		{"no requester", jobs.Request{Job: admin.JobSweep}, admin.ErrBadRequest},
-		{"the schedule asks", jobs.Request{Job: admin.JobSweep, By: jobs.BySchedule}, admin.ErrBadRequest},
+		{"no requester", jobs.Request{Job: admin.JobSweep}, errkind.ErrBadRequest},
+		{"the schedule asks", jobs.Request{Job: admin.JobSweep, By: jobs.BySchedule}, errkind.ErrBadRequest},
 		{"no such job", jobs.Request{Job: "tidy", By: "me"}, jobs.ErrNoJob},
 	} {
 		if _, err := r.StartJob(t.Context(), tt.q); !errors.Is(err, tt.want) {
 			t.Errorf("%s: got %v; want %v", tt.name, err, tt.want)
 		}
 	}
-	if _, err := r.Runs(t.Context(), admin.RunFilter{}); !errors.Is(err, admin.ErrBadRequest) {
+	if _, err := r.Runs(t.Context(), admin.RunFilter{}); !errors.Is(err, errkind.ErrBadRequest) {
 		t.Errorf("no limit: got %v; want a bad request", err)
 	}
-	if _, err := r.PruneBackups(t.Context(), false, admin.Action{}); !errors.Is(err, admin.ErrBadRequest) {
+	if _, err := r.PruneBackups(t.Context(), false, admin.Action{}); !errors.Is(err, errkind.ErrBadRequest) {
 		t.Errorf("a prune without an actor: got %v; want a bad request", err)
 	}
 }

@@ -145,17 +145,8 @@ func recordCrash(tx store.Tx, at time.Time, replica, text string) error {
 	return logProcess(tx, "crash", at, replica, "", text)
 }
 
-// Failed sends an alert, without the store, for an error that ends the relay.
-func (l *Local) Failed(ctx context.Context, err error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Second) // the dispatcher gives a send a few more seconds
-	defer cancel()
-	monitored{l}.SendDirect(ctx, l.exitAlert(err))
-}
-
-// ExitAlert returns the alert that [Local.Failed] sends, for a caller that sends it itself.
-func (l *Local) ExitAlert(err error) store.Alert { return monitored{l}.signAlert(l.exitAlert(err)) }
-
-func (l *Local) exitAlert(err error) store.Alert {
+// ExitAlert returns the alert about an error that ends the relay. The caller sends it without the store.
+func (l *Local) ExitAlert(err error) store.Alert {
 	c := health.Exited.Because("", err.Error())
-	return store.Alert{At: l.now(), Kind: c.Alert, Subject: c.ID, Text: c.Message()}
+	return monitored{l}.signAlert(store.Alert{At: l.now(), Kind: c.Alert, Subject: c.ID, Text: c.Message()})
 }

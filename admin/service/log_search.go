@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // Log implements [admin.API]. A filter searches the whole log, so a short result is complete.
@@ -104,7 +105,7 @@ func matchesActor(actor, want string) bool {
 
 func checkLimit(n int) error {
 	if n < 1 || n > admin.MaxLog {
-		return fmt.Errorf("%w: limit must be 1 to %d", admin.ErrBadRequest, admin.MaxLog)
+		return fmt.Errorf("%w: limit must be 1 to %d", errkind.ErrBadRequest, admin.MaxLog)
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -70,7 +71,7 @@ func TestLogByHost(t *testing.T) {
 	for range admin.MaxResolved {
 		r.host("beta")
 	}
-	for host, want := range map[string]error{"alhpa": admin.ErrNotFound, " ": admin.ErrNotFound, "beta": admin.ErrBadRequest} {
+	for host, want := range map[string]error{"alhpa": errkind.ErrNotFound, " ": errkind.ErrNotFound, "beta": errkind.ErrBadRequest} {
 		if _, err := r.Log(t.Context(), admin.LogFilter{Host: host, Limit: 1}); !errors.Is(err, want) {
 			t.Errorf("%q: got %v; want %v", host, err, want)
 		}

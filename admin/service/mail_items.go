@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -22,10 +23,10 @@ func (l *Local) Items(ctx context.Context, f admin.ItemFilter) (page admin.Page[
 	switch f.Kind {
 	case "", store.KindEnvelope, store.KindReceipt, store.KindExpired:
 	default:
-		return page, fmt.Errorf("%w: kind must be %s, %s or %s", admin.ErrBadRequest, store.KindEnvelope, store.KindReceipt, store.KindExpired)
+		return page, fmt.Errorf("%w: kind must be %s, %s or %s", errkind.ErrBadRequest, store.KindEnvelope, store.KindReceipt, store.KindExpired)
 	}
 	if f.ID != "" && !wire.ValidItemID(f.ID) {
-		return page, fmt.Errorf("%w: id must be a complete item ID of 1 to %d characters", admin.ErrBadRequest, wire.MaxItemID)
+		return page, fmt.Errorf("%w: id must be a complete item ID of 1 to %d characters", errkind.ErrBadRequest, wire.MaxItemID)
 	}
 	return l.readLists(ctx, f.Paging, []string{listItems}, func(snap *snapshot, p *pager[admin.Item], at cursor) error {
 		senders, err := snap.resolveFilter(&f.Target, f.Sender)
@@ -62,7 +63,7 @@ func (snap *snapshot) listItems(p *pager[admin.Item], filter admin.ItemFilter, a
 	}
 	switch {
 	case !f.Target.IsZero() && after.Target != f.Target:
-		return fmt.Errorf("%w: after is a cursor for another target's queue", admin.ErrBadRequest)
+		return fmt.Errorf("%w: after is a cursor for another target's queue", errkind.ErrBadRequest)
 	case f.Sender.IsZero():
 		return snap.scanItems(p, f, after, false)
 	}
@@ -214,7 +215,7 @@ func (l *Local) Item(ctx context.Context, ref relay.ItemRef) (it admin.Item, err
 		return it, err
 	}
 	if ref.Seq < 1 {
-		return it, fmt.Errorf("%w: seq must be at least 1", admin.ErrBadRequest)
+		return it, fmt.Errorf("%w: seq must be at least 1", errkind.ErrBadRequest)
 	}
 	err = l.view(ctx, func(snap *snapshot) error {
 		it, err = snap.findItem(ref)
@@ -239,5 +240,5 @@ func (snap *snapshot) findItem(ref relay.ItemRef) (admin.Item, error) {
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return admin.Item{}, err
 	}
-	return admin.Item{}, fmt.Errorf("%w: no such item at position %d in the queue of %s: it was fetched or moved, or has expired", admin.ErrNotFound, ref.Seq, ref.Target.Fingerprint())
+	return admin.Item{}, fmt.Errorf("%w: no such item at position %d in the queue of %s: it was fetched or moved, or has expired", errkind.ErrNotFound, ref.Seq, ref.Target.Fingerprint())
 }

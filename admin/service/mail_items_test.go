@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 func TestItemFilters(t *testing.T) {
@@ -62,7 +63,7 @@ func TestItemFilters(t *testing.T) {
 		t.Errorf("got %+v, %v; want it held", it, err)
 	}
 	for _, ref := range []relay.ItemRef{{Target: key("beta"), Seq: r.refs["b0"].Seq, ID: "b1"}, {Target: key("beta"), Seq: r.refs["b1"].Seq, ID: "b0"}, {Target: key("beta"), Seq: 99}, {Target: key("x"), Seq: 1}} {
-		if it, err := r.Item(t.Context(), ref); !errors.Is(err, admin.ErrNotFound) {
+		if it, err := r.Item(t.Context(), ref); !errors.Is(err, errkind.ErrNotFound) {
 			t.Errorf("%+v: got %+v, %v; want it not found", ref, it, err)
 		}
 	}

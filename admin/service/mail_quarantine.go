@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -22,7 +23,7 @@ func (l *Local) Quarantine(ctx context.Context, f admin.QuarantineFilter) (page 
 	switch f.Kind {
 	case "", admin.QuarantineHeld, admin.QuarantineRefused:
 	default:
-		return page, fmt.Errorf("%w: kind must be %s or %s", admin.ErrBadRequest, admin.QuarantineHeld, admin.QuarantineRefused)
+		return page, fmt.Errorf("%w: kind must be %s or %s", errkind.ErrBadRequest, admin.QuarantineHeld, admin.QuarantineRefused)
 	}
 	// A refused push has no single target, so filtering by target selects only held items.
 	lists := []string{listHeld, listRefused}

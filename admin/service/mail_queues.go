@@ -8,6 +8,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -70,7 +71,7 @@ func (l *Local) Queues(ctx context.Context, f admin.QueueFilter) (page admin.Pag
 		f.Sort = store.ByDepth
 	case store.ByDepth, store.ByBytes, store.ByOldest:
 	default:
-		return page, fmt.Errorf("%w: sort must be %s, %s or %s", admin.ErrBadRequest, store.ByDepth, store.ByBytes, store.ByOldest)
+		return page, fmt.Errorf("%w: sort must be %s, %s or %s", errkind.ErrBadRequest, store.ByDepth, store.ByBytes, store.ByOldest)
 	}
 	list := listQueues + string(f.Sort)
 	if !f.Sender.IsZero() {

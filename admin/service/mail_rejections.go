@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -27,7 +28,7 @@ func (a rejectionRow) compare(b rejectionRow) int {
 // Rejections implements [admin.API].
 func (l *Local) Rejections(ctx context.Context, f admin.RejectionFilter) (page admin.Page[admin.Rejection], err error) {
 	if f.Kind != "" && !slices.Contains(relay.RefusedReasons, f.Kind) {
-		return page, fmt.Errorf("%w: kind must be one of %s", admin.ErrBadRequest, strings.Join(relay.RefusedReasons, ", "))
+		return page, fmt.Errorf("%w: kind must be one of %s", errkind.ErrBadRequest, strings.Join(relay.RefusedReasons, ", "))
 	}
 	totals, err := l.o.Relay.Rejections(ctx)
 	if err != nil {

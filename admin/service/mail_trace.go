@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -27,7 +28,7 @@ func (l *Local) Trace(ctx context.Context, q admin.TraceQuery) (t admin.Trace, e
 		t.ID = upper
 	}
 	if !wire.ValidItemID(t.ID) {
-		return admin.Trace{}, fmt.Errorf("%w: id must be a complete message ID of at most %d characters", admin.ErrBadRequest, wire.MaxItemID)
+		return admin.Trace{}, fmt.Errorf("%w: id must be a complete message ID of at most %d characters", errkind.ErrBadRequest, wire.MaxItemID)
 	}
 	rejections, err := l.o.Relay.RejectedItems(ctx, func(id string) bool { return id == t.ID || recipientOf(id, t.ID) != "" })
 	if err != nil {

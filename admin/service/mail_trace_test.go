@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -333,7 +334,7 @@ func TestTraceRefusesBadIDs(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	for _, id := range []string{"", " ", "\xff", strings.Repeat("x", wire.MaxItemID+1)} {
-		if _, err := r.Trace(t.Context(), admin.TraceQuery{ID: id}); !errors.Is(err, admin.ErrBadRequest) {
+		if _, err := r.Trace(t.Context(), admin.TraceQuery{ID: id}); !errors.Is(err, errkind.ErrBadRequest) {
 			t.Errorf("%.20q: got %v; want a bad request", id, err)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -57,7 +58,7 @@ func parseCursor(text string, lists ...string) (c cursor, err error) {
 	return c, nil
 }
 
-var errBadCursor = fmt.Errorf("%w: after must be the cursor from an earlier page of the same list, in the same sort order", admin.ErrBadRequest)
+var errBadCursor = fmt.Errorf("%w: after must be the cursor from an earlier page of the same list, in the same sort order", errkind.ErrBadRequest)
 
 // atStart reports whether c is the zero cursor, which precedes every row.
 func (c cursor) atStart() bool { return c.List == "" }
@@ -76,7 +77,7 @@ func (c cursor) resumeAfter[R any](row R) *R {
 // the page from one snapshot.
 func (l *Local) readLists[T any](ctx context.Context, paging admin.Paging, lists []string, read func(snap *snapshot, p *pager[T], at cursor) error) (admin.Page[T], error) {
 	if paging.Limit < 1 || paging.Limit > admin.MaxPage {
-		return admin.Page[T]{}, fmt.Errorf("%w: limit must be 1 to %d", admin.ErrBadRequest, admin.MaxPage)
+		return admin.Page[T]{}, fmt.Errorf("%w: limit must be 1 to %d", errkind.ErrBadRequest, admin.MaxPage)
 	}
 	at, err := parseCursor(paging.After, lists...)
 	if err != nil {
@@ -97,7 +98,7 @@ const maxText = 200
 
 func checkText(what, text string) error {
 	if len(text) > maxText || !utf8.ValidString(text) {
-		return fmt.Errorf("%w: %s must be at most %d bytes of UTF-8", admin.ErrBadRequest, what, maxText)
+		return fmt.Errorf("%w: %s must be at most %d bytes of UTF-8", errkind.ErrBadRequest, what, maxText)
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -60,7 +61,7 @@ func BenchmarkAdminLists(b *testing.B) {
 		}},
 		{"approve-unknown", func(ctx context.Context, l *service.Local) error {
 			_, err := l.Approve(ctx, admin.ApprovalAction{Action: admin.Action{Actor: "bench"}, Hosts: []string{wire.PublicKey{1}.Fingerprint()}})
-			if !errors.Is(err, admin.ErrNotFound) {
+			if !errors.Is(err, errkind.ErrNotFound) {
 				return fmt.Errorf("got %v; want ErrNotFound", err)
 			}
 			return nil

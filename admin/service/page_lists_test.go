@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -101,7 +102,7 @@ func TestBadPaging(t *testing.T) {
 			{}, {Limit: -1}, {Limit: admin.MaxPage + 1}, {Limit: 1, After: "x"}, {Limit: 1, After: "%"}, {Limit: 1, After: strings.Repeat("A", 5000)},
 		} {
 			rows, next, _, err := l.page(t.Context(), p)
-			if !errors.Is(err, admin.ErrBadRequest) || len(rows) > 0 || next != "" || strings.Contains(err.Error(), "\n") {
+			if !errors.Is(err, errkind.ErrBadRequest) || len(rows) > 0 || next != "" || strings.Contains(err.Error(), "\n") {
 				t.Errorf("%s, %.60v: got %d rows, %q, %v; want a bad request in one line", l.name, p, len(rows), next, err)
 			}
 		}
@@ -150,7 +151,7 @@ func (r *rig) foreignCursors() {
 				}
 				tried++
 				rows, _, _, err := l.page(r.T.Context(), admin.Paging{Limit: 5, After: after})
-				if !errors.Is(err, admin.ErrBadRequest) || len(rows) > 0 {
+				if !errors.Is(err, errkind.ErrBadRequest) || len(rows) > 0 {
 					r.T.Errorf("%s with a cursor from %s: got %d rows, %v; want a bad request", l.name, of.name, len(rows), err)
 				}
 			}
@@ -208,7 +209,7 @@ func TestInvalidQueries(t *testing.T) {
 		"log, long text": func() error { _, err := r.Log(ctx, admin.LogFilter{Limit: 1, Text: long}); return err },
 		"log, long op":   func() error { _, err := r.Log(ctx, admin.LogFilter{Limit: 1, Op: long}); return err },
 	} {
-		if err := ask(); !errors.Is(err, admin.ErrBadRequest) || strings.Contains(err.Error(), "\n") {
+		if err := ask(); !errors.Is(err, errkind.ErrBadRequest) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s: got %v; want a bad request in one line", name, err)
 		}
 	}
@@ -220,7 +221,7 @@ func TestInvalidQueries(t *testing.T) {
 	if items.Items[0].Target == other {
 		other = key("gamma")
 	}
-	if _, err := r.Items(ctx, admin.ItemFilter{Paging: admin.Paging{Limit: 1, After: items.Next}, Target: other}); !errors.Is(err, admin.ErrBadRequest) {
+	if _, err := r.Items(ctx, admin.ItemFilter{Paging: admin.Paging{Limit: 1, After: items.Next}, Target: other}); !errors.Is(err, errkind.ErrBadRequest) {
 		t.Errorf("a cursor of another target: got %v; want a bad request", err)
 	}
 }

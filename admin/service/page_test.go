@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -25,7 +26,7 @@ func TestCursorRoundTrip(t *testing.T) {
 		if err != nil || got != c {
 			t.Errorf("got %+v, %v; want %+v", got, err, c)
 		}
-		if _, err := parseCursor(c.String(), "other"); !errors.Is(err, admin.ErrBadRequest) {
+		if _, err := parseCursor(c.String(), "other"); !errors.Is(err, errkind.ErrBadRequest) {
 			t.Errorf("in another list: got %v; want a bad request", err)
 		}
 	}
@@ -60,7 +61,7 @@ func TestHostileCursors(t *testing.T) {
 		"too long":            raw(`{"l":"a","s":"` + strings.Repeat("x", maxCursor) + `"}`),
 		"invalid UTF-8":       raw("{\"l\":\"a\",\"s\":\"\xff\"}"),
 	} {
-		if c, err := parseCursor(text, "a"); !errors.Is(err, admin.ErrBadRequest) || c != (cursor{}) {
+		if c, err := parseCursor(text, "a"); !errors.Is(err, errkind.ErrBadRequest) || c != (cursor{}) {
 			t.Errorf("%s: got %+v, %v; want a bad request", name, c, err)
 		} else if strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s: got %q; want one line", name, err)
@@ -77,7 +78,7 @@ func FuzzParseCursor(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		c, err := parseCursor(text, "items", "enrolments")
 		switch {
-		case err != nil && (c != (cursor{}) || !errors.Is(err, admin.ErrBadRequest)):
+		case err != nil && (c != (cursor{}) || !errors.Is(err, errkind.ErrBadRequest)):
 			t.Errorf("got %+v, %v; want a bad request and no cursor", c, err)
 		case err == nil && c.atStart() && text != "":
 			t.Errorf("%q was taken for nothing", text)

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -136,7 +137,7 @@ func TestQuotasListAndWarnings(t *testing.T) {
 	if err != nil || page.Items[0].Limit.Items != 4 || page.Items[0].Percent != 25 {
 		t.Errorf("got %+v, %v; want the queue at 25%% of 4 items", page, err)
 	}
-	if _, err := r.Quotas(t.Context(), relay.QuotaSubject{Host: key("a"), Account: "acme"}); !errors.Is(err, admin.ErrBadRequest) {
+	if _, err := r.Quotas(t.Context(), relay.QuotaSubject{Host: key("a"), Account: "acme"}); !errors.Is(err, errkind.ErrBadRequest) {
 		t.Errorf("a host and an account: got %v; want a bad request", err)
 	}
 }
@@ -155,7 +156,7 @@ func TestHeartbeatAndShutdownRecordStats(t *testing.T) {
 	if total := report.Total; err != nil || total.UpMinutes != 2 || total.Values.Rejected != 2 {
 		t.Errorf("got %+v, %v; want 2 rejected items in 2 minutes", total, err)
 	}
-	if _, err := r.Stats(t.Context(), admin.StatsFilter{StepSeconds: 1<<55 + 60}); !errors.Is(err, admin.ErrBadRequest) {
+	if _, err := r.Stats(t.Context(), admin.StatsFilter{StepSeconds: 1<<55 + 60}); !errors.Is(err, errkind.ErrBadRequest) {
 		t.Errorf("a step that overflows: got %v; want a bad request", err)
 	}
 }

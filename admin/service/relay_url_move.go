@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/client"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // SetMove implements [admin.API].
@@ -19,13 +20,13 @@ func (l *Local) SetMove(ctx context.Context, a admin.MoveAction) (admin.MoveResu
 	case a.Withdraw:
 		url = ""
 	case err != nil:
-		return admin.MoveResult{}, fmt.Errorf("%w: %w", admin.ErrBadRequest, err)
+		return admin.MoveResult{}, fmt.Errorf("%w: %w", errkind.ErrBadRequest, err)
 	case len(url) > 500:
-		return admin.MoveResult{}, fmt.Errorf("%w: the URL is longer than 500 bytes", admin.ErrBadRequest)
+		return admin.MoveResult{}, fmt.Errorf("%w: the URL is longer than 500 bytes", errkind.ErrBadRequest)
 	case strings.HasPrefix(l.o.PublicURL, "https:") && !strings.HasPrefix(url, "https:"):
-		return admin.MoveResult{}, fmt.Errorf("%w: hosts never move from HTTPS to HTTP: announce an https:// URL", admin.ErrRefused)
+		return admin.MoveResult{}, fmt.Errorf("%w: hosts never move from HTTPS to HTTP: announce an https:// URL", errkind.ErrRefused)
 	case l.o.Hosted && url != l.o.PublicURL:
-		return admin.MoveResult{}, fmt.Errorf("%w: account tokens are valid only at the public URL: add the new URL at the issuer and set MBX_RELAY_PUBLIC_URL to it first", admin.ErrRefused)
+		return admin.MoveResult{}, fmt.Errorf("%w: account tokens are valid only at the public URL: add the new URL at the issuer and set MBX_RELAY_PUBLIC_URL to it first", errkind.ErrRefused)
 	}
 	r := admin.MoveResult{DryRun: a.DryRun, Warning: l.checkNewURL(ctx, url)}
 	r.Move, r.Changed, err = l.o.Relay.SetMove(ctx, url, a.ForRelay(a.DryRun))

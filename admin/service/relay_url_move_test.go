@@ -6,6 +6,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/service"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -31,7 +32,7 @@ func TestInviteLinksUseTheAnnouncedURL(t *testing.T) {
 
 func TestHostedRelayAnnouncesOnlyItsPublicURL(t *testing.T) {
 	r := newRig(t, withoutSchedules, func(o *service.Options) { o.Hosted, o.PublicURL = true, "https://relay.example" })
-	for url, want := range map[string]error{"https://relay.example": nil, "https://other.example": admin.ErrRefused, "": admin.ErrBadRequest} {
+	for url, want := range map[string]error{"https://relay.example": nil, "https://other.example": errkind.ErrRefused, "": errkind.ErrBadRequest} {
 		if _, err := r.SetMove(t.Context(), admin.MoveAction{Action: byAnn, URL: url}); !errors.Is(err, want) {
 			t.Errorf("%q: got %v; want %v", url, err, want)
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 func addReloadWarning(r *admin.ReloadResult, w string) {
@@ -46,7 +47,7 @@ func (l *Local) Reload(ctx context.Context, a admin.Action) (admin.ReloadResult,
 	}
 	if err != nil {
 		log.Error("configuration not reloaded", "err", err)
-		return admin.ReloadResult{}, &kindError{admin.ErrBadRequest, "configuration not reloaded: " + err.Error()}
+		return admin.ReloadResult{}, errkind.Errorf(errkind.ErrBadRequest, "configuration not reloaded: %v", err)
 	}
 	addReloadWarning(&res, l.reloadWarning(ctx))
 	if w := l.countEarlierExpiry(ctx, &res, retention, l.o.Relay.Limits().RetentionDays); w != "" {
@@ -81,7 +82,7 @@ func (l *Local) PlanReload(ctx context.Context, a admin.Action) (admin.ReloadRes
 		retention, err = l.o.Process.PlanRetention()
 	}
 	if err != nil {
-		return admin.ReloadResult{}, &kindError{admin.ErrBadRequest, "the configuration would not be reloaded: " + err.Error()}
+		return admin.ReloadResult{}, errkind.Errorf(errkind.ErrBadRequest, "the configuration would not be reloaded: %v", err)
 	}
 	res := admin.ReloadResult{Applied: append([]string{}, applied...), NeedRestart: append([]string{}, needRestart...), DryRun: true}
 	l.countEarlierExpiry(ctx, &res, l.o.Relay.Limits().RetentionDays, retention)

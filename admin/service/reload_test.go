@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/admin/service/servicetest"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -70,7 +71,7 @@ func TestFailedReloadIsLoggedWithoutItsError(t *testing.T) {
 	r := newRig(t, func(o *service.Options) {
 		servicetest.ProcessOf(o).OnReload = func(bool) (_, _ []string, _ error) { return nil, nil, errors.New("port is hunter2") }
 	})
-	if _, err := r.Reload(t.Context(), admin.Action{Actor: "ann"}); !errors.Is(err, admin.ErrBadRequest) {
+	if _, err := r.Reload(t.Context(), admin.Action{Actor: "ann"}); !errors.Is(err, errkind.ErrBadRequest) {
 		t.Errorf("got %v; want ErrBadRequest", err)
 	}
 	line := string(r.logged("config-reload")[0].Receipt)

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // restoreLogEntry is the relay log entry of a request to restore, or of its failure.
@@ -43,10 +44,10 @@ func (l *Local) PlanRestore(_ context.Context, a admin.RestoreAction) (admin.Res
 		return l.planUploadedRestore(a)
 	}
 	if a.Upload != "" || (a.Name == "") == (a.File == "") {
-		return admin.RestoreState{}, fmt.Errorf("%w: give either the name or the file of a backup, or an upload", admin.ErrBadRequest)
+		return admin.RestoreState{}, fmt.Errorf("%w: give either the name or the file of a backup, or an upload", errkind.ErrBadRequest)
 	}
 	if a.File != "" && !filepath.IsAbs(a.File) && !offsite.IsURL(a.File) {
-		return admin.RestoreState{}, fmt.Errorf("%w: the file must be an absolute path or an s3:// URL", admin.ErrBadRequest)
+		return admin.RestoreState{}, fmt.Errorf("%w: the file must be an absolute path or an s3:// URL", errkind.ErrBadRequest)
 	}
 	return l.parts.Restores.begin(a, l.log, func(ctx context.Context, id string, progress func(string, int64, int64)) (_ RestorePlan, err error) {
 		if a.Name != "" {
@@ -152,5 +153,5 @@ func (l *Local) RestoreState(ctx context.Context, id string) (admin.RestoreState
 			return admin.RestoreState{ID: id, Phase: admin.RestoreDone, Receipt: &r}, nil
 		}
 	}
-	return admin.RestoreState{}, fmt.Errorf("%w: this relay knows no restore %.100q", admin.ErrNotFound, id)
+	return admin.RestoreState{}, fmt.Errorf("%w: this relay knows no restore %.100q", errkind.ErrNotFound, id)
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup/restore"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // restorePlanLife is how long a plan, and any download, is kept for its confirmation.
@@ -97,7 +98,7 @@ func (r *restoreRequest) clearProgress() { r.state.Stage, r.state.Done, r.state.
 
 // drop ends a request, unless the relay is already stopping for it.
 func (r *restoreRequest) drop(why string) {
-	err := &kindError{admin.ErrRefused, why + "; nothing was restored"}
+	err := errkind.Refused(errors.New(why + "; nothing was restored"))
 	r.cancel(err)
 	if r.plan != nil {
 		r.takePlan().Discard()
@@ -121,7 +122,7 @@ func (s *Restores) find(id string) *restoreRequest {
 // checkIdle refuses a call while a plan is being made.
 func (s *Restores) checkIdle() error {
 	if i := slices.IndexFunc(s.recent, func(r *restoreRequest) bool { return r.state.Phase == admin.RestorePlanning }); i >= 0 {
-		return fmt.Errorf("%w: the relay is checking a restore for %s: try again when it has finished", admin.ErrRefused, s.recent[i].action.Actor)
+		return fmt.Errorf("%w: the relay is checking a restore for %s: try again when it has finished", errkind.ErrRefused, s.recent[i].action.Actor)
 	}
 	return nil
 }
@@ -135,7 +136,7 @@ func (s *Restores) begin(a admin.RestoreAction, log *slog.Logger, makePlan planF
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.confirmed != nil || s.stopped {
-		return admin.RestoreState{}, fmt.Errorf("%w: the relay is already restarting or stopping", admin.ErrRefused)
+		return admin.RestoreState{}, fmt.Errorf("%w: the relay is already restarting or stopping", errkind.ErrRefused)
 	}
 	if err := s.checkIdle(); err != nil {
 		return admin.RestoreState{}, err
@@ -211,7 +212,7 @@ func (s *Restores) confirm(ctx context.Context, a admin.RestoreDecision, record 
 	case r == nil:
 		return nil
 	case r.state.Phase == admin.RestorePlanning, r.state.Phase == admin.RestorePlanned && r.plan == nil:
-		return fmt.Errorf("%w: an unfinished plan or a dry run cannot be confirmed", admin.ErrRefused)
+		return fmt.Errorf("%w: an unfinished plan or a dry run cannot be confirmed", errkind.ErrRefused)
 	case r.plan == nil:
 		return nil
 	}

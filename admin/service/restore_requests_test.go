@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/restore"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -54,7 +55,7 @@ func TestARestorePlanIsUsedOrDiscardedOnce(t *testing.T) {
 					t.Errorf("%s: got %v; want an error only for a dry run", tt.name, err)
 				}
 			}
-			if _, err := new(countingPlan).beginIn(s, admin.RestoreAction{}); tt.restarts > 0 && !errors.Is(err, admin.ErrRefused) {
+			if _, err := new(countingPlan).beginIn(s, admin.RestoreAction{}); tt.restarts > 0 && !errors.Is(err, errkind.ErrRefused) {
 				t.Errorf("%s: a second restore: got %v; want a refusal", tt.name, err)
 			}
 			s.cancel(state.ID, "too late")
@@ -74,7 +75,7 @@ func TestStopEndsThePlanningOfARestore(t *testing.T) {
 			return plan, nil
 		})
 		testkit.NoError(t, err)
-		if _, err := new(countingPlan).beginIn(s, admin.RestoreAction{DryRun: true}); !errors.Is(err, admin.ErrRefused) {
+		if _, err := new(countingPlan).beginIn(s, admin.RestoreAction{DryRun: true}); !errors.Is(err, errkind.ErrRefused) {
 			t.Errorf("a second plan: got %v; want a refusal", err)
 		}
 		s.Stop()
@@ -95,7 +96,7 @@ func TestAnAbandonedRestorePlanIsReplaced(t *testing.T) {
 		testkit.NoError(t, err)
 		<-time.After(planAbandonedAfter)
 		s.stateOf(state.ID)
-		if _, err := new(countingPlan).beginIn(s, admin.RestoreAction{}); !errors.Is(err, admin.ErrRefused) {
+		if _, err := new(countingPlan).beginIn(s, admin.RestoreAction{}); !errors.Is(err, errkind.ErrRefused) {
 			t.Errorf("while its operator waits: got %v; want a refusal", err)
 		}
 		<-time.After(planAbandonedAfter)
@@ -153,7 +154,7 @@ func TestARelayRestartsOnlyAfterAPreparedRestore(t *testing.T) {
 				testkit.NoError(t, s.confirm(t.Context(), admin.RestoreDecision{ID: state.ID}, func(r *restoreRequest) { recorded = append(recorded, r.state.Phase) }))
 			}
 			s.cancel(state.ID, "too late")
-			if _, err := new(countingPlan).beginIn(s, admin.RestoreAction{DryRun: true}); !errors.Is(err, admin.ErrRefused) || plan.restarts.Load() > 0 {
+			if _, err := new(countingPlan).beginIn(s, admin.RestoreAction{DryRun: true}); !errors.Is(err, errkind.ErrRefused) || plan.restarts.Load() > 0 {
 				t.Errorf("%s: during the preparation: got %v and %d restarts; want a refusal and none", tt.name, err, plan.restarts.Load())
 			}
 			tt.end(s, plan.result)

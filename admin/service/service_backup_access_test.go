@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/restore"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -58,7 +59,7 @@ func TestBackupTokenTakesDownloadsAndDrills(t *testing.T) {
 		}
 	}
 	for _, offset := range []int64{-1, m.Bytes} {
-		testkit.ErrorIs(t, "outside the file", c.DownloadBackup(t.Context(), admin.DownloadAction{Action: byAnn, Name: m.File, Offset: offset}, io.Discard), admin.ErrBadRequest)
+		testkit.ErrorIs(t, "outside the file", c.DownloadBackup(t.Context(), admin.DownloadAction{Action: byAnn, Name: m.File, Offset: offset}, io.Discard), errkind.ErrBadRequest)
 	}
 	if status := testkit.Must(c.Status(t.Context())); !status.ReadOnly || !status.MayBackUp {
 		t.Errorf("got read-only %v, may back up %v; want both", status.ReadOnly, status.MayBackUp)
@@ -96,10 +97,10 @@ func TestBackupTokenReachesNoOtherFileOrJob(t *testing.T) {
 		q.By = "cli:cron"
 		_, planErr := c.PlanJob(t.Context(), q)
 		_, startErr := c.StartJob(t.Context(), q)
-		testkit.ErrorIs(t, "plan "+q.Job+string(q.Args), planErr, admin.ErrRefused)
-		testkit.ErrorIs(t, "start "+q.Job+string(q.Args), startErr, admin.ErrRefused)
+		testkit.ErrorIs(t, "plan "+q.Job+string(q.Args), planErr, errkind.ErrRefused)
+		testkit.ErrorIs(t, "start "+q.Job+string(q.Args), startErr, errkind.ErrRefused)
 	}
-	for name, want := range map[string]error{plain: admin.ErrRefused, restore.Latest: admin.ErrRefused, unlisted: admin.ErrNotFound} {
+	for name, want := range map[string]error{plain: errkind.ErrRefused, restore.Latest: errkind.ErrRefused, unlisted: errkind.ErrNotFound} {
 		testkit.ErrorIs(t, "download "+name, c.DownloadBackup(t.Context(), admin.DownloadAction{Action: byAnn, Name: name}, io.Discard), want)
 	}
 	testkit.NoError(t, r.DownloadBackup(t.Context(), admin.DownloadAction{Action: byAnn, Name: plain}, io.Discard))

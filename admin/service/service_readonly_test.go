@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -45,7 +46,7 @@ func TestLimitedAccessRefusesEveryWrite(t *testing.T) {
 		"--read-only with a full token":  admin.ReadOnly(full),
 	}
 	isRefusal := func(err error) bool {
-		return errors.Is(err, admin.ErrRefused) && strings.Contains(err.Error(), " access may not ")
+		return errors.Is(err, errkind.ErrRefused) && strings.Contains(err.Error(), " access may not ")
 	}
 	for method := range reflect.TypeFor[admin.API]().Methods() {
 		_, isWrite := reflect.TypeFor[admin.APIWriter]().MethodByName(method.Name)

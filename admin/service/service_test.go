@@ -13,7 +13,7 @@ import (
 // Every exported method of Local is a read or a write, or belongs to its life cycle.
 // A call that names an actor, or continues an upload, is never a read.
 func TestEveryCallIsAReadOrAWrite(t *testing.T) {
-	lifeCycle := []string{"BackupWarning", "Serves", "UploadChanges", "Begin", "Close", "ExitAlert", "Failed", "FlushMail", "FlushRevocations", "IsStagingCopy", "KnownConditions", "MissedBucket", "Problems", "Reclaimer", "RunJobs", "SetBackupPolicy", "SetConfigFile", "Started", "Stopped"}
+	lifeCycle := []string{"BackupWarning", "Serves", "UploadChanges", "Begin", "Close", "ExitAlert", "FlushMail", "FlushRevocations", "IsStagingCopy", "KnownConditions", "MissedBucket", "Problems", "Reclaimer", "RunJobs", "SetBackupPolicy", "SetConfigFile", "Started", "Stopped"}
 	for method := range reflect.TypeFor[*Local]().Methods() {
 		want := reflect.TypeFor[admin.APIReader]()
 		for in := range method.Type.Ins() {

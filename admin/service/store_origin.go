@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/backoff"
 	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/fault"
 )
 
@@ -233,7 +234,7 @@ func (l *Local) acceptStore(ctx context.Context, a admin.AcknowledgeAction) (adm
 			return nil, err
 		}
 		if !c.Active() {
-			return nil, fmt.Errorf("%w: no new store is waiting to be accepted", admin.ErrNotFound)
+			return nil, fmt.Errorf("%w: no new store is waiting to be accepted", errkind.ErrNotFound)
 		}
 		result.Condition = l.exportCondition(c)
 		return acknowledgeLogEntry{h, a.ID, []string{}}, store.SetStateJSON(tx, state.StoreOrigin, storeOrigin{Created: o.Created, Accepted: true})
@@ -253,7 +254,7 @@ func (l *Local) checkMayBackUp(ctx context.Context) error {
 	return l.o.Store.View(ctx, func(r store.Reader) error {
 		c, _, err := replacedStore(r)
 		if c.Active() {
-			return fmt.Errorf("%w: %s", admin.ErrRefused, c.Text())
+			return fmt.Errorf("%w: %s", errkind.ErrRefused, c.Text())
 		}
 		return err
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 func (s *survey) checkRecovery(r store.Reader) error {
@@ -60,7 +61,7 @@ func (l *Local) acknowledgeRecovery(ctx context.Context, a admin.AcknowledgeActi
 	err := l.applyLogged(ctx, opAcknowledge, a.Action, a.DryRun, func(tx store.Tx, _ time.Time, h logHeader) (any, error) {
 		c, epochs, err := degradedRecovery(tx)
 		if err == nil && !c.Active() {
-			err = fmt.Errorf("%w: no degraded recovery is waiting to be acknowledged", admin.ErrNotFound)
+			err = fmt.Errorf("%w: no degraded recovery is waiting to be acknowledged", errkind.ErrNotFound)
 		}
 		result.Condition = l.exportCondition(c)
 		return acknowledgeLogEntry{h, a.ID, epochs}, err

@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -13,26 +14,27 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 const maxUploadName = 1024
 
 // errUploadToReplica also refuses a drill, because a proxy need not send two requests to one replica.
-var errUploadToReplica error = &kindError{admin.ErrRefused, "replicas accept no uploads, because the parts could reach different replicas: " +
-	"drill the file on this machine with MBX_RELAY_KEY set, or restore it as docs/operate/replicas.md describes"}
+var errUploadToReplica = errkind.Refused(errors.New("replicas accept no uploads, because the parts could reach different replicas: " +
+	"drill the file on this machine with MBX_RELAY_KEY set, or restore it as docs/operate/replicas.md describes"))
 
 func validateUpload(a admin.UploadAction) error {
 	badName := a.Name == "" || len(a.Name) > maxUploadName || !utf8.ValidString(a.Name) || strings.Contains(a.Name, "/") || strings.ContainsFunc(a.Name, admin.IsControlChar)
 	switch {
 	case badName:
-		return fmt.Errorf("%w: the file's name must be 1 to %d bytes of UTF-8, without slashes or control characters: rename the file", admin.ErrBadRequest, maxUploadName)
+		return fmt.Errorf("%w: the file's name must be 1 to %d bytes of UTF-8, without slashes or control characters: rename the file", errkind.ErrBadRequest, maxUploadName)
 	case a.Bytes < 1:
-		return fmt.Errorf("%w: the file must not be empty", admin.ErrBadRequest)
+		return fmt.Errorf("%w: the file must not be empty", errkind.ErrBadRequest)
 	case len(a.SHA256) != 64 || strings.Trim(a.SHA256, "0123456789abcdef") != "":
-		return fmt.Errorf("%w: sha256 must be 64 lowercase hexadecimal digits", admin.ErrBadRequest)
+		return fmt.Errorf("%w: sha256 must be 64 lowercase hexadecimal digits", errkind.ErrBadRequest)
 	case len(a.Manifest) > admin.MaxUploadManifest:
-		return fmt.Errorf("%w: the manifest exceeds %d bytes", admin.ErrBadRequest, admin.MaxUploadManifest)
+		return fmt.Errorf("%w: the manifest exceeds %d bytes", errkind.ErrBadRequest, admin.MaxUploadManifest)
 	}
 	return a.Action.Validate(reasonOptional)
 }
@@ -92,7 +94,7 @@ func (l *Local) freeForUpload(ctx context.Context, a admin.UploadAction) error {
 	}
 	if need := backup.DrillSpace(copies*size, disk); free < need {
 		return space.Explain(fmt.Errorf("%w: %w in %s to receive and check this file: %s needed, %s free",
-			admin.ErrRefused, backup.ErrNoSpace, dir, display.Size(need), display.Size(free)))
+			errkind.ErrRefused, backup.ErrNoSpace, dir, display.Size(need), display.Size(free)))
 	}
 	return nil
 }
@@ -177,7 +179,7 @@ func (p uploadedPlan) Restart(actor string, done func(restore.Receipt, error)) {
 // drillUpload is [JobDrillFile] for an upload.
 func (l *Local) drillUpload(ctx context.Context, t *jobs.Task, a admin.DrillArgs) (o backupjobs.Outcome, err error) {
 	if a.File != "" {
-		return o, fmt.Errorf("%w: give either a file or an upload", admin.ErrBadRequest)
+		return o, fmt.Errorf("%w: give either a file or an upload", errkind.ErrBadRequest)
 	}
 	file, err := l.uploads.take(a.Upload)
 	if err != nil {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/fault"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
@@ -76,7 +77,7 @@ func (u *uploadedFile) matches(a admin.UploadAction) bool {
 	return own.Name == a.Name && own.Bytes == a.Bytes && own.SHA256 == a.SHA256 && sameManifest
 }
 
-var errUploadStoppedForMail = fmt.Errorf("%w: %w: the upload was removed to leave space for mail; free up space and try again", admin.ErrRefused, backup.ErrNoSpace)
+var errUploadStoppedForMail = fmt.Errorf("%w: %w: the upload was removed to leave space for mail; free up space and try again", errkind.ErrRefused, backup.ErrNoSpace)
 
 // resume returns the upload of a's file. If there is none, it makes way for one.
 func (s *uploadSet) resume(a admin.UploadAction) (_ admin.Upload, ok bool) {
@@ -92,7 +93,7 @@ func (s *uploadSet) resumeLocked(a admin.UploadAction) (_ admin.Upload, ok bool)
 			return u.Upload, true
 		}
 	}
-	s.removeUnused(fmt.Errorf("%w: a later upload by %s has replaced this one", admin.ErrRefused, a.Actor))
+	s.removeUnused(fmt.Errorf("%w: a later upload by %s has replaced this one", errkind.ErrRefused, a.Actor))
 	return admin.Upload{}, false
 }
 
@@ -101,7 +102,7 @@ func (s *uploadSet) begin(a admin.UploadAction, removed func()) (_ admin.Upload,
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
-		return admin.Upload{}, false, fmt.Errorf("%w: the relay is restarting or stopping", admin.ErrRefused)
+		return admin.Upload{}, false, fmt.Errorf("%w: the relay is restarting or stopping", errkind.ErrRefused)
 	}
 	if state, ok := s.resumeLocked(a); ok {
 		return state, false, nil
@@ -166,7 +167,7 @@ func (s *uploadSet) find(id string) (*uploadedFile, error) {
 	if s.failure != nil && id == s.failedID {
 		return nil, s.failure
 	}
-	return nil, fmt.Errorf("%w: this relay has no upload %.100q, which may have expired or been lost in a restart: upload the file again", admin.ErrNotFound, id)
+	return nil, fmt.Errorf("%w: this relay has no upload %.100q, which may have expired or been lost in a restart: upload the file again", errkind.ErrNotFound, id)
 }
 
 // checkPart refuses a part that would leave a gap, or exceed the file.
@@ -178,9 +179,9 @@ func (s *uploadSet) checkPart(p admin.UploadPart) (admin.Upload, error) {
 	case err != nil:
 		return admin.Upload{}, err
 	case p.Offset < 0 || p.Offset > u.Received:
-		return admin.Upload{}, fmt.Errorf("%w: the offset must be 0 to %d, which is what the relay has received", admin.ErrBadRequest, u.Received)
+		return admin.Upload{}, fmt.Errorf("%w: the offset must be 0 to %d, which is what the relay has received", errkind.ErrBadRequest, u.Received)
 	case p.Bytes < 1 || p.Bytes > min(admin.MaxUploadPart, u.action.Bytes-p.Offset):
-		return admin.Upload{}, fmt.Errorf("%w: a part must have 1 to %d bytes, and end within the file", admin.ErrBadRequest, admin.MaxUploadPart)
+		return admin.Upload{}, fmt.Errorf("%w: a part must have 1 to %d bytes, and end within the file", errkind.ErrBadRequest, admin.MaxUploadPart)
 	}
 	return u.Upload, nil
 }
@@ -218,7 +219,7 @@ func (u *uploadedFile) append(data []byte) error {
 		return explainUploadError(err)
 	}
 	if hex.EncodeToString(u.sum.Sum(nil)) != u.action.SHA256 {
-		return fmt.Errorf("%w: the upload has another SHA-256 than was announced, so the file has changed or was damaged on its way: upload it again", admin.ErrRefused)
+		return fmt.Errorf("%w: the upload has another SHA-256 than was announced, so the file has changed or was damaged on its way: upload it again", errkind.ErrRefused)
 	}
 	return nil
 }
@@ -247,7 +248,7 @@ func (s *uploadSet) take(id string) (takenUpload, error) {
 		return takenUpload{}, err
 	}
 	if u.Received < u.action.Bytes {
-		return takenUpload{}, fmt.Errorf("%w: the upload is incomplete: the relay has %d of %d bytes", admin.ErrRefused, u.Received, u.action.Bytes)
+		return takenUpload{}, fmt.Errorf("%w: the upload is incomplete: the relay has %d of %d bytes", errkind.ErrRefused, u.Received, u.action.Bytes)
 	}
 	u.users++
 	return takenUpload{u.path(), u.action.Name + " (uploaded)", sync.OnceFunc(func() {

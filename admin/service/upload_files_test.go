@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -61,10 +62,10 @@ func TestAnUnusedUploadIsRemoved(t *testing.T) {
 		left  int
 		want  error
 	}{
-		{"abandoned", func(r *uploadRig) { <-time.After(r.life) }, 0, admin.ErrNotFound},
-		{"a backup needs the space", func(r *uploadRig) { r.backupWaits.Store(true); <-time.After(uploadIdle) }, 0, admin.ErrNotFound},
-		{"the relay stops", func(r *uploadRig) { r.close() }, 0, admin.ErrNotFound},
-		{"replaced", func(r *uploadRig) { r.send("another", 1) }, 1, admin.ErrRefused},
+		{"abandoned", func(r *uploadRig) { <-time.After(r.life) }, 0, errkind.ErrNotFound},
+		{"a backup needs the space", func(r *uploadRig) { r.backupWaits.Store(true); <-time.After(uploadIdle) }, 0, errkind.ErrNotFound},
+		{"the relay stops", func(r *uploadRig) { r.close() }, 0, errkind.ErrNotFound},
+		{"replaced", func(r *uploadRig) { r.send("another", 1) }, 1, errkind.ErrRefused},
 		{"mail needs the space", func(r *uploadRig) { r.free.Store(0); <-time.After(time.Second) }, 0, backup.ErrNoSpace},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -87,7 +88,7 @@ func TestAnUploadLastsUntilItsLastUserHasEnded(t *testing.T) {
 	testkit.RequireLinux(t, "a process sees its own claim only there")
 	synctest.Test(t, func(t *testing.T) {
 		r := newUploadRig(t)
-		if _, err := r.take(r.send("content", 6)); !errors.Is(err, admin.ErrRefused) {
+		if _, err := r.take(r.send("content", 6)); !errors.Is(err, errkind.ErrRefused) {
 			t.Errorf("an incomplete upload: got %v; want a refusal", err)
 		}
 		id := r.send("content", 7)

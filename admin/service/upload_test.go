@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -36,16 +37,16 @@ func TestBeginUploadRefusals(t *testing.T) {
 		change func(*admin.UploadAction)
 		want   error
 	}{
-		"no name":          {func(a *admin.UploadAction) { a.Name = "" }, admin.ErrBadRequest},
-		"a path":           {func(a *admin.UploadAction) { a.Name = "../relay.db" }, admin.ErrBadRequest},
-		"an escape code":   {func(a *admin.UploadAction) { a.Name = "\x1b[2J" }, admin.ErrBadRequest},
-		"a long name":      {func(a *admin.UploadAction) { a.Name = strings.Repeat("n", 1025) }, admin.ErrBadRequest},
-		"no actor":         {func(a *admin.UploadAction) { a.Actor = "" }, admin.ErrBadRequest},
-		"a negative size":  {func(a *admin.UploadAction) { a.Bytes = -1 }, admin.ErrBadRequest},
-		"a malformed hash": {func(a *admin.UploadAction) { a.SHA256 = a.SHA256[1:] + "G" }, admin.ErrBadRequest},
-		"a large manifest": {func(a *admin.UploadAction) { a.Manifest = make([]byte, admin.MaxUploadManifest+1) }, admin.ErrBadRequest},
+		"no name":          {func(a *admin.UploadAction) { a.Name = "" }, errkind.ErrBadRequest},
+		"a path":           {func(a *admin.UploadAction) { a.Name = "../relay.db" }, errkind.ErrBadRequest},
+		"an escape code":   {func(a *admin.UploadAction) { a.Name = "\x1b[2J" }, errkind.ErrBadRequest},
+		"a long name":      {func(a *admin.UploadAction) { a.Name = strings.Repeat("n", 1025) }, errkind.ErrBadRequest},
+		"no actor":         {func(a *admin.UploadAction) { a.Actor = "" }, errkind.ErrBadRequest},
+		"a negative size":  {func(a *admin.UploadAction) { a.Bytes = -1 }, errkind.ErrBadRequest},
+		"a malformed hash": {func(a *admin.UploadAction) { a.SHA256 = a.SHA256[1:] + "G" }, errkind.ErrBadRequest},
+		"a large manifest": {func(a *admin.UploadAction) { a.Manifest = make([]byte, admin.MaxUploadManifest+1) }, errkind.ErrBadRequest},
 		"a large file":     {func(a *admin.UploadAction) { a.Bytes = 1 << 55 }, backup.ErrNoSpace},
-		"the largest file": {func(a *admin.UploadAction) { a.Bytes = math.MaxInt64 }, admin.ErrRefused},
+		"the largest file": {func(a *admin.UploadAction) { a.Bytes = math.MaxInt64 }, errkind.ErrRefused},
 	} {
 		a := uploadOf("content")
 		tt.change(&a)
@@ -56,7 +57,7 @@ func TestBeginUploadRefusals(t *testing.T) {
 	for _, limited := range []admin.API{admin.ReadOnly(r.Local), admin.WithBackupAccess(r.Local)} {
 		_, beginErr := limited.BeginUpload(t.Context(), uploadOf("content"))
 		_, writeErr := limited.WriteUpload(t.Context(), admin.UploadPart{Bytes: 1}, strings.NewReader("c"))
-		if !errors.Is(beginErr, admin.ErrRefused) || !errors.Is(writeErr, admin.ErrRefused) {
+		if !errors.Is(beginErr, errkind.ErrRefused) || !errors.Is(writeErr, errkind.ErrRefused) {
 			t.Errorf("without full access: got %v and %v; want refusals", beginErr, writeErr)
 		}
 	}
@@ -76,10 +77,10 @@ func TestUploadParts(t *testing.T) {
 	}{
 		{"the first part", 0, 3, text("012 and more"), nil, 3},
 		{"a repeated part", 0, 3, text("xxx"), nil, 3},
-		{"a gap", 4, 1, text("4"), admin.ErrBadRequest, 3},
-		{"a negative offset", -1, 1, text("x"), admin.ErrBadRequest, 3},
-		{"beyond the end", 3, 8, text("3456789x"), admin.ErrBadRequest, 3},
-		{"a huge part", 3, math.MaxInt64, text("3"), admin.ErrBadRequest, 3},
+		{"a gap", 4, 1, text("4"), errkind.ErrBadRequest, 3},
+		{"a negative offset", -1, 1, text("x"), errkind.ErrBadRequest, 3},
+		{"beyond the end", 3, 8, text("3456789x"), errkind.ErrBadRequest, 3},
+		{"a huge part", 3, math.MaxInt64, text("3"), errkind.ErrBadRequest, 3},
 		{"a cut part", 3, 7, io.MultiReader(text("34"), iotest.ErrReader(io.ErrUnexpectedEOF)), io.ErrUnexpectedEOF, 5},
 		{"a short part", 5, 5, text("5"), nil, 6},
 		{"an overlap", 4, 6, iotest.OneByteReader(text("456789")), nil, 10},
@@ -104,7 +105,7 @@ func TestUploadWithAnotherHashIsRemoved(t *testing.T) {
 	t.Parallel()
 	r := admintest.New(t, admintest.Options{})
 	id := testkit.Must(r.BeginUpload(t.Context(), uploadOf("content"))).ID
-	if _, err := r.WriteUpload(t.Context(), admin.UploadPart{ID: id, Bytes: 7}, strings.NewReader("changed")); !errors.Is(err, admin.ErrRefused) {
+	if _, err := r.WriteUpload(t.Context(), admin.UploadPart{ID: id, Bytes: 7}, strings.NewReader("changed")); !errors.Is(err, errkind.ErrRefused) {
 		t.Errorf("got %v; want a refusal", err)
 	}
 	testkit.Contains(t, "the drill's failure", r.RunJob(admin.JobDrillFile, admin.DrillArgs{Upload: id}).Detail, "another SHA-256")
@@ -114,7 +115,7 @@ func TestUploadWithAnotherHashIsRemoved(t *testing.T) {
 func TestReplicasRefuseUploads(t *testing.T) {
 	t.Parallel()
 	r := newCluster(t, pgtest.URL(t)).open("a")
-	if _, err := r.BeginUpload(t.Context(), uploadOf("content")); !errors.Is(err, admin.ErrRefused) || !strings.Contains(err.Error(), "different replicas") {
+	if _, err := r.BeginUpload(t.Context(), uploadOf("content")); !errors.Is(err, errkind.ErrRefused) || !strings.Contains(err.Error(), "different replicas") {
 		t.Errorf("got %v; want a refusal", err)
 	}
 }

@@ -11,12 +11,13 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Finder resolves a current or former name, fingerprint or key to one host. It returns
-// admin.ErrBadRequest if several match.
+// errkind.ErrBadRequest if several match.
 type Finder struct {
 	Service admin.API
 	// Applicants makes a name ambiguous if a pending or approved key has it too. Set it for a change.
@@ -32,19 +33,19 @@ type Finder struct {
 // Find returns the host that text names. If that host has not enrolled yet, the error says so.
 func (f Finder) Find(ctx context.Context, text string) (admin.Enrolment, error) {
 	h, err := f.findEnrolled(ctx, text)
-	if !errors.Is(err, admin.ErrNotFound) {
+	if !errors.Is(err, errkind.ErrNotFound) {
 		return h, err
 	}
 	if key, bad := wire.ParsePublicKey(text); bad == nil && f.AnyKey {
 		return admin.Enrolment{Host: admin.Host{Key: key, Fingerprint: key.Fingerprint()}}, nil
 	}
 	switch _, why := f.findApproved(ctx, text, err); {
-	case errors.Is(why, admin.ErrNotFound):
+	case errors.Is(why, errkind.ErrNotFound):
 		return h, why
 	case why != nil: // it would only have explained err
 		return h, err
 	}
-	return h, errorOf(admin.ErrNotFound, "%s is approved, but has not enrolled: revoke or reject it to keep it out", describe.Input(text))
+	return h, errkind.Errorf(errkind.ErrNotFound, "%s is approved, but has not enrolled: revoke or reject it to keep it out", describe.Input(text))
 }
 
 // FindToDeny returns the host of a denial under its current key. A key or fingerprint need not
@@ -52,7 +53,7 @@ func (f Finder) Find(ctx context.Context, text string) (admin.Enrolment, error) 
 func (f Finder) FindToDeny(ctx context.Context, text string) (admin.Host, error) {
 	f.Applicants = true
 	h, err := f.findEnrolled(ctx, text)
-	if fp := fingerprintOf(text); fp != "" && errors.Is(err, admin.ErrNotFound) {
+	if fp := fingerprintOf(text); fp != "" && errors.Is(err, errkind.ErrNotFound) {
 		return admin.Host{Fingerprint: fp}, nil
 	}
 	return cmp.Or(h.RotatedTo, h.Host), err
@@ -65,7 +66,7 @@ func (f Finder) FindToRevoke(ctx context.Context, a admin.Action, text string) (
 	f.Applicants = true
 	h, err := f.findEnrolled(ctx, text)
 	key, notKey := wire.ParsePublicKey(text)
-	notFound := errors.Is(err, admin.ErrNotFound)
+	notFound := errors.Is(err, errkind.ErrNotFound)
 	if notFound && notKey != nil {
 		if key, err = f.findApproved(ctx, text, err); err != nil {
 			return h, err
@@ -86,7 +87,7 @@ var hostLabel = lazyregexp.New(`^\S+ \(([0-9a-f-]{19})\)$`)
 
 func (f Finder) findEnrolled(ctx context.Context, text string) (h admin.Enrolment, err error) {
 	if text = strings.TrimSpace(text); text == "" {
-		return h, errorOf(admin.ErrBadRequest, "the host is empty: give a name, a fingerprint or a key")
+		return h, errkind.Errorf(errkind.ErrBadRequest, "the host is empty: give a name, a fingerprint or a key")
 	}
 	if label := hostLabel().FindStringSubmatch(text); label != nil {
 		text = label[1]
@@ -96,7 +97,7 @@ func (f Finder) findEnrolled(ctx context.Context, text string) (h admin.Enrolmen
 		return h, err
 	}
 	if len(found) == 0 {
-		return h, errorOf(admin.ErrNotFound, "no host matches %s: see agentmbx relay admin hosts", describe.Input(text))
+		return h, errkind.Errorf(errkind.ErrNotFound, "no host matches %s: see agentmbx relay admin hosts", describe.Input(text))
 	}
 	fp := fingerprintOf(text)
 	byName := fp == ""
@@ -114,7 +115,7 @@ func (f Finder) findEnrolled(ctx context.Context, text string) (h admin.Enrolmen
 		}
 	}
 	if len(candidates) > 1 {
-		return admin.Enrolment{}, errorOf(admin.ErrBadRequest, "%s matches several hosts: %s; use a fingerprint or key to choose one", describe.Input(text), strings.Join(candidates, ", "))
+		return admin.Enrolment{}, errkind.Errorf(errkind.ErrBadRequest, "%s matches several hosts: %s; use a fingerprint or key to choose one", describe.Input(text), strings.Join(candidates, ", "))
 	}
 	current := cmp.Or(h.RotatedTo, h.Host)
 	if f.Note != nil && fp != current.Fingerprint && !strings.EqualFold(text, current.Name) {
@@ -142,9 +143,9 @@ func (f Finder) findApproved(ctx context.Context, text string, notFound error) (
 	case len(found) == 0:
 		return key, notFound
 	case found[len(found)-1].State == relay.StatePending:
-		return key, errorOf(admin.ErrNotFound, "%s is waiting for approval and has not enrolled: see agentmbx relay admin hosts pending, or refuse it with hosts reject", describe.Input(text))
+		return key, errkind.Errorf(errkind.ErrNotFound, "%s is waiting for approval and has not enrolled: see agentmbx relay admin hosts pending, or refuse it with hosts reject", describe.Input(text))
 	case slices.ContainsFunc(found, func(j relay.JoinRequest) bool { return j.Key != found[0].Key }):
-		return key, errorOf(admin.ErrBadRequest, "%s matches several hosts: use a fingerprint from agentmbx relay admin hosts pending --state approved", describe.Input(text))
+		return key, errkind.Errorf(errkind.ErrBadRequest, "%s matches several hosts: use a fingerprint from agentmbx relay admin hosts pending --state approved", describe.Input(text))
 	}
 	return found[0].Key, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
@@ -43,10 +44,10 @@ func TestFindHost(t *testing.T) {
 		{"one", "laptop", []admin.Enrolment{live}, nil},
 		{"a revoked one alone", "laptop", []admin.Enrolment{past}, nil},
 		{"one that is live", "laptop", []admin.Enrolment{live, past}, nil},
-		{"two that are live", "laptop", []admin.Enrolment{live, other, past}, admin.ErrBadRequest},
-		{"two revoked", "laptop", []admin.Enrolment{past, host("laptop", true)}, admin.ErrBadRequest},
-		{"two with one fingerprint", live.Fingerprint, []admin.Enrolment{live, past}, admin.ErrBadRequest},
-		{"none", "laptop", nil, admin.ErrNotFound},
+		{"two that are live", "laptop", []admin.Enrolment{live, other, past}, errkind.ErrBadRequest},
+		{"two revoked", "laptop", []admin.Enrolment{past, host("laptop", true)}, errkind.ErrBadRequest},
+		{"two with one fingerprint", live.Fingerprint, []admin.Enrolment{live, past}, errkind.ErrBadRequest},
+		{"none", "laptop", nil, errkind.ErrNotFound},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

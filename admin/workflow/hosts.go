@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -21,7 +22,7 @@ func ChangeHosts(hosts []admin.Host, change func(wire.PublicKey) (admin.HostResu
 	for i, h := range hosts {
 		report(progress, i)
 		switch r, err := change(h.Key); {
-		case errors.Is(err, admin.ErrNotFound):
+		case errors.Is(err, errkind.ErrNotFound):
 			all.Add(relay.HostOutcome{Key: h.Key, Name: h.Name, Problem: relay.ProblemNotEnrolled})
 		case err != nil:
 			return all, err

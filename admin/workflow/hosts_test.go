@@ -8,6 +8,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -85,7 +86,7 @@ func TestDecideInBatches(t *testing.T) {
 				}))
 			}
 			got, err := Decide(t.Context(), r.Local, state, admin.ApprovalAction{Action: byAnn, Hosts: append(slices.Clone(hosts), "unknown"), Names: names})
-			testkit.ErrorIs(t, "an unknown host in the last batch", err, admin.ErrNotFound)
+			testkit.ErrorIs(t, "an unknown host in the last batch", err, errkind.ErrNotFound)
 			testkit.Equal(t, "hosts reported or stored after the error", len(got.Hosts)+len(stored()), 0)
 
 			got, err = Decide(t.Context(), r.Local, state, admin.ApprovalAction{Action: byAnn, Hosts: hosts, Names: names, DryRun: true})

@@ -9,13 +9,14 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/input"
 )
 
 // The errors in this file start with the name of the input, which is the same for a command's
 // flag and for a dialog's field.
 func badInput(name, value string, err error) error {
-	return errorOf(admin.ErrBadRequest, "%s is %s: %v", name, describe.Input(value), err)
+	return errkind.Errorf(errkind.ErrBadRequest, "%s is %s: %v", name, describe.Input(value), err)
 }
 
 // ParseInvite parses "uses", a number, and "expires", a duration or a time.

@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // ItemsResult is the result of [ChangeItems].
@@ -39,7 +40,7 @@ var itemChanges = map[relay.MailOp]itemChange{
 func ChangeItems(ctx context.Context, svc admin.API, op relay.MailOp, a admin.ItemAction, progress func(done int)) (ItemsResult, error) {
 	r := ItemsResult{ItemResult: admin.ItemResult{Outcomes: []relay.Outcome{}, DryRun: a.DryRun}, change: itemChanges[op]}
 	if r.change.apply == nil {
-		return r, errorOf(admin.ErrBadRequest, "%q does not apply to single items", op)
+		return r, errkind.Errorf(errkind.ErrBadRequest, "%q does not apply to single items", op)
 	}
 	total := len(a.Items)
 	for rest := slices.SortedFunc(slices.Values(a.Items), relay.ItemRef.Compare); len(rest) > 0; r.Batches++ {
@@ -130,7 +131,7 @@ func (r ItemsResult) OutcomeText(o relay.Outcome) string {
 }
 
 // Err returns an error if the relay did not change an item. If it changed none, the error is
-// admin.ErrNotFound or admin.ErrRefused.
+// errkind.ErrNotFound or errkind.ErrRefused.
 func (r ItemsResult) Err() error {
 	refused := slices.IndexFunc(r.Outcomes, func(o relay.Outcome) bool { return !o.Done && o.Problem != relay.ProblemGone })
 	switch {
@@ -139,7 +140,7 @@ func (r ItemsResult) Err() error {
 	case r.Done > 0:
 		return fmt.Errorf("%d of %s %s not %s", r.Failed, display.Plural(r.Done+r.Failed, "item"), display.Agree(r.Failed, "was", "were"), r.change.past)
 	case refused < 0:
-		return errorOf(admin.ErrNotFound, "%s gone: nothing was done; list the items again", display.PluralOf(r.Failed, "item is", "items are"))
+		return errkind.Errorf(errkind.ErrNotFound, "%s gone: nothing was done; list the items again", display.PluralOf(r.Failed, "item is", "items are"))
 	}
-	return errorOf(admin.ErrRefused, "none of the items was %s: %s", r.change.past, describe.OutcomeText(r.Outcomes[refused].Problem))
+	return errkind.Errorf(errkind.ErrRefused, "none of the items was %s: %s", r.change.past, describe.OutcomeText(r.Outcomes[refused].Problem))
 }

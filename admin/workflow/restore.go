@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/backoff"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 const (
@@ -98,9 +99,9 @@ func (r restoreRun) awaitPlan(ctx context.Context) (restore.Receipt, error) {
 		case err == nil:
 			heard = time.Now()
 			r.progress(state.Stage, state.Done, state.Total)
-		case errors.Is(err, admin.ErrNotFound):
+		case errors.Is(err, errkind.ErrNotFound):
 			return restore.Receipt{}, errRestoreForgotten
-		case errors.Is(err, admin.ErrRefused), time.Since(heard) > planSilence:
+		case errors.Is(err, errkind.ErrRefused), time.Since(heard) > planSilence:
 			return restore.Receipt{}, fmt.Errorf("%w; nothing was restored", err)
 		}
 	}
@@ -110,7 +111,7 @@ func (r restoreRun) awaitPlan(ctx context.Context) (restore.Receipt, error) {
 // restart confirms the plan, and waits for the outcome.
 func (r restoreRun) restart(ctx context.Context, plan restore.Receipt, timeout time.Duration) (none restore.Receipt, _ error) {
 	state, err := r.svc.ConfirmRestore(ctx, r.decision)
-	if errors.Is(err, admin.ErrNotFound) {
+	if errors.Is(err, errkind.ErrNotFound) {
 		return none, errRestoreForgotten
 	}
 	if err != nil && !errors.Is(err, store.ErrUnknownOutcome) {
@@ -124,13 +125,13 @@ func (r restoreRun) restart(ctx context.Context, plan restore.Receipt, timeout t
 			return restoreResult(state)
 		case err == nil && state.Phase == admin.RestoreFailed:
 			return none, admin.ErrorOfKind(state.Code, state.Error+"; the relay serves its old store")
-		case errors.Is(err, admin.ErrNotFound):
+		case errors.Is(err, errkind.ErrNotFound):
 			return none, errRestoreForgotten
 		case accepted && errors.Is(err, admin.ErrRevokedByRestore): // only the restored store can say so
 			plan.To, plan.Rollback, plan.RollbackBytes, plan.Undo = r.decision.ID, "", 0, "" // the copy's name is unknown
 			plan.Warnings = append(plan.Warnings, err.Error()+"; these figures are the plan's: for the final ones, run agentmbx relay log --op restore")
 			return plan, nil
-		case errors.Is(err, admin.ErrRefused): // the token was revoked, or lost with a damaged store
+		case errors.Is(err, errkind.ErrRefused): // the token was revoked, or lost with a damaged store
 			return none, fmt.Errorf("%v; %w", err, ErrRestoreUnknown)
 		case time.Since(began) > timeout:
 			return none, errors.Join(err, fmt.Errorf("the relay is not back after %s: see its process log; %w", timeout.Round(time.Second), ErrRestoreUnknown))

@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // lossyRelay is a relay as its client sees it when every confirmation goes unanswered.
@@ -43,9 +44,9 @@ func TestRestoreOverALossyConnection(t *testing.T) {
 	}{
 		{"the response is lost", &lossyRelay{}, nil},
 		{"the request is lost", &lossyRelay{lost: 2}, nil},
-		{"the relay crashes first", &lossyRelay{afterwards: admin.ErrNotFound}, errRestoreForgotten},
+		{"the relay crashes first", &lossyRelay{afterwards: errkind.ErrNotFound}, errRestoreForgotten},
 		{"the relay never returns", &lossyRelay{afterwards: io.EOF}, ErrRestoreUnknown},
-		{"the token is revoked", &lossyRelay{afterwards: admin.ErrRefused}, ErrRestoreUnknown},
+		{"the token is revoked", &lossyRelay{afterwards: errkind.ErrRefused}, ErrRestoreUnknown},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			_, err := Restore(t.Context(), tt.relay, admin.RestoreAction{}, func(restore.Receipt) error { return nil }, nil)

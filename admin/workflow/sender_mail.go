@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -65,7 +66,7 @@ func ChangeSenderMail(ctx context.Context, svc admin.API, p SenderMailPlan, prog
 	delete(r.Skipped, relay.ProblemGone)
 	if len(r.Skipped) > 0 {
 		problem := slices.Min(slices.Collect(maps.Keys(r.Skipped)))
-		return r, fmt.Errorf("%w: skipped %s: %s", admin.ErrRefused, display.Plural(r.Skipped[problem], "item"), problem)
+		return r, fmt.Errorf("%w: skipped %s: %s", errkind.ErrRefused, display.Plural(r.Skipped[problem], "item"), problem)
 	}
 	return r, nil
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // Setting is one setting of a relay, with the source of its value.
@@ -38,9 +39,9 @@ func (s Setting) SourceText() string {
 // Settings returns the settings that a running relay uses. It requires full access.
 func Settings(ctx context.Context, svc admin.API, a admin.Action) (list []Setting, err error) {
 	d, err := svc.Diagnostics(ctx, a)
-	if errors.Is(err, admin.ErrRefused) {
+	if errors.Is(err, errkind.ErrRefused) {
 		if st, failed := svc.Status(ctx); failed == nil && st.ReadOnly {
-			err = errorOf(admin.ErrRefused, "reading the settings requires full access, and this connection is read-only")
+			err = errkind.Errorf(errkind.ErrRefused, "reading the settings requires full access, and this connection is read-only")
 		}
 	}
 	if err != nil {

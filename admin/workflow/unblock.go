@@ -7,10 +7,11 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // DenialsOf returns the active denials that unblocking a host removes: all that name its
-// fingerprint. If there are none, it returns admin.ErrNotFound with what else keeps the host out.
+// fingerprint. If there are none, it returns errkind.ErrNotFound with what else keeps the host out.
 func DenialsOf(ctx context.Context, svc admin.API, h admin.Host) ([]admin.Denial, error) {
 	list, err := listAll(func(p admin.Paging) (admin.Page[admin.Denial], error) {
 		return svc.Denials(ctx, admin.DenialFilter{Paging: p, HostFP: h.Fingerprint})
@@ -25,7 +26,7 @@ func DenialsOf(ctx context.Context, svc admin.API, h admin.Host) ([]admin.Denial
 	case other == "":
 		other = "not blocked"
 	}
-	return nil, errorOf(admin.ErrNotFound, "%s is %s", describe.HostLabel(h), other)
+	return nil, errkind.Errorf(errkind.ErrNotFound, "%s is %s", describe.HostLabel(h), other)
 }
 
 // RemoveDenials removes denials until the first error, and returns those that it removed.
@@ -48,7 +49,7 @@ func OtherBlock(ctx context.Context, svc admin.API, h admin.Host) (string, error
 		return "", nil // the host has not enrolled
 	}
 	switch e, err := svc.Enrolment(ctx, h.Key); {
-	case errors.Is(err, admin.ErrNotFound):
+	case errors.Is(err, errkind.ErrNotFound):
 		return "", nil
 	case err != nil:
 		return "", err

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -37,7 +38,7 @@ func TestOtherBlock(t *testing.T) {
 		{"denial of the host", h, singleHostService{e: admin.Enrolment{Denial: &admin.Denial{ID: 7, HostFP: "f"}}}, 0, false},
 		{"denial of host and client", h, singleHostService{e: admin.Enrolment{Denial: &admin.Denial{ID: 7, HostFP: "f", ClientID: "c"}}}, 0, false},
 		{"none", h, singleHostService{}, 0, false},
-		{"host not found", h, singleHostService{err: admin.ErrNotFound}, 0, false},
+		{"host not found", h, singleHostService{err: errkind.ErrNotFound}, 0, false},
 		{"host never enrolled", admin.Host{Fingerprint: "f"}, singleHostService{err: errors.New("not asked")}, 0, false},
 		{"service error", h, singleHostService{err: errors.New("no answer")}, 0, true},
 	} {

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/backoff"
 	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 const (
@@ -118,7 +119,7 @@ func (u *uploadRun) resume(ctx context.Context, part admin.UploadPart, err error
 
 // mayPass reports whether a retry might succeed. An upload that the relay has lost begins again.
 func mayPass(err error) bool {
-	return admin.Kind(err) == "" || errors.Is(err, store.ErrUnavailable) || errors.Is(err, admin.ErrNotFound)
+	return admin.Kind(err) == "" || errors.Is(err, store.ErrUnavailable) || errors.Is(err, errkind.ErrNotFound)
 }
 
 func (u *uploadRun) section(ctx context.Context, stage string, offset, size int64) *fileSection {

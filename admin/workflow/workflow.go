@@ -2,7 +2,7 @@
 // rules for what an operator may type. The commands and the TUI both use it, with a local or a
 // remote relay.
 //
-// Errors have the kinds of package admin. A progress function may be nil.
+// Errors have the kinds of package errkind. A progress function may be nil.
 package workflow
 
 import (
@@ -10,11 +10,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 )
-
-// errorOf returns an error of a kind such as admin.ErrNotFound, without that kind's own text.
-func errorOf(kind error, format string, args ...any) error {
-	return admin.ErrorOfKind(admin.Kind(kind), fmt.Sprintf(format, args...))
-}
 
 func report(progress func(done int), done int) {
 	if progress != nil {

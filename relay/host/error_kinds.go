@@ -9,16 +9,16 @@ import (
 )
 
 var hostRules = []errkind.Rule{
-	{Kind: errkind.KindRefused, Matches: errkind.HasType[*KeyMismatchError]},
-	{Kind: errkind.KindNotFound, Matches: errkind.IsAnyOf(ErrNoHome, account.ErrNoRecord, ErrNoPeer, ErrNotPaused, ErrNoRelay, ErrNoMessage, ErrNotQuarantined)},
-	{Kind: errkind.KindNotFound, Matches: errkind.IsAnyOf(ErrNoMailbox)},
-	{Kind: errkind.KindTimeout, Matches: errkind.IsAnyOf(ErrNoResponse)},
-	{Kind: errkind.KindUsage, Matches: errkind.IsAnyOf(ErrAmbiguousID, ErrBadLease, ErrBadLinkUses)},
-	{Kind: errkind.KindUsage, Matches: errkind.IsAnyOf(ErrBadMail, ErrBadName, ErrBadRelayKey, ErrBadTokenLife, ErrBadLinkLife, wire.ErrBadToken)},
-	{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(homefile.ErrUnsafe, ErrExists, ErrDaemonRuns, claim.ErrInUse, ErrForeignDB, ErrNewerDB)},
-	{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(ErrTaken, ErrPairRefused, ErrUnproven, ErrTooManyOpen, ErrGroupFull, ErrNotIntroducer)},
-	{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(ErrNotEnrolled, ErrLinkRefused, ErrOtherRelay, ErrTooManyLinks, ErrDeclined)},
-	{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(ErrNoMemberList)},
+	{Kind: errkind.ErrRefused, Matches: errkind.HasType[*KeyMismatchError]},
+	{Kind: errkind.ErrNotFound, Matches: errkind.IsAnyOf(ErrNoHome, account.ErrNoRecord, ErrNoPeer, ErrNotPaused, ErrNoRelay, ErrNoMessage, ErrNotQuarantined)},
+	{Kind: errkind.ErrNotFound, Matches: errkind.IsAnyOf(ErrNoMailbox)},
+	{Kind: errkind.ErrTimeout, Matches: errkind.IsAnyOf(ErrNoResponse)},
+	{Kind: errkind.ErrBadRequest, Matches: errkind.IsAnyOf(ErrAmbiguousID, ErrBadLease, ErrBadLinkUses)},
+	{Kind: errkind.ErrBadRequest, Matches: errkind.IsAnyOf(ErrBadMail, ErrBadName, ErrBadRelayKey, ErrBadTokenLife, ErrBadLinkLife, wire.ErrBadToken)},
+	{Kind: errkind.ErrRefused, Matches: errkind.IsAnyOf(homefile.ErrUnsafe, ErrExists, ErrDaemonRuns, claim.ErrInUse, ErrForeignDB, ErrNewerDB)},
+	{Kind: errkind.ErrRefused, Matches: errkind.IsAnyOf(ErrTaken, ErrPairRefused, ErrUnproven, ErrTooManyOpen, ErrGroupFull, ErrNotIntroducer)},
+	{Kind: errkind.ErrRefused, Matches: errkind.IsAnyOf(ErrNotEnrolled, ErrLinkRefused, ErrOtherRelay, ErrTooManyLinks, ErrDeclined)},
+	{Kind: errkind.ErrRefused, Matches: errkind.IsAnyOf(ErrNoMemberList)},
 }
 
 // Classify classifies an error of a host.

@@ -233,5 +233,5 @@ func (w *Worker) retry(ctx context.Context, action string, fn func(host.Agent) e
 
 // isPermanent reports whether a retry is pointless. A busy host.db and a full disk are not permanent.
 func isPermanent(err error) bool {
-	return errkind.Of(err) != errkind.KindFailed || errors.Is(err, hostdb.ErrNoDB) || errors.Is(err, host.ErrDamagedDB)
+	return errkind.Of(err) != errkind.ErrFailed || errors.Is(err, hostdb.ErrNoDB) || errors.Is(err, host.ErrDamagedDB)
 }

@@ -21,12 +21,14 @@ func Classify(err error, lists ...[]Rule) error {
 	return err
 }
 
+// IsAnyOf returns a [Rule.Matches] for errors that match one of the targets.
 func IsAnyOf(targets ...error) func(error) bool {
 	return func(err error) bool {
 		return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 	}
 }
 
+// HasType is a [Rule.Matches] for errors of the type E.
 func HasType[E error](err error) bool {
 	_, ok := errors.AsType[E](err)
 	return ok

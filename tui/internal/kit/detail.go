@@ -10,7 +10,7 @@ import (
 	"github.com/charmbracelet/bubbles/key"
 	tea "github.com/charmbracelet/bubbletea"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
@@ -20,7 +20,7 @@ type DetailSpec[T any] struct {
 	Initial *T       // displayed until the first response, or always if Fetch is nil
 	Modes   []string // optional views that "o" cycles through
 	Fetch   func(ctx context.Context, e Env, mode string) (T, error)
-	// A removable value stays on screen, with Removed set, once Fetch returns admin.ErrNotFound
+	// A removable value stays on screen, with Removed set, once Fetch returns errkind.ErrNotFound
 	// or, if there is no Fetch, once a write has succeeded. Further writes are not offered.
 	Removable bool
 	// Lines draws d.Value; lines beyond the window scroll. It must sanitise text, for example
@@ -88,7 +88,7 @@ func (m Detail[T]) Load(e Env) tea.Cmd {
 		return nil
 	}
 	return Request(func(ctx context.Context) (T, error) { return m.spec.Fetch(ctx, e, m.Mode) }, func(v T, err error) tea.Msg {
-		if m.spec.Removable && errors.Is(err, admin.ErrNotFound) {
+		if m.spec.Removable && errors.Is(err, errkind.ErrNotFound) {
 			return detailMsg[T]{mode: m.Mode, removed: true}
 		}
 		return detailMsg[T]{mode: m.Mode, value: v, err: err}
@@ -111,7 +111,7 @@ func (m Detail[T]) Update(e Env, msg tea.Msg) (Screen, Effect) {
 		}
 	case DoneMsg:
 		if m.spec.Removable && m.spec.Fetch == nil {
-			m.Removed = msg.Err == nil || errors.Is(msg.Err, admin.ErrNotFound)
+			m.Removed = msg.Err == nil || errors.Is(msg.Err, errkind.ErrNotFound)
 		}
 	}
 	return m, Effect{}

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/health"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
@@ -325,7 +326,7 @@ func (m List[T]) findRow(ctx context.Context, e Env, id string, nearby admin.Pag
 			return v, err
 		}
 		if paging.After = page.Next; page.Next == "" || ctx.Err() != nil {
-			return none, cmp.Or(ctx.Err(), admin.ErrNotFound)
+			return none, cmp.Or[error](ctx.Err(), errkind.ErrNotFound)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/input"
 )
 
@@ -66,7 +66,7 @@ func (g Grammar) HasField(filter string) bool {
 	})
 }
 
-// Parse parses a filter. Its errors are admin.ErrBadRequest.
+// Parse parses a filter. Its errors are errkind.ErrBadRequest.
 func (g Grammar) Parse(filter string, now time.Time) (q Query, err error) {
 	texts := map[string]*string{"from": &q.From, "to": &q.To, "host": &q.Host, "actor": &q.Actor, "kind": &q.Kind}
 	times := map[string]*time.Time{"since": &q.Since, "until": &q.Until}
@@ -99,7 +99,7 @@ func badField(name string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return admin.ErrorOfKind(admin.Kind(admin.ErrBadRequest), name+": "+err.Error())
+	return errkind.Errorf(errkind.ErrBadRequest, "%s: %w", name, err)
 }
 
 // maxTimeWords is the most words that a time in a filter can have.
@@ -116,5 +116,5 @@ func parseLeadingTime(words []string, now time.Time) (at time.Time, n int, err e
 
 // IsFilterError reports whether err could mean that a filter was rejected.
 func IsFilterError(err error) bool {
-	return errors.Is(err, admin.ErrBadRequest) || errors.Is(err, admin.ErrNotFound)
+	return errors.Is(err, errkind.ErrBadRequest) || errors.Is(err, errkind.ErrNotFound)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
@@ -41,7 +42,7 @@ func fetchHost(ctx context.Context, svc admin.API, key wire.PublicKey) (v hostDe
 		return v, err
 	}
 	list, err := svc.SenderList(ctx, key)
-	if errors.Is(err, admin.ErrNotFound) {
+	if errors.Is(err, errkind.ErrNotFound) {
 		return v, nil
 	}
 	v.senders = &list

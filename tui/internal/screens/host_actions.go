@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
@@ -115,7 +116,7 @@ func unblockDialog(e kit.Env, hosts []admin.Enrolment) kit.Dialog {
 		More: func(ctx context.Context) (lines []string, err error) {
 			for _, h := range hosts[:min(len(hosts), maxListedRows)] {
 				denials, err := workflow.DenialsOf(ctx, e.Service, h.Host)
-				if err != nil && !errors.Is(err, admin.ErrNotFound) {
+				if err != nil && !errors.Is(err, errkind.ErrNotFound) {
 					return nil, err
 				}
 				for _, n := range denials {
@@ -128,11 +129,11 @@ func unblockDialog(e kit.Env, hosts []admin.Enrolment) kit.Dialog {
 			done := 0
 			for _, h := range hosts {
 				note, err := unblock(ctx, e.Service, a, h.Host)
-				if errors.Is(err, admin.ErrNotFound) && h.Denial.HostFP == "" {
+				if errors.Is(err, errkind.ErrNotFound) && h.Denial.HostFP == "" {
 					err = admin.ErrorOfKind(admin.Kind(err), hostName(h.Host)+" is denied by its client ID: remove that in the deny list (3, then d)")
 				}
 				switch {
-				case errors.Is(err, admin.ErrNotFound) && len(hosts) > 1:
+				case errors.Is(err, errkind.ErrNotFound) && len(hosts) > 1:
 					note = err.Error()
 				case err != nil:
 					return r, stoppedAfter(err, done, len(hosts))

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
@@ -115,7 +116,7 @@ func (r logRow) entry(ctx context.Context, e kit.Env) (admin.LogEntry, error) {
 		return admin.LogEntry{}, err
 	}
 	if len(found) == 0 || newLogRow(found[0]).key() != r.key() {
-		return admin.LogEntry{}, fmt.Errorf("%w: the entry is no longer in the log", admin.ErrNotFound)
+		return admin.LogEntry{}, fmt.Errorf("%w: the entry is no longer in the log", errkind.ErrNotFound)
 	}
 	return found[0], nil
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/input"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
@@ -23,7 +24,7 @@ func newMove(filter string) kit.Screen {
 		Fetch: func(e kit.Env, q kit.Query) kit.Fetch[admin.Enrolment] {
 			return func(ctx context.Context, p admin.Paging) (page admin.Page[admin.Enrolment], err error) {
 				page, err = fetchHosts(e.Service, admin.EnrolmentFilter{NotMoved: true}, q)(ctx, p)
-				if errors.Is(err, admin.ErrNotFound) { // no URL is announced
+				if errors.Is(err, errkind.ErrNotFound) { // no URL is announced
 					err = nil
 				}
 				return page, err

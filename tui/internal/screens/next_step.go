@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
@@ -116,7 +117,7 @@ func openLatestRestore(e kit.Env) kit.Effect {
 		}
 		latest, err := restore.Find(list, restore.Latest)
 		switch {
-		case errors.Is(err, admin.ErrNotFound): // it advises a backup, which a damaged store cannot give
+		case errors.Is(err, errkind.ErrNotFound): // it advises a backup, which a damaged store cannot give
 			return kit.Effect{Open: newBackups(), Named: true, Hint: noBackupHint(e)}, nil
 		case err != nil:
 			return kit.Effect{Open: newBackups(), Named: true, Hint: err.Error()}, nil

@@ -16,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/input"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
@@ -147,7 +148,7 @@ func (r *restoreFlow) plan(ctx context.Context) ([]string, error) {
 	}
 	r.action.Force = isStoreDamaged(st)
 	r.planned, err = workflow.PlanRestore(ctx, r.Service, r.action, r.task.Report)
-	if errors.Is(err, admin.ErrUnhealthy) {
+	if errors.Is(err, errkind.ErrUnhealthy) {
 		err = fmt.Errorf("the backup failed a check: %w", err)
 	}
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 )
@@ -87,7 +88,7 @@ func filterKey(ctx context.Context, svc admin.API, text string) (wire.PublicKey,
 		return wire.PublicKey{}, nil
 	}
 	h, err := workflow.Finder{Service: svc, AnyKey: true}.Find(ctx, text)
-	if errors.Is(err, admin.ErrNotFound) {
+	if errors.Is(err, errkind.ErrNotFound) {
 		if similar, failed := searchHosts(ctx, svc, text); failed == nil && len(similar) == 1 {
 			return similar[0].Key, nil
 		}

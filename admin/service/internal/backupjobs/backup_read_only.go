@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/admin/internal/errkind"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // backupWhileReadOnly takes an unscheduled backup in the backup folder. It applies no retention and

@@ -17,34 +17,34 @@ import (
 // on what was attempted. For example, a missing file is KindNotFound for a restore, but
 // KindFailed for a store that is being opened. The first rule that matches applies.
 var (
-	adminRules = []errkind.Rule{
-		{Kind: errkind.KindUsage, Matches: errkind.IsAnyOf(admin.ErrBadRequest)},
-		{Kind: errkind.KindRefused, Matches: hasAdminKind("REFUSED")},
-		{Kind: errkind.KindNotFound, Matches: hasAdminKind("NOT_FOUND")},
-		{Kind: errkind.KindUnhealthy, Matches: hasAdminKind("UNHEALTHY")},
-	}
 	storeRules = []errkind.Rule{
-		{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(store.ErrOtherKey, store.ErrNewerSchema, store.ErrNotAStore, sqlite.ErrInterrupted)},
-		{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(postgres.ErrRejected, relay.ErrKeyLost, backup.ErrRefused)},
-		{Kind: errkind.KindRefused, Matches: errkind.HasType[*sqlite.LockedError]},
-		{Kind: errkind.KindNotFound, Matches: errkind.IsAnyOf(store.ErrNoStore)},
+		{Kind: errkind.ErrRefused, Matches: errkind.IsAnyOf(store.ErrOtherKey, store.ErrNewerSchema, store.ErrNotAStore, sqlite.ErrInterrupted)},
+		{Kind: errkind.ErrRefused, Matches: errkind.IsAnyOf(postgres.ErrRejected, relay.ErrKeyLost, errkind.ErrRefused)},
+		{Kind: errkind.ErrRefused, Matches: errkind.HasType[*sqlite.LockedError]},
+		{Kind: errkind.ErrNotFound, Matches: errkind.IsAnyOf(store.ErrNoStore)},
 	}
 	importRules = []errkind.Rule{
-		{Kind: errkind.KindUnhealthy, Matches: errkind.IsAnyOf(store.ErrNotImportable, store.ErrNewerSchema)},
-		{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(sqlite.ErrStoreExists, store.ErrInUse, relay.ErrKeyConflict)},
+		{Kind: errkind.ErrUnhealthy, Matches: errkind.IsAnyOf(store.ErrNotImportable, store.ErrNewerSchema)},
+		{Kind: errkind.ErrRefused, Matches: errkind.IsAnyOf(sqlite.ErrStoreExists, store.ErrInUse, relay.ErrKeyConflict)},
 	}
 	restoreRules = []errkind.Rule{
-		{Kind: errkind.KindUsage, Matches: errkind.IsAnyOf(backup.ErrEncrypted)},
-		{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(store.ErrBusy)},
+		{Kind: errkind.ErrBadRequest, Matches: errkind.IsAnyOf(backup.ErrEncrypted)},
+		{Kind: errkind.ErrRefused, Matches: errkind.IsAnyOf(store.ErrBusy)},
 	}
 	outboxRules = []errkind.Rule{
-		{Kind: errkind.KindRefused, Matches: errkind.IsAnyOf(file.ErrForeign, file.ErrNewer)},
-		{Kind: errkind.KindNotFound, Matches: errkind.IsAnyOf(evidence.ErrNoEvent)},
+		{Kind: errkind.ErrRefused, Matches: errkind.IsAnyOf(file.ErrForeign, file.ErrNewer)},
+		{Kind: errkind.ErrNotFound, Matches: errkind.IsAnyOf(evidence.ErrNoEvent)},
 	}
 )
 
-// Admin classifies an error of the admin API.
-func Admin(err error) error { return errkind.Classify(err, adminRules) }
+// Admin gives an error of the admin API the kind that a remote caller would see, unless it has one.
+func Admin(err error) error {
+	kind := errkind.Of(admin.ErrorOfKind(admin.Kind(err), ""))
+	if errkind.IsSet(err) || kind == errkind.ErrFailed {
+		return err
+	}
+	return errkind.With(kind, err)
+}
 
 // Store classifies an error of locking or opening a store.
 func Store(err error) error { return errkind.Classify(err, storeRules) }
@@ -54,8 +54,8 @@ func Import(err error) error { return errkind.Classify(err, importRules, storeRu
 
 // Restore classifies an error of a restore.
 func Restore(err error) error {
-	err = errkind.Classify(err, restoreRules, adminRules)
-	if errkind.Of(err) != errkind.KindFailed {
+	err = Admin(errkind.Classify(err, restoreRules))
+	if errkind.Of(err) != errkind.ErrFailed {
 		return err
 	}
 	return Store(err)
@@ -63,7 +63,3 @@ func Restore(err error) error {
 
 // Outbox classifies an error of an evidence outbox.
 func Outbox(err error) error { return errkind.Classify(err, outboxRules) }
-
-func hasAdminKind(word string) func(error) bool {
-	return func(err error) bool { return admin.Kind(err) == word }
-}

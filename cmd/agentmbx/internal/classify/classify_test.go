@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"testing"
 
-	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -22,22 +21,25 @@ func TestClassify(t *testing.T) {
 		err      error
 		want     errkind.Kind
 	}{
-		{"no error", Restore, nil, errkind.KindNone},
-		{"unknown error", Restore, errors.New("unknown"), errkind.KindFailed},
-		{"missing file in a restore", Restore, fs.ErrNotExist, errkind.KindNotFound},
-		{"missing file of a store", Store, fs.ErrNotExist, errkind.KindFailed},
-		{"newer store", Store, store.ErrNewerSchema, errkind.KindRefused},
-		{"newer source of an import", Import, store.ErrNewerSchema, errkind.KindUnhealthy},
-		{"locked store in an import", Import, &sqlite.LockedError{}, errkind.KindRefused},
-		{"encrypted backup in a restore", Restore, backup.ErrEncrypted, errkind.KindUsage},
-		{"other key in a restore", Restore, store.ErrOtherKey, errkind.KindRefused},
-		{"a restore keeps the kind of a store's error", Restore, errkind.Usage(store.ErrOtherKey), errkind.KindUsage},
-		{"a rule overrides an earlier kind", Admin, errkind.Usage(admin.ErrRefused), errkind.KindRefused},
-		{"wrapped error of a host", host.Classify, fmt.Errorf("open: %w", host.ErrNoHome), errkind.KindNotFound},
+		{"no error", Restore, nil, errkind.None},
+		{"unknown error", Restore, errors.New("unknown"), errkind.ErrFailed},
+		{"missing file in a restore", Restore, fs.ErrNotExist, errkind.ErrNotFound},
+		{"missing file of a store", Store, fs.ErrNotExist, errkind.ErrFailed},
+		{"newer store", Store, store.ErrNewerSchema, errkind.ErrRefused},
+		{"newer source of an import", Import, store.ErrNewerSchema, errkind.ErrUnhealthy},
+		{"locked store in an import", Import, &sqlite.LockedError{}, errkind.ErrRefused},
+		{"encrypted backup in a restore", Restore, backup.ErrEncrypted, errkind.ErrBadRequest},
+		{"other key in a restore", Restore, store.ErrOtherKey, errkind.ErrRefused},
+		{"a restore keeps the kind of a store's error", Restore, errkind.Usage(store.ErrOtherKey), errkind.ErrBadRequest},
+		{"a rule overrides an earlier kind", Store, errkind.Usage(store.ErrNewerSchema), errkind.ErrRefused},
+		{"an admin error keeps a kind that it was given", Admin, errkind.Usage(fs.ErrNotExist), errkind.ErrBadRequest},
+		{"an admin error has the kind that a remote caller sees", Admin, backup.ErrEncrypted, errkind.ErrBadRequest},
+		{"a wrapped kind needs no rule", Outbox, fmt.Errorf("%w: no", errkind.ErrRefused), errkind.ErrRefused},
+		{"wrapped error of a host", host.Classify, fmt.Errorf("open: %w", host.ErrNoHome), errkind.ErrNotFound},
 	} {
 		got := tt.classify(tt.err)
 		if errkind.Of(got) != tt.want {
-			t.Errorf("%s: got kind %d; want %d", tt.name, errkind.Of(got), tt.want)
+			t.Errorf("%s: got kind %q; want %q", tt.name, errkind.Of(got), tt.want)
 		}
 		if !errors.Is(got, tt.err) || fmt.Sprint(got) != fmt.Sprint(tt.err) {
 			t.Errorf("%s: got %v; want it to wrap %v with the same text", tt.name, got, tt.err)

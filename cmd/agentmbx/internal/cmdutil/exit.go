@@ -25,17 +25,17 @@ const ExitCodes = `Exit codes: 0 success, 1 failure, 2 invalid usage or setting,
 // ExitCode returns the exit code for the kind of err, or 0 for nil.
 func ExitCode(err error) int {
 	switch errkind.Of(err) {
-	case errkind.KindNone:
+	case errkind.None:
 		return 0
-	case errkind.KindUsage:
+	case errkind.ErrBadRequest:
 		return CodeUsage
-	case errkind.KindRefused:
+	case errkind.ErrRefused:
 		return CodeRefused
-	case errkind.KindNotFound:
+	case errkind.ErrNotFound:
 		return CodeNotFound
-	case errkind.KindUnhealthy:
+	case errkind.ErrUnhealthy:
 		return CodeUnhealthy
-	case errkind.KindTimeout:
+	case errkind.ErrTimeout:
 		return CodeTimeout
 	}
 	return CodeFailed

@@ -40,7 +40,7 @@ var _ service.RestorePreparer = (*restorePlan)(nil)
 // PlanRestore implements [service.Process].
 func (lr *liveRelay) PlanRestore(ctx context.Context, id string, a admin.RestoreAction, progress func(string, int64, int64)) (service.RestorePlan, error) {
 	if err := lr.checkRestart(); err != nil {
-		return nil, toAdminError(err)
+		return nil, newPlanError(err)
 	}
 	s := lr.restartSettings()
 	if a.Identity != "" {
@@ -55,40 +55,37 @@ func (lr *liveRelay) PlanRestore(ctx context.Context, id string, a admin.Restore
 	o.Reclaimer = cmp.Or(lr.admin.Reclaimer(a.Actor), o.Reclaimer) // it takes turns with the relay's backups
 	plan, err := restore.NewPlan(o, lr.canServe)
 	if err != nil {
-		return nil, toAdminError(err)
+		return nil, newPlanError(err)
 	}
 	if err := plan.Make(ctx, a.File); err != nil {
 		if errors.Is(err, backup.ErrEncrypted) {
 			err = cmp.Or(identityErr, err)
 		}
-		return nil, toAdminError(errors.Join(storage.ExplainRestore(err), plan.Discard()))
+		return nil, newPlanError(errors.Join(storage.ExplainRestore(err), plan.Discard()))
 	}
 	return &restorePlan{Plan: plan, relay: lr, storeDir: s.StoreDir}, nil
 }
 
-// toAdminError keeps an error's kind, and so the command's exit code, across the admin API.
-func toAdminError(err error) error {
+// planError is an error of a restore as the admin API reports it: in one line, and with the kind
+// that gives the command's exit code.
+type planError struct{ cause error }
+
+func newPlanError(err error) error {
 	if err == nil {
 		return nil
 	}
-	kinds := map[errkind.Kind]error{errkind.KindUsage: admin.ErrBadRequest, errkind.KindRefused: admin.ErrRefused,
-		errkind.KindNotFound: admin.ErrNotFound, errkind.KindUnhealthy: admin.ErrUnhealthy}
-	converted := admin.ErrorOfKind(admin.Kind(kinds[errkind.Of(err)]), display.OneLine(err))
-	if errors.Is(err, backup.ErrNoSpace) || errors.Is(err, syscall.ENOSPC) {
-		return noSpaceError{converted, err}
-	}
-	return converted
+	return errkind.With(errkind.Of(err), planError{err})
 }
 
-// noSpaceError lets the admin service see that a restore lacked space, and already has advice about that.
-type noSpaceError struct {
-	error
-	cause error
-}
+func (e planError) Error() string { return display.OneLine(e.cause) }
 
-func (e noSpaceError) Unwrap() error        { return e.error }
-func (e noSpaceError) Is(target error) bool { return target == backup.ErrNoSpace }
-func (e noSpaceError) As(target any) bool   { return errors.As(e.cause, target) }
+// Is and As let the admin service see that a restore lacked space, and already has advice about that.
+func (e planError) Is(target error) bool { return target == backup.ErrNoSpace && e.lacksSpace() }
+func (e planError) As(target any) bool   { return e.lacksSpace() && errors.As(e.cause, target) }
+
+func (e planError) lacksSpace() bool {
+	return errors.Is(e.cause, backup.ErrNoSpace) || errors.Is(e.cause, syscall.ENOSPC)
+}
 
 func (lr *liveRelay) restartSettings() config.Settings { return lr.currentSettings().Current() }
 
@@ -118,14 +115,14 @@ func (lr *liveRelay) canServe(restored store.Reader) error {
 }
 
 func (p *restorePlan) Check(ctx context.Context) error {
-	return toAdminError(errors.Join(p.Plan.Check(ctx), p.relay.checkRestart()))
+	return newPlanError(errors.Join(p.Plan.Check(ctx), p.relay.checkRestart()))
 }
 
 func (p *restorePlan) Prepare(ctx context.Context, actor string) error {
 	if err := p.Plan.Prepare(ctx, actor); err != nil {
-		return toAdminError(storage.ExplainRestore(err))
+		return newPlanError(storage.ExplainRestore(err))
 	}
-	return toAdminError(p.relay.checkRestart()) // the preparation may have taken minutes
+	return newPlanError(p.relay.checkRestart()) // the preparation may have taken minutes
 }
 
 func (p *restorePlan) Restart(actor string, done func(restore.Receipt, error)) {
@@ -173,7 +170,7 @@ func (s *starter) restoreAsPlanned(ctx context.Context) error {
 	receipt, err := storage.FinishRestore(ctx, p.storeDir, p.Plan, p.relay.log)
 	if err != nil && !errors.Is(err, restore.ErrRestored) {
 		s.log.Error("the requested restore failed; keeping the old store", "actor", p.actor, "err", display.OneLine(err))
-		p.done(receipt, toAdminError(err))
+		p.done(receipt, newPlanError(err))
 		return ctx.Err()
 	}
 	if err != nil {

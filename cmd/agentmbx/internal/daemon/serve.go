@@ -64,7 +64,7 @@ func Run(ctx context.Context, e cmdutil.Streams, reader *config.Reader) error {
 		plan.relay.log.Warn("the relay has stopped before the requested restore; the store was not changed")
 		plan.relay.output.writer.Flush()
 	}
-	if onPlatform() && errkind.Of(err) == errkind.KindFailed && ctx.Err() == nil {
+	if onPlatform() && errkind.Of(err) == errkind.ErrFailed && ctx.Err() == nil {
 		return restartProcess(ctx, e, reader, environment, err)
 	}
 	return err

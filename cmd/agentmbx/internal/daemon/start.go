@@ -240,7 +240,7 @@ func shouldRetryStart(err error, platform bool) (why string, retry bool) {
 	if errors.As(err, new(*sqlite.LockedError)) {
 		return "another process has the store locked", platform
 	}
-	if errkind.Of(err) == errkind.KindFailed && !errors.Is(err, storage.ErrConfigRestored) {
+	if errkind.Of(err) == errkind.ErrFailed && !errors.Is(err, storage.ErrConfigRestored) {
 		return "an unexpected error prevents the start", platform
 	}
 	return "", false

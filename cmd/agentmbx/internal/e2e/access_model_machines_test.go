@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -200,7 +201,7 @@ func (s *scenario) decide(lost []*fact) {
 func (s *scenario) addRecordedRotations() {
 	for _, f := range matching(s.model.all(factRotated), func(f *fact) bool { return !s.model.knowsRotationTo(f.key) }) {
 		former, err := api.At(s.relay.dir).Enrolment(s.t.Context(), f.key.parent.Pub())
-		if errors.Is(err, admin.ErrNotFound) {
+		if errors.Is(err, errkind.ErrNotFound) {
 			continue
 		} else if err != nil {
 			s.t.Fatalf("look up %s: %v", f.key.parent, err)

@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -67,7 +68,7 @@ func (s *scenario) damageDuringPlan(b storeCopy) {
 		content[len(content)/2] ^= 1
 		writeFile(s.t, file, string(content))
 	})
-	if !errors.Is(err, admin.ErrUnhealthy) {
+	if !errors.Is(err, errkind.ErrUnhealthy) {
 		s.t.Fatalf("got %v; want the backup refused as damaged", err)
 	}
 	testkit.Equal(s.t, "restores", len(restoresOf(s.t, d.dir)), restores)

@@ -19,6 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -95,7 +96,7 @@ var routineSteps = []struct {
 	{"sweep", func(n *routineNode) error { return n.startJob(admin.JobSweep) }},
 	{"prune", func(n *routineNode) error {
 		_, err := n.client.PruneBackups(n.t.Context(), false, routineAction)
-		if errors.Is(err, admin.ErrRefused) { // another replica is taking a backup
+		if errors.Is(err, errkind.ErrRefused) { // another replica is taking a backup
 			return nil
 		}
 		return err
@@ -120,7 +121,7 @@ var routineAction = admin.Action{Actor: "operator", Reason: "routine"}
 
 func (n *routineNode) startJob(name string) error {
 	_, err := n.client.StartJob(n.t.Context(), jobs.Request{Job: name, By: routineAction.Actor})
-	if errors.Is(err, admin.ErrRefused) { // it is running
+	if errors.Is(err, errkind.ErrRefused) { // it is running
 		return nil
 	}
 	return err

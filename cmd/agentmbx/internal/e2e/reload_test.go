@@ -22,6 +22,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/load"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -200,7 +201,7 @@ func TestReloadAlertChannels(t *testing.T) {
 		c.WaitForText("alert delivered", i+1)
 	}
 	c.reload("", "alerts", "")
-	if _, err := svc.TestChannel(t.Context(), test); !errors.Is(err, admin.ErrNotFound) || paths.String() != "/0/1" {
+	if _, err := svc.TestChannel(t.Context(), test); !errors.Is(err, errkind.ErrNotFound) || paths.String() != "/0/1" {
 		t.Errorf("got %v after requests for %s; want no such channel after /0/1", err, &paths)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -227,7 +228,7 @@ func TestRestoreWithRestartOfARemoteRelay(t *testing.T) {
 	}
 	client, err := api.Remote("http://"+address, strings.TrimSpace(readFile(t, full)), nil)
 	testkit.NoError(t, err)
-	if _, err := client.PlanRestore(t.Context(), admin.RestoreAction{Action: admin.Action{Actor: "operator"}, File: unlisted}); !errors.Is(err, admin.ErrRefused) {
+	if _, err := client.PlanRestore(t.Context(), admin.RestoreAction{Action: admin.Action{Actor: "operator"}, File: unlisted}); !errors.Is(err, errkind.ErrRefused) {
 		t.Errorf("a path over TCP: got %v; want a refusal", err)
 	}
 	r.push()

@@ -66,8 +66,8 @@ func ResolveBackup(ctx context.Context, warnings io.Writer, s config.Settings, n
 			}
 		}
 		path, err := resolveBackupAs(ctx, warnings, s, name, key, lineage)
-		if errors.Is(err, admin.ErrNotFound) && hasNoRelay(s) {
-			err = fmt.Errorf("%w: %s: %w, no backup folder and no bucket; %s%s", admin.ErrNotFound, s.StoreDir, store.ErrNoStore, config.ServiceHint(), storeLostHint)
+		if errors.Is(err, errkind.ErrNotFound) && hasNoRelay(s) {
+			err = fmt.Errorf("%w: %s: %w, no backup folder and no bucket; %s%s", errkind.ErrNotFound, s.StoreDir, store.ErrNoStore, config.ServiceHint(), storeLostHint)
 		}
 		return path, err
 	})

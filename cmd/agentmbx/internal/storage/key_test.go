@@ -40,5 +40,5 @@ func TestReadKey(t *testing.T) {
 	s.Key = "malformed"
 	_, err = OptionalKey(s)
 	testkit.ErrorIs(t, "the variable overrides the file", err, relay.ErrKeyFile)
-	testkit.Equal(t, "kind", errkind.Of(err), errkind.KindUsage)
+	testkit.Equal(t, "kind", errkind.Of(err), errkind.ErrBadRequest)
 }

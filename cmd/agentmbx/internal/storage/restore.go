@@ -98,7 +98,7 @@ type restoreCommand struct {
 // run restores the backup into the locked store.
 func (c *restoreCommand) run(ctx context.Context, locked lockedStore) (err error) {
 	if !c.Force {
-		if err := locked.checkOtherBackend(ctx); errkind.Of(err) == errkind.KindRefused {
+		if err := locked.checkOtherBackend(ctx); errkind.Of(err) == errkind.ErrRefused {
 			return fmt.Errorf("%w; --force restores here without that store's revocations", err)
 		} else if err != nil {
 			return err

@@ -14,7 +14,6 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/backup/restore"
@@ -235,7 +234,7 @@ func (h restoreHistory) logSkipped(s config.Settings, log *slog.Logger) {
 }
 
 // errOwnFile refuses to restore the store over itself.
-var errOwnFile = fmt.Errorf("%w: it is the store itself", backup.ErrRefused)
+var errOwnFile = fmt.Errorf("%w: it is the store itself", errkind.ErrRefused)
 
 // resolveSetting returns the path or URL that MBX_RELAY_RESTORE_FROM stands for.
 func (r *startRestore) resolveSetting(ctx context.Context) (string, error) {
@@ -244,7 +243,7 @@ func (r *startRestore) resolveSetting(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("%s: %w", name, errOwnFile)
 	}
 	source, err := resolveBackupAs(ctx, io.Discard, r.s, name, r.o.Key, r.lineage)
-	if errors.Is(err, admin.ErrNotFound) && restore.IsLatest(name) && r.s.RekeyFrom != "" { // the new key has no backup yet
+	if errors.Is(err, errkind.ErrNotFound) && restore.IsLatest(name) && r.s.RekeyFrom != "" { // the new key has no backup yet
 		keys, listErr := backupKeys(ctx, r.s)
 		if listErr != nil {
 			return "", listErr
@@ -253,7 +252,7 @@ func (r *startRestore) resolveSetting(ctx context.Context) (string, error) {
 			source, err = resolveBackupAs(ctx, io.Discard, r.s, name, old, r.lineage)
 		}
 	}
-	if errors.Is(err, admin.ErrNotFound) {
+	if errors.Is(err, errkind.ErrNotFound) {
 		return "", fmt.Errorf("no backup %s: %w", name, fs.ErrNotExist)
 	}
 	if err == nil && !offsite.IsURL(source) {

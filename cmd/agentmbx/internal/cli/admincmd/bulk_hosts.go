@@ -69,7 +69,7 @@ func (a hostsAction) run(ctx context.Context, e cmdutil.Streams, svc admin.API, 
 	refused := slices.IndexFunc(result.Outcomes, func(o relay.HostOutcome) bool { return !o.Done && o.Problem != relay.ProblemNotEnrolled })
 	switch {
 	case err != nil:
-		err = errkind.With(errkind.KindFailed, fmt.Errorf("stopped after %d of %s: %w; repeat the command for the rest", len(result.Outcomes), display.Plural(total, "host"), err))
+		err = errkind.With(errkind.ErrFailed, fmt.Errorf("stopped after %d of %s: %w; repeat the command for the rest", len(result.Outcomes), display.Plural(total, "host"), err))
 	case result.Failed == 0:
 		return out, nil
 	case result.Done > 0:
@@ -91,7 +91,7 @@ func (a hostsAction) resolveHosts(ctx context.Context, e cmdutil.Streams, svc ad
 		show("find hosts", int64(i), int64(len(texts)))
 		h, err := a.find(ctx, e, svc, text)
 		switch {
-		case errors.Is(err, admin.ErrNotFound):
+		case errors.Is(err, errkind.ErrNotFound):
 			result.Add(relay.HostOutcome{Name: text, Problem: relay.ProblemNotEnrolled})
 		case err != nil:
 			return nil, nil, fmt.Errorf("%w; nothing was done", err)

@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -150,7 +151,7 @@ func TestItemActionInBatches(t *testing.T) {
 	svc := serviceStub{hold: func(a admin.ItemAction) (r admin.ItemResult, err error) {
 		sizes = append(sizes, len(a.Items))
 		if fail && len(sizes) == 2 {
-			return r, fmt.Errorf("%w: read-only", admin.ErrRefused)
+			return r, fmt.Errorf("%w: read-only", errkind.ErrRefused)
 		}
 		for _, ref := range a.Items {
 			o := relay.Outcome{ItemRef: ref, Done: ref.ID != "gone"}
@@ -245,7 +246,7 @@ func TestItemActionFailsMidway(t *testing.T) {
 		last              string
 	}{
 		{"the relay is gone", errors.New("connection reset"), cmdutil.CodeFailed, 500, 7, "held 500 of 1007 items; 500 unknown; 7 not tried\n"},
-		{"refused as a whole", fmt.Errorf("%w: read-only", admin.ErrRefused), cmdutil.CodeRefused, 0, 507, "held 500 of 1007 items; 507 not tried\n"},
+		{"refused as a whole", fmt.Errorf("%w: read-only", errkind.ErrRefused), cmdutil.CodeRefused, 0, 507, "held 500 of 1007 items; 507 not tried\n"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			do := func(call int, a admin.ItemAction) (admin.ItemResult, error) {

@@ -37,11 +37,8 @@ func awaitingBucket(e cmdutil.Streams, f *cmdutil.ActionFlags, run actionFunc) a
 
 // changedNothing reports whether err stopped a command before its first change.
 func changedNothing(err error) bool {
-	if !errkind.IsSet(err) {
-		err = classify.Admin(err)
-	}
-	kind := errkind.Of(err)
-	return kind == errkind.KindUsage || kind == errkind.KindRefused || kind == errkind.KindNotFound
+	kind := errkind.Of(classify.Admin(err))
+	return kind == errkind.ErrBadRequest || kind == errkind.ErrRefused || kind == errkind.ErrNotFound
 }
 
 // runsWithoutBucket reports whether svc is a running relay that is known to have no bucket. It

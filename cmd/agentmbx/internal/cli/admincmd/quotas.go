@@ -49,7 +49,7 @@ func quotaSubject(ctx context.Context, e cmdutil.Streams, svc admin.API, args []
 		return s, "", errkind.Usage(errors.New("HOST is empty: give a name, a fingerprint or a key"))
 	}
 	h, err := findKeyToChange(ctx, e, svc, args[0])
-	if errors.Is(err, admin.ErrNotFound) {
+	if errors.Is(err, errkind.ErrNotFound) {
 		err = fmt.Errorf("%w; for an account, use --account", err)
 	}
 	return relay.QuotaSubject{Host: h.Key}, "host " + cmdutil.Printable(args[0]), err

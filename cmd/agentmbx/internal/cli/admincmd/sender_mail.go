@@ -51,7 +51,7 @@ func changeSenderMail(ctx context.Context, e cmdutil.Streams, svc admin.API, f *
 	if err != nil && r.Block == nil && r.Items == 0 {
 		return nil, err
 	} else if err != nil {
-		err = errkind.With(errkind.KindFailed, fmt.Errorf("not all mail was %s: %w; the command is safe to repeat", action.past, err))
+		err = errkind.With(errkind.ErrFailed, fmt.Errorf("not all mail was %s: %w; the command is safe to repeat", action.past, err))
 	}
 	done := f.Would(action.past, action.verb) + " " + r.Summary()
 	if !p.Block {

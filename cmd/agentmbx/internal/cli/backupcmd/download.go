@@ -44,14 +44,14 @@ func fetchBackup(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.
 			saved, err = Download(ctx, e, svc, admin.DownloadAction{Action: action, Name: taken.File}, taken, a.File)
 			return err
 		})
-		if errors.Is(err, admin.ErrNotFound) && taken.Offsite != "" { // another replica may have responded
+		if errors.Is(err, errkind.ErrNotFound) && taken.Offsite != "" { // another replica may have responded
 			saved, err = Download(ctx, e, svc, admin.DownloadAction{Action: action, Name: taken.Offsite}, taken, a.File)
 		}
 		if err == nil {
 			saved.Offsite, saved.Pruned, saved.Warning = taken.Offsite, taken.Pruned, taken.Warning
 			return saved, taken.File, jobErr
 		}
-		if !errors.Is(err, admin.ErrNotFound) || attempt == maxFetches {
+		if !errors.Is(err, errkind.ErrNotFound) || attempt == maxFetches {
 			return backup.Manifest{}, "", errors.Join(fmt.Errorf("the relay took the backup %s, but no copy was saved: %w", filepath.Base(taken.File), err), jobErr)
 		}
 	}
@@ -160,7 +160,7 @@ func downloadAll(ctx context.Context, svc admin.API, a admin.DownloadAction, out
 			return out.err
 		case out.done > 0 && out.done >= out.total:
 			return nil
-		case a.Offset > 0 && errors.Is(err, admin.ErrNotFound): // another replica may have responded
+		case a.Offset > 0 && errors.Is(err, errkind.ErrNotFound): // another replica may have responded
 		default:
 			interruption = err
 		}

@@ -126,7 +126,7 @@ func remoteDrillFile(ctx context.Context, e cmdutil.Streams, svc admin.API, name
 	}
 	if name == filepath.Base(name) {
 		path, err := findListed(ctx, e, svc, name)
-		if restore.IsLatest(name) || !errors.Is(err, admin.ErrNotFound) {
+		if restore.IsLatest(name) || !errors.Is(err, errkind.ErrNotFound) {
 			return path, err
 		}
 	}

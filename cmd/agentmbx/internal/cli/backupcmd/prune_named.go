@@ -12,7 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/util/display"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // pruneNamed removes the named backups from the relay's backup folder.
@@ -32,9 +31,6 @@ func pruneNamed(ctx context.Context, e cmdutil.Streams, target *connect.Target, 
 	done, err = confirmAndRemove(e, flags, func(dryRun bool) ([]backup.Decision, error) {
 		return storage.RemoveBackups(ctx, s, names, dryRun)
 	})
-	if errkind.IsSet(err) {
-		return done, err
-	}
 	return done, classify.Admin(err)
 }
 

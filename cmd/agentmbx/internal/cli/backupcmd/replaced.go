@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // listReplaced reads a local folder itself, so it works without a usable store and migrates none.
@@ -128,7 +129,7 @@ func selectReplaced(list []backup.ReplacedStore, names []string) (selected []bac
 	for _, name := range names {
 		i := slices.IndexFunc(list, func(s backup.ReplacedStore) bool { return name == s.Path || name == filepath.Base(s.Path) })
 		if i < 0 {
-			return nil, fmt.Errorf("%w: no replaced store %.100q, so nothing was removed: list them with agentmbx relay backups --replaced", admin.ErrNotFound, name)
+			return nil, fmt.Errorf("%w: no replaced store %.100q, so nothing was removed: list them with agentmbx relay backups --replaced", errkind.ErrNotFound, name)
 		}
 		selected = append(selected, list[i])
 	}

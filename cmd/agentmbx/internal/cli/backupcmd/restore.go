@@ -109,11 +109,7 @@ backup and for a copy of the replaced store.`,
 		c.DryRun = c.flags.DryRun
 		c.label = c.relayLabel(s)
 		advisor := &backup.Reclaimer{Folder: &backup.Folder{StoreDir: s.StoreDir}, Source: args[0]}
-		err := advisor.Explain(c.run(ctx, s, args[0]))
-		if errkind.IsSet(err) {
-			return err
-		}
-		return classify.Admin(err)
+		return classify.Admin(advisor.Explain(c.run(ctx, s, args[0])))
 	})
 }
 

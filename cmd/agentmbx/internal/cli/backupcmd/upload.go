@@ -47,7 +47,7 @@ func withUploadAdvice(e cmdutil.Streams, name string, use func() error) error {
 	}
 	fmt.Fprintln(e.Err, "note: FILE names a file on the remote relay's machine, unless you add --upload")
 	err := use()
-	if errors.Is(err, admin.ErrNotFound) {
+	if errors.Is(err, errkind.ErrNotFound) {
 		return fmt.Errorf("%w; to send the file on this machine, add --upload", err)
 	}
 	return err

@@ -103,13 +103,7 @@ func (t *Target) With(ctx context.Context, e cmdutil.Streams, fn func(admin.API)
 // Builder returns the builder of a command that works on the target's admin service.
 func (t *Target) Builder(e cmdutil.Streams) cmdutil.Builder[admin.API] {
 	return cmdutil.Builder[admin.API]{Streams: e, Cmd: t.cmd, Open: func(ctx context.Context, fn func(admin.API) error) error {
-		return t.With(ctx, e, func(svc admin.API) error {
-			err := fn(svc)
-			if errkind.IsSet(err) {
-				return err
-			}
-			return classify.Admin(err)
-		})
+		return t.With(ctx, e, func(svc admin.API) error { return classify.Admin(fn(svc)) })
 	}}
 }
 

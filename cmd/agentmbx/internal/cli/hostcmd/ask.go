@@ -175,7 +175,7 @@ func checkStopped(tasks []host.TaskStop) error {
 	if len(running) == 0 {
 		return nil
 	}
-	first, kind := running[0], errkind.KindUnhealthy
+	first, kind := running[0], errkind.ErrUnhealthy
 	if i := slices.IndexFunc(running, func(task host.TaskStop) bool { return task.Err != nil }); i >= 0 {
 		first, kind = running[i], errkind.Of(host.Classify(running[i].Err))
 	}

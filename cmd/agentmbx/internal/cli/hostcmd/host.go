@@ -128,7 +128,7 @@ func bindConfirmation(cmd *cobra.Command) *cmdutil.ActionFlags {
 // hostError classifies a host's error, and adds the next step to some.
 func hostError(err error) error {
 	switch {
-	case errkind.Of(err) != errkind.KindFailed:
+	case errkind.Of(err) != errkind.ErrFailed:
 		return err
 	case errors.Is(err, host.ErrNotQuarantined):
 		err = fmt.Errorf("%w: see agentmbx relay quarantine", err)

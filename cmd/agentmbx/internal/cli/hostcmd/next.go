@@ -53,7 +53,7 @@ and the --thread of a message that you sent, it is 1 once nobody can answer that
 		m, err := a.Next(ctx, host.NextQuery{Thread: *thread, Lease: *lease, Wait: wait.start(e, describe)})
 		if errors.Is(err, host.ErrNoMail) && !wait.on {
 			what, err := describe()
-			return cmp.Or(err, errkind.With(errkind.KindTimeout, errors.New("no "+what)))
+			return cmp.Or(err, errkind.With(errkind.ErrTimeout, errors.New("no "+what)))
 		}
 		if err != nil {
 			return wait.explain(err, "no mail arrived for "+a.Mailbox())

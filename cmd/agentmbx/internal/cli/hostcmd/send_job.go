@@ -177,8 +177,8 @@ func (j *job) joinAndSend(ctx context.Context, h *host.Host, args []string) erro
 }
 
 func failInsteadOfTimeout(err error) error {
-	if errkind.Of(err) == errkind.KindTimeout {
-		return errkind.With(errkind.KindFailed, err)
+	if errkind.Of(err) == errkind.ErrTimeout {
+		return errkind.With(errkind.ErrFailed, err)
 	}
 	return err
 }

@@ -107,7 +107,7 @@ func (w *waitFlags) explain(err error, nothingArrived string) error {
 	case errors.Is(err, context.Canceled):
 		return errors.New("interrupted while waiting for mail")
 	case errors.Is(err, host.ErrNoMail):
-		return errkind.With(errkind.KindTimeout, fmt.Errorf("%s within %s", nothingArrived, w.timeoutText))
+		return errkind.With(errkind.ErrTimeout, fmt.Errorf("%s within %s", nothingArrived, w.timeoutText))
 	}
 	return err
 }

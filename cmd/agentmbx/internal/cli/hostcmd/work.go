@@ -97,8 +97,8 @@ func serviceError(err error) error {
 	if errors.Is(err, host.ErrNoMailbox) || errors.Is(err, worker.ErrKeysInFolder) {
 		return err
 	}
-	if kind := errkind.Of(err); kind == errkind.KindNotFound || kind == errkind.KindRefused {
-		return errkind.With(errkind.KindFailed, err)
+	if kind := errkind.Of(err); kind == errkind.ErrNotFound || kind == errkind.ErrRefused {
+		return errkind.With(errkind.ErrFailed, err)
 	}
 	return err
 }

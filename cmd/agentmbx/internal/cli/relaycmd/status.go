@@ -47,7 +47,7 @@ replicas, wherever they run. For the start and the next step of each problem, se
 				return nil, err
 			}
 			o := StatusOutput{Context: target.Context(), URL: c.Location()}
-			if err = o.readFromClient(ctx, c); errors.Is(err, admin.ErrRefused) { // a wrong token says nothing about health
+			if err = o.readFromClient(ctx, c); errors.Is(err, errkind.ErrRefused) { // a wrong token says nothing about health
 				return nil, errkind.Refused(err)
 			}
 			return cmdutil.Render(o, printStatus).FailWith(errkind.Unhealthy(err)), nil

@@ -94,7 +94,7 @@ func (b *bundle) collect(ctx context.Context, e cmdutil.Streams, target *connect
 	} else if !target.Remote() {
 		err = target.With(ctx, e, read)
 	}
-	if target.Remote() || ctx.Err() != nil || errkind.Of(err) == errkind.KindNotFound {
+	if target.Remote() || ctx.Err() != nil || errkind.Of(err) == errkind.ErrNotFound {
 		return errors.Join(err, ctx.Err())
 	}
 	if !running {
@@ -115,7 +115,7 @@ func (b *bundle) collectFrom(ctx context.Context, e cmdutil.Streams, svc admin.A
 	d, processErr := readPart(ctx, func(ctx context.Context) (admin.Diagnostics, error) {
 		return svc.Diagnostics(ctx, admin.Action{Actor: cmdutil.Actor()})
 	})
-	if errors.Is(processErr, admin.ErrRefused) {
+	if errors.Is(processErr, errkind.ErrRefused) {
 		processErr = fmt.Errorf("this part requires full access (%w)", processErr)
 	}
 	b.addJSON("version.json", "version and commit of the relay", d.Version, processErr)
