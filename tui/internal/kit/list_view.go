@@ -6,9 +6,9 @@ import (
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
-// The sizes from which a list shares its window.
+// The sizes from which a list shares its window. Beside a preview, the list keeps
+// widget.UsualWidth, so that it cuts no more names than in a usual window.
 const (
-	minListWidth    = widget.UsualWidth // beside a preview, so that it cuts no more names than in a usual window
 	minPreviewWidth = 50
 	minStackWidth   = 100 // with minStackHeight, for a preview under the list
 	minStackHeight  = 30
@@ -35,8 +35,8 @@ func (m List[T]) areas(e Env) (a listAreas) {
 	canStack := w >= minStackWidth && h >= minStackHeight
 	hasText := slices.ContainsFunc(m.spec.Columns, func(c widget.Column) bool { return c.IsText })
 	switch {
-	case w >= minListWidth+minPreviewWidth && !(hasText && canStack):
-		listWidth := max(minListWidth, w*3/5)
+	case w >= widget.UsualWidth+minPreviewWidth && !(hasText && canStack):
+		listWidth := max(widget.UsualWidth, w*3/5)
 		a.rows, a.preview, a.sideBySide = e.Sized(listWidth, h), other.Sized(w-listWidth, h), true
 	case canStack:
 		a.rows, a.preview = e.Sized(w, h-h*2/5), other.Sized(w, h*2/5)
