@@ -105,13 +105,8 @@ func (dp *Dispatcher) Due(r store.Reader, at time.Time) (bool, error) {
 	return false, nil
 }
 
-// Test queues a test alert for a channel, ignoring the rules. The next pass sends it like
-// any other delivery. Test returns ErrNoChannel for an unknown channel.
-func (dp *Dispatcher) Test(ctx context.Context, channel, actor string) (d store.Delivery, err error) {
-	return store.Update(ctx, dp.options.Store, func(tx store.Tx) (store.Delivery, error) { return dp.AddTest(tx, channel, actor) })
-}
-
-// AddTest is like Test, but uses the caller's transaction.
+// AddTest queues a test alert for a channel, ignoring the rules. The next pass sends it like
+// any other delivery. It returns ErrNoChannel for an unknown channel.
 func (dp *Dispatcher) AddTest(tx store.Tx, channel, actor string) (store.Delivery, error) {
 	ch, err := dp.lookUpChannel(channel)
 	if err != nil {

@@ -252,3 +252,8 @@ type singlePart struct{ *fakeChannel }
 func (singlePart) Split(m alert.Message) []string { return []string{m.Text} }
 
 func to(channels ...alert.Channel) alert.Settings { return alert.Settings{Channels: channels} }
+
+// addTest queues a test alert in a transaction of its own.
+func (o *rig) addTest(channel, actor string) (store.Delivery, error) {
+	return store.Update(o.t.Context(), o.store, func(tx store.Tx) (store.Delivery, error) { return o.AddTest(tx, channel, actor) })
+}

@@ -495,12 +495,12 @@ func TestTest(t *testing.T) {
 	c := &fakeChannel{name: "ops"}
 	o := newRig(t, alert.Settings{Channels: []alert.Channel{singlePart{c}}, Rules: []alert.Rule{{Kinds: []string{"summary"}, Quiet: night}}})
 	o.clock.Set(at("2026-10-02 23:00"))
-	d, err := o.Test(t.Context(), "ops", "ann")
+	d, err := o.addTest("ops", "ann")
 	testkit.NoError(t, err)
 	o.pass()
 	testkit.Equal(t, "arrived", c.count(), "Test alert requested by ann. This channel is working.×1")
 	testkit.Equal(t, "the delivery", o.onlyDelivery().ID+o.onlyDelivery().State, d.ID+store.DeliveryDelivered)
-	if _, err := o.Test(t.Context(), "pager", "ann"); !errors.Is(err, alert.ErrNoChannel) {
+	if _, err := o.addTest("pager", "ann"); !errors.Is(err, alert.ErrNoChannel) {
 		t.Errorf("test of another channel: got %v; want ErrNoChannel", err)
 	}
 }

@@ -45,7 +45,7 @@ func TestOperatorRequestsAreSentAtOnce(t *testing.T) {
 			o.clock.Advance(tt.idle)
 			c.cues, c.arrived = nil, nil
 			testkit.NoError(t, o.resolve("A", alert.AsResend))
-			test, err := o.Test(t.Context(), "ops", "ann")
+			test, err := o.addTest("ops", "ann")
 			testkit.NoError(t, err)
 			o.runFor(10*time.Second, 5*time.Second)
 			if len(c.arrived) < 2 || counted(c.arrived[:2]) != counted([]string{"word", test.Text}) {

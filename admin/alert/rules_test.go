@@ -191,7 +191,7 @@ func TestOperatorRequestsIgnoreQuiet(t *testing.T) {
 				o.clock.Set(asked)
 				if test {
 					c.cues = c.cues[1:]
-					_, err := o.Test(t.Context(), "ops", "ann")
+					_, err := o.addTest("ops", "ann")
 					testkit.NoError(t, err)
 				} else {
 					o.update(func(tx store.Tx) error {
