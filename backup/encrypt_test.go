@@ -88,8 +88,8 @@ func TestEncrypted(t *testing.T) {
 			}
 			// Only a backup for another identity may still be intact, so only its error omits
 			// "not a good backup".
-			if lockedOut := name == "another identity"; report.OnlyUnopened() != lockedOut || err == nil && !report.Good && strings.Contains(report.Err().Error(), ErrBad.Error()) == lockedOut {
-				t.Errorf("got unopened %v, %v; want %v", report.OnlyUnopened(), report.Err(), lockedOut)
+			if lockedOut := name == "another identity"; report.onlyUnopened() != lockedOut || err == nil && !report.Good && strings.Contains(report.Err().Error(), ErrBad.Error()) == lockedOut {
+				t.Errorf("got unopened %v, %v; want %v", report.onlyUnopened(), report.Err(), lockedOut)
 			}
 			if strings.Contains(report.Fault(), scratch) {
 				t.Errorf("got %q; want no word of the scratch copy", report.Fault())

@@ -94,7 +94,7 @@ func (r Report) Err() error {
 	if r.Good {
 		return nil
 	}
-	if r.OnlyUnopened() {
+	if r.onlyUnopened() {
 		return &otherIdentityError{r.File}
 	}
 	if r.isInconclusive() {
@@ -116,7 +116,7 @@ func (r Report) Verdict() string {
 	switch {
 	case r.Good:
 		return "a good backup"
-	case r.OnlyUnopened():
+	case r.onlyUnopened():
 		return "cannot be decrypted with these identities, so its contents were not checked"
 	case r.isInconclusive():
 		return "could not be checked"
@@ -126,9 +126,9 @@ func (r Report) Verdict() string {
 	return "not verified: it is encrypted"
 }
 
-// OnlyUnopened reports whether the only failure is that the given identities do not
+// onlyUnopened reports whether the only failure is that the given identities do not
 // decrypt the backup.
-func (r Report) OnlyUnopened() bool {
+func (r Report) onlyUnopened() bool {
 	failed := slices.DeleteFunc(slices.Clone(r.Checks), func(c Check) bool { return c.OK })
 	return r.Unopened && len(failed) == 1
 }

@@ -2,7 +2,6 @@ package alert
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"

@@ -16,12 +16,12 @@ const (
 	MaxLease     = 24 * time.Hour
 )
 
-// ErrBadLease is returned for a lease that is negative or longer than MaxLease.
-var ErrBadLease = errors.New("a lease can last up to 24 hours")
+// errBadLease is returned for a lease that is negative or longer than MaxLease.
+var errBadLease = errors.New("a lease can last up to 24 hours")
 
 func checkLease(d time.Duration) error {
 	if d < 0 || d > MaxLease {
-		return ErrBadLease
+		return errBadLease
 	}
 	return nil
 }

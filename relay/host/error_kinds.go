@@ -10,14 +10,14 @@ import (
 
 var hostRules = []errkind.Rule{
 	{Kind: errkind.ErrRefused, Matches: errkind.HasType[*KeyMismatchError]},
-	{Kind: errkind.ErrNotFound, Matches: errkind.IsAnyOf(ErrNoHome, account.ErrNoRecord, ErrNoPeer, ErrNotPaused, ErrNoRelay, ErrNoMessage, ErrNotQuarantined)},
+	{Kind: errkind.ErrNotFound, Matches: errkind.IsAnyOf(ErrNoHome, account.ErrNoRecord, ErrNoPeer, errNotPaused, errNoRelay, ErrNoMessage, ErrNotQuarantined)},
 	{Kind: errkind.ErrNotFound, Matches: errkind.IsAnyOf(ErrNoMailbox)},
 	{Kind: errkind.ErrTimeout, Matches: errkind.IsAnyOf(ErrNoResponse)},
-	{Kind: errkind.ErrBadRequest, Matches: errkind.IsAnyOf(ErrAmbiguousID, ErrBadLease, ErrBadLinkUses)},
-	{Kind: errkind.ErrBadRequest, Matches: errkind.IsAnyOf(ErrBadMail, ErrBadName, ErrBadRelayKey, ErrBadTokenLife, ErrBadLinkLife, wire.ErrBadToken)},
+	{Kind: errkind.ErrBadRequest, Matches: errkind.IsAnyOf(ErrAmbiguousID, errBadLease, errBadLinkUses)},
+	{Kind: errkind.ErrBadRequest, Matches: errkind.IsAnyOf(ErrBadMail, ErrBadName, ErrBadRelayKey, ErrBadTokenLife, errBadLinkLife, wire.ErrBadToken)},
 	{Kind: errkind.ErrRefused, Matches: errkind.IsAnyOf(homefile.ErrUnsafe, ErrExists, ErrDaemonRuns, claim.ErrInUse, ErrForeignDB, ErrNewerDB)},
-	{Kind: errkind.ErrRefused, Matches: errkind.IsAnyOf(ErrTaken, ErrPairRefused, ErrUnproven, ErrTooManyOpen, ErrGroupFull, ErrNotIntroducer)},
-	{Kind: errkind.ErrRefused, Matches: errkind.IsAnyOf(ErrNotEnrolled, ErrLinkRefused, ErrOtherRelay, ErrTooManyLinks, ErrDeclined)},
+	{Kind: errkind.ErrRefused, Matches: errkind.IsAnyOf(ErrTaken, ErrPairRefused, ErrUnproven, ErrTooManyOpen, errGroupFull, errNotIntroducer)},
+	{Kind: errkind.ErrRefused, Matches: errkind.IsAnyOf(ErrNotEnrolled, ErrLinkRefused, errOtherRelay, errTooManyLinks, ErrDeclined)},
 	{Kind: errkind.ErrRefused, Matches: errkind.IsAnyOf(ErrNoMemberList)},
 }
 

@@ -383,7 +383,7 @@ func TestGroupOfTheLargestSize(t *testing.T) {
 	last.tick()
 	testkit.Equal(t, "peers of a member", last.count("peers"), group.MaxSize-1)
 	_, err := home.NewPairLink(t.Context(), LinkOptions{Life: LinkLife, GroupUses: 1})
-	testkit.ErrorIs(t, "one more link", err, ErrGroupFull)
+	testkit.ErrorIs(t, "one more link", err, errGroupFull)
 	next := w.host(last.Name())
 	next.useLink(home.linkWith(LinkOptions{Replace: last.Name()}))
 	home.tick()

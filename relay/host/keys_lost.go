@@ -17,9 +17,9 @@ import (
 // The home keeps using the relay if that admits its next key as a new host, because its owner
 // may have paired it again. Doctor fails until the owner has acted.
 
-// ErrIdentityLost is returned if the relay cannot give this host's queue and peers to its
+// errIdentityLost is returned if the relay cannot give this host's queue and peers to its
 // new key, because another copy of the home rotated first or the host was revoked.
-var ErrIdentityLost = errors.New("the relay did not move this host to its new key")
+var errIdentityLost = errors.New("the relay did not move this host to its new key")
 
 // lossByReason maps the reasons in a relay's refusal of a key to the losses that they report.
 var lossByReason = map[string]hostdb.Loss{wire.ReasonKeyRotated: hostdb.LossRotated, wire.ReasonKeyRevoked: hostdb.LossRevoked}
@@ -51,13 +51,13 @@ func (e *env) updateLostKeys(ctx context.Context, update func(*hostdb.Tx, hostdb
 	})
 }
 
-// checkIdentity returns an error that matches ErrIdentityLost if Doctor reports a lost key.
+// checkIdentity returns an error that matches errIdentityLost if Doctor reports a lost key.
 func (e *env) checkIdentity(ctx context.Context) error {
 	lost, err := e.db.ReadValue(ctx, e.lostKeys)
 	for _, l := range lost {
 		if !l.Cleared {
 			problem, fix := doctor.DescribeLostKey(l, e.self.Name())
-			return fmt.Errorf("%w: %s: %s", ErrIdentityLost, problem, fix)
+			return fmt.Errorf("%w: %s: %s", errIdentityLost, problem, fix)
 		}
 	}
 	return err

@@ -31,7 +31,7 @@ func (h *testHost) wantRotation() {
 
 func (h *testHost) wantFailedRotation() {
 	h.w.t.Helper()
-	if warning, err := h.rotateAndConfirm(); !errors.Is(err, ErrIdentityLost) {
+	if warning, err := h.rotateAndConfirm(); !errors.Is(err, errIdentityLost) {
 		h.w.t.Errorf("got %q, %v; want ErrIdentityLost", warning, err)
 	}
 }

@@ -85,13 +85,13 @@ func (h *Host) checkRotationBacklog(ctx context.Context) error {
 }
 
 // ConfirmRotation sends this host's rotations to the relay now, if one is set. It returns an
-// error that matches [ErrIdentityLost] if this home has lost a key. If the relay is unavailable
+// error that matches errIdentityLost if this home has lost a key. If the relay is unavailable
 // or refuses for another reason, it returns a warning, and a later tick tries again.
 func (h *Host) ConfirmRotation(ctx context.Context) (warning string, err error) {
 	h.tickMu.Lock()
 	defer h.tickMu.Unlock()
 	_, failure := h.relay.connectNow(ctx)
-	if err := h.checkIdentity(ctx); err != nil || errors.Is(failure, ErrNoRelay) {
+	if err := h.checkIdentity(ctx); err != nil || errors.Is(failure, errNoRelay) {
 		return "", err
 	}
 	if failure != nil && !errors.Is(failure, ErrRelayUnusable) && !errors.Is(failure, ErrNotEnrolled) {

@@ -19,12 +19,12 @@ const LinkLife = 24 * time.Hour
 
 // Errors of NewPairLink.
 var (
-	ErrBadLinkLife   = errors.New("a pairing link's lifetime must be between 1s and 7d")
-	ErrBadLinkUses   = fmt.Errorf("a group link must have 1 to %d uses: for more hosts, make another link after these have joined", wire.MaxLinkUses)
-	ErrTooManyLinks  = errors.New("too many unused pairing links, so no use is free: use one, or run agentmbx pair --cancel")
-	ErrNoRelay       = errors.New("this host has no relay: run agentmbx join with the operator's invite, or agentmbx relay set URL")
-	ErrGroupFull     = fmt.Errorf("a group has at most %d hosts", group.MaxSize)
-	ErrNotIntroducer = errors.New("only a group's introducer can replace a member")
+	errBadLinkLife   = errors.New("a pairing link's lifetime must be between 1s and 7d")
+	errBadLinkUses   = fmt.Errorf("a group link must have 1 to %d uses: for more hosts, make another link after these have joined", wire.MaxLinkUses)
+	errTooManyLinks  = errors.New("too many unused pairing links, so no use is free: use one, or run agentmbx pair --cancel")
+	errNoRelay       = errors.New("this host has no relay: run agentmbx join with the operator's invite, or agentmbx relay set URL")
+	errGroupFull     = fmt.Errorf("a group has at most %d hosts", group.MaxSize)
+	errNotIntroducer = errors.New("only a group's introducer can replace a member")
 )
 
 var errOldRelay = errors.New("the relay does not support pairing links, and may be an AgentMBX 0.5.x relay: pair over the LAN, or use another relay")
@@ -58,10 +58,10 @@ func (o LinkOptions) limitRelayWait(ctx context.Context) (context.Context, conte
 // NewPairLink creates a link with which a host can pair with this one through the relay.
 func (h *Host) NewPairLink(ctx context.Context, o LinkOptions) (wire.Link, error) {
 	if o.Life < time.Second || o.Life > wire.MaxLinkLife {
-		return wire.Link{}, ErrBadLinkLife
+		return wire.Link{}, errBadLinkLife
 	}
 	if o.GroupUses < 0 || o.GroupUses > wire.MaxLinkUses {
-		return wire.Link{}, ErrBadLinkUses
+		return wire.Link{}, errBadLinkUses
 	}
 	return h.withCurrentKey(ctx, func() (wire.Link, error) { return h.offerLink(ctx, o) })
 }
@@ -82,7 +82,7 @@ func (h *Host) offerLink(ctx context.Context, o LinkOptions) (wire.Link, error) 
 		return wire.Link{}, errOldRelay
 	}
 	if named := o.Invite.Fingerprint; named != "" && named != s.relayKey.Fingerprint() {
-		return wire.Link{}, fmt.Errorf("%w: ask the operator of %s for an invite", ErrOtherRelay, s.url)
+		return wire.Link{}, fmt.Errorf("%w: ask the operator of %s for an invite", errOtherRelay, s.url)
 	}
 	self := wire.NewLinkHost(h.Name(), h.Key(), h.now().Add(o.Life+time.Second-1))
 	var first hostdb.PairOffer
@@ -145,7 +145,7 @@ func prepareReplacement(t *hostdb.Tx, g *group.State, link *wire.LinkHost, name 
 			return key, err
 		}
 		if g.JoinedVia(origin.Introducer) != nil {
-			return key, fmt.Errorf("%w: run agentmbx pair --replace %s on %s", ErrNotIntroducer, p.Name, origin.Introducer)
+			return key, fmt.Errorf("%w: run agentmbx pair --replace %s on %s", errNotIntroducer, p.Name, origin.Introducer)
 		}
 		key, former.Name = p.Key, p.Name
 		_, former.WasMember = g.Own.Named(p.HostID)
@@ -169,11 +169,11 @@ func checkSpace(t *hostdb.Tx, p *hostdb.Pairings, g *group.State, link *wire.Lin
 		}
 	}
 	if _, replacesMember := g.Own.Named(wire.FoldName(link.Replaces)); !replacesMember && link.Uses > max(space, 0) {
-		return fmt.Errorf("%w, and with its unused links this one has space for %d more: remove a member, or run agentmbx pair --cancel", ErrGroupFull, max(space, 0))
+		return fmt.Errorf("%w, and with its unused links this one has space for %d more: remove a member, or run agentmbx pair --cancel", errGroupFull, max(space, 0))
 	}
 	switch free := maxOpenUses - p.OpenOffers(t.Now); {
 	case links >= maxTokens, free <= 0:
-		return ErrTooManyLinks
+		return errTooManyLinks
 	case link.Uses > free:
 		return tooManyUsesError{free}
 	}
@@ -183,10 +183,10 @@ func checkSpace(t *hostdb.Tx, p *hostdb.Pairings, g *group.State, link *wire.Lin
 // maxOpenUses limits the uses that a host's links have left together. The other slots keep replies.
 const maxOpenUses = wire.MaxPairSlots - 5
 
-// tooManyUsesError is ErrTooManyLinks for a link that would fit with fewer uses.
+// tooManyUsesError is errTooManyLinks for a link that would fit with fewer uses.
 type tooManyUsesError struct{ free int }
 
-func (e tooManyUsesError) Unwrap() error { return ErrTooManyLinks }
+func (e tooManyUsesError) Unwrap() error { return errTooManyLinks }
 
 func (e tooManyUsesError) Error() string {
 	return fmt.Sprintf("too many unused pairing links: only %s of %d %s free; pass --uses %d, or end the other links with agentmbx pair --cancel",

@@ -57,7 +57,7 @@ func TestTooManyLinksNamesTheFreeUses(t *testing.T) {
 	home := newWorld(t).host("home")
 	home.linkWith(LinkOptions{GroupUses: 38})
 	_, err := home.NewPairLink(t.Context(), LinkOptions{Life: LinkLife, GroupUses: 20})
-	testkit.ErrorIs(t, "the error", err, ErrTooManyLinks)
+	testkit.ErrorIs(t, "the error", err, errTooManyLinks)
 	testkit.Contains(t, "the error", err.Error(), "only 7 uses of 45 are free; pass --uses 7")
 	home.linkWith(LinkOptions{GroupUses: 7})
 }

@@ -18,7 +18,7 @@ import (
 // Errors of JoinLink.
 var (
 	ErrLinkRefused = errors.New("not paired")
-	ErrOtherRelay  = errors.New("the link is for another relay")
+	errOtherRelay  = errors.New("the link is for another relay")
 	ErrUnchecked   = errors.New("this host has already joined, but cannot check that now") // comes with ErrRelayUnusable
 )
 
@@ -112,7 +112,7 @@ func (h *Host) joinLink(ctx context.Context, link wire.Link) (confirmed bool, er
 // connectForLink opens a session with the link's relay. done is the result of checkJoin.
 func (h *Host) connectForLink(ctx context.Context, link wire.Link, done bool) (s *session, err error) {
 	err = h.useRelayOf(ctx, link)
-	changedByOwner := done && errors.Is(err, ErrOtherRelay)
+	changedByOwner := done && errors.Is(err, errOtherRelay)
 	if err == nil || changedByOwner {
 		s, err = h.relay.connectNow(ctx)
 	}

@@ -110,7 +110,7 @@ func TestLinkMovesNoWorkingHost(t *testing.T) {
 	link := w.relay.linkAt(w.relay.publicURL)
 	alpha.useLink(link)
 	link.Fingerprint = alpha.Key().Fingerprint()
-	alpha.wantJoinError(link, ErrOtherRelay, "--home DIR; leaving")
+	alpha.wantJoinError(link, errOtherRelay, "--home DIR; leaving")
 	testkit.Equal(t, "URL", alpha.RelayURL(), w.relay.url)
 }
 

@@ -40,10 +40,10 @@ func (h *Host) useRelayOf(ctx context.Context, link wire.Link) error {
 		}
 		return h.pinLinkRelay(ctx, h.relayURL(), link.Fingerprint)
 	case h.opts.RelayURL != "":
-		return fmt.Errorf("%w, %s: MBX_RELAY_URL is set to %s: %s, without that variable", ErrOtherRelay, url, current.URL, useOtherHome)
+		return fmt.Errorf("%w, %s: MBX_RELAY_URL is set to %s: %s, without that variable", errOtherRelay, url, current.URL, useOtherHome)
 	case !current.Key.IsZero() || current.Enrolled != "": // a v1 relay has no key
 		return fmt.Errorf("%w, %s, and this host uses %s: %s; leaving its relay (agentmbx relay unset) would cut this host off from its peers there, and from mail that is waiting there",
-			ErrOtherRelay, url, current.URL, useOtherHome)
+			errOtherRelay, url, current.URL, useOtherHome)
 	}
 	if err := h.checkLinkKey(ctx, url, link.Fingerprint); err != nil {
 		return err
@@ -54,7 +54,7 @@ func (h *Host) useRelayOf(ctx context.Context, link wire.Link) error {
 	return h.saveLinkInvite(ctx, url, link)
 }
 
-// checkLinkKey returns ErrOtherRelay if this host trusts another key at url.
+// checkLinkKey returns errOtherRelay if this host trusts another key at url.
 func (h *Host) checkLinkKey(ctx context.Context, url, fingerprint string) error {
 	r, err := h.db.Load(ctx, hostdb.LoadRelay, url)
 	if err != nil {
@@ -66,7 +66,7 @@ func (h *Host) checkLinkKey(ctx context.Context, url, fingerprint string) error 
 	}
 	if trusted != "" && trusted != fingerprint {
 		return fmt.Errorf("%w: it has the key %s, and this host trusts only %s at %s; if the relay's operator confirms the new key, run agentmbx relay set %[4]s --key %[2]s",
-			ErrOtherRelay, fingerprint, trusted, url)
+			errOtherRelay, fingerprint, trusted, url)
 	}
 	return nil
 }

@@ -281,7 +281,7 @@ func TestLinkReplacesNoV1RelayInUse(t *testing.T) {
 	work.reopen()
 	testkit.Must(work.SetRelay(t.Context(), w.relay.url, ""))
 	testkit.Equal(t, "state", work.tick().Relay.State, "ok-v1")
-	work.wantJoinError(link, ErrOtherRelay, "relay unset")
+	work.wantJoinError(link, errOtherRelay, "relay unset")
 	testkit.Equal(t, "relay", work.RelayURL(), w.relay.url)
 }
 
@@ -300,12 +300,12 @@ func TestLinkReplacesNoTrustedRelay(t *testing.T) {
 	testkit.Equal(t, "key mismatch", mismatch, true)
 	work.wantJoinError(elsewhere, ErrRelayUnusable, deadAddr) // a relay that was never reached may be replaced
 	work.useLink(link)
-	work.wantJoinError(wrongKey, ErrOtherRelay, "trusts only")
-	work.wantJoinError(elsewhere, ErrOtherRelay, "relay unset")
+	work.wantJoinError(wrongKey, errOtherRelay, "trusts only")
+	work.wantJoinError(elsewhere, errOtherRelay, "relay unset")
 	work.useLink(alias)
 	testkit.Equal(t, "relay", work.RelayURL(), w.relay.url)
 	_, err = home.NewPairLink(t.Context(), LinkOptions{Life: LinkLife, Invite: elsewhere})
-	testkit.Equal(t, "an invite for another relay is refused", errors.Is(err, ErrOtherRelay), true)
+	testkit.Equal(t, "an invite for another relay is refused", errors.Is(err, errOtherRelay), true)
 }
 
 func TestRelayWithoutPairingIsExplained(t *testing.T) {
@@ -361,7 +361,7 @@ func TestUnusedLinksAreLimitedButUsedOnesAreNot(t *testing.T) {
 			home.link()
 		}
 		_, err := home.NewPairLink(t.Context(), LinkOptions{Life: LinkLife})
-		testkit.Equal(t, "error", err, ErrTooManyLinks)
+		testkit.Equal(t, "error", err, errTooManyLinks)
 		w.clock.Advance(LinkLife + time.Second)
 	}
 	proxy := w.newProxy()

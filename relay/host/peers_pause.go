@@ -18,8 +18,8 @@ import (
 // fails or expires because of it, and Resume undoes it. The host's rotations, its receipts and its
 // requests to stop its own tasks still apply, because they would be lost if the report were false.
 
-// ErrNotPaused is returned by [Host.Resume] for a host that is not paused.
-var ErrNotPaused = errors.New("no host with this name is paused: see agentmbx status")
+// errNotPaused is returned by [Host.Resume] for a host that is not paused.
+var errNotPaused = errors.New("no host with this name is paused: see agentmbx status")
 
 // reasonPaused explains why something does not leave for a host.
 const reasonPaused = "the host is paused, because the relay reports that it was stolen"
@@ -113,7 +113,7 @@ func (h *Host) Resume(ctx context.Context, name string) (Resumption, error) {
 		}
 		hosts = slices.DeleteFunc(hosts, func(k hostdb.KnownHost) bool { return k.HostID() != wire.FoldName(name) })
 		if len(hosts) == 0 {
-			return r, fmt.Errorf("%s: %w", display.Line(name), ErrNotPaused)
+			return r, fmt.Errorf("%s: %w", display.Line(name), errNotPaused)
 		}
 		newest := slices.MaxFunc(hosts, func(a, b hostdb.KnownHost) int { return cmp.Compare(a.Until, b.Until) })
 		r.Left = true

@@ -94,7 +94,7 @@ func TestStolenPeerIsPaused(t *testing.T) {
 			alpha.wantPaused("beta", false)
 			alpha.wantOffered(waiting, later)
 			wantConfirmedOnce(alpha, beta, secret)
-			testkit.ErrorIs(t, "a second resume", errorOf(alpha.Resume(t.Context(), "beta")), ErrNotPaused)
+			testkit.ErrorIs(t, "a second resume", errorOf(alpha.Resume(t.Context(), "beta")), errNotPaused)
 		})
 	}
 }
@@ -228,7 +228,7 @@ func TestRemovalMakesAPauseFinal(t *testing.T) {
 			alpha.remove(beta)
 			alpha.lookUpPeers()
 			alpha.wantPaused("beta", false)
-			testkit.ErrorIs(t, "resume", errorOf(alpha.Resume(t.Context(), "beta")), ErrNotPaused)
+			testkit.ErrorIs(t, "resume", errorOf(alpha.Resume(t.Context(), "beta")), errNotPaused)
 			alpha.wantWithheld(task)
 			testkit.Equal(t, "marked as paused", testkit.Must(alpha.Agent("reviewer").Read(t.Context(), task)).SenderPaused, false)
 		})

@@ -24,7 +24,7 @@ func (h *testHost) resendAll(view View) int {
 func TestMembersFollowAReplacement(t *testing.T) {
 	home, ann, bob := newGroup(t)
 	_, err := ann.NewPairLink(t.Context(), LinkOptions{Life: LinkLife, Replace: "bob"})
-	testkit.ErrorIs(t, "a link from a member", err, ErrNotIntroducer)
+	testkit.ErrorIs(t, "a link from a member", err, errNotIntroducer)
 	wantMailBothWays(ann, bob)
 	fromLost := bob.sendByRelay(ann, "read later")
 	ann.send(bob, "cancelled")

@@ -48,7 +48,7 @@ func TestPinAppliesToAnotherSpellingOfTheURL(t *testing.T) {
 	if _, ok := errors.AsType[*KeyMismatchError](err); !ok {
 		t.Fatalf("relay set: got %v; want a *KeyMismatchError", err)
 	}
-	testkit.ErrorIs(t, "a link", alpha.checkLinkKey(t.Context(), other, second.Public().Fingerprint()), ErrOtherRelay)
+	testkit.ErrorIs(t, "a link", alpha.checkLinkKey(t.Context(), other, second.Public().Fingerprint()), errOtherRelay)
 	testkit.Equal(t, "state", alpha.stateAt(other), "key-mismatch")
 	testkit.Equal(t, "the stored pin", alpha.storedPin(other), pinOf(first))
 

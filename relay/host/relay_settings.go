@@ -226,7 +226,7 @@ func (rt *relayTransport) connectNow(ctx context.Context) (*session, error) {
 
 func (rt *relayTransport) connectTo(ctx context.Context, url string) (*session, error) {
 	if url == "" {
-		return nil, ErrNoRelay
+		return nil, errNoRelay
 	}
 	if err := rt.db.Write(ctx, func(t *hostdb.Tx) error { return hostdb.EndRelayBackoff(t, url) }); err != nil {
 		return nil, err

@@ -19,7 +19,7 @@ var (
 	ErrNotFound   = errors.New("not found")
 	ErrRefused    = errors.New("refused")
 	ErrBadCall    = errors.New("bad call")
-	ErrNotRunning = errors.New("no issuer is running in this folder: start one with agentmbx accounts dev --dir DIR --relay URL")
+	errNotRunning = errors.New("no issuer is running in this folder: start one with agentmbx accounts dev --dir DIR --relay URL")
 )
 
 // adminError wraps one of those errors with a message for the operator.
@@ -114,12 +114,12 @@ type Client struct {
 }
 
 // Dial returns a client for the issuer that is running in dir. If there is none, Dial or a
-// later call returns ErrNotRunning.
+// later call returns errNotRunning.
 func Dial(dir string) (*Client, error) {
 	path := filepath.Join(dir, endpointFile)
 	doc, err := readPrivate(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, ErrNotRunning
+		return nil, errNotRunning
 	}
 	if err != nil {
 		return nil, err
@@ -173,7 +173,7 @@ func (c *Client) postJSON(ctx context.Context, path string, q, to any) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		return ErrNotRunning // a killed issuer leaves its endpoint file behind
+		return errNotRunning // a killed issuer leaves its endpoint file behind
 	}
 	defer resp.Body.Close()
 	doc, err := io.ReadAll(io.LimitReader(resp.Body, maxStateFile))
@@ -184,11 +184,11 @@ func (c *Client) postJSON(ctx context.Context, path string, q, to any) error {
 	case http.StatusOK:
 		return wire.Decode(doc, to)
 	case http.StatusUnauthorized, http.StatusNotFound:
-		return ErrNotRunning // another program has its port now
+		return errNotRunning // another program has its port now
 	}
 	var p oauthError
 	if err := wire.Decode(doc, &p); err != nil || p.Text == "" {
-		return ErrNotRunning
+		return errNotRunning
 	}
 	if kind, known := adminErrorKinds[p.Code]; known {
 		return adminError{kind, p.Text}

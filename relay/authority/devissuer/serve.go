@@ -40,7 +40,7 @@ func (i *Issuer) Serve(ctx context.Context, l net.Listener, ready func() error) 
 	if err == nil {
 		err = safefile.Write(path, doc, true)
 	}
-	defer os.Remove(path) // if this fails, clients still report ErrNotRunning
+	defer os.Remove(path) // if this fails, clients still report errNotRunning
 	if err == nil && ready != nil {
 		err = ready()
 	}

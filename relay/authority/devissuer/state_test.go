@@ -147,8 +147,8 @@ func TestRotate(t *testing.T) {
 // Admin commands reach the issuer at the endpoint that its folder records.
 func TestCommands(t *testing.T) {
 	r := newRig(t, nil)
-	if _, err := Dial(r.o.Dir); !errors.Is(err, ErrNotRunning) {
-		t.Errorf("before: got %v; want %v", err, ErrNotRunning)
+	if _, err := Dial(r.o.Dir); !errors.Is(err, errNotRunning) {
+		t.Errorf("before: got %v; want %v", err, errNotRunning)
 	}
 	l, err := net.Listen("tcp4", "127.0.0.1:0")
 	testkit.NoError(t, err)
@@ -210,13 +210,13 @@ func TestCommands(t *testing.T) {
 	testkit.NoError(t, err)
 	stop()
 	testkit.NoError(t, <-ended)
-	if _, err := Dial(r.o.Dir); !errors.Is(err, ErrNotRunning) {
-		t.Errorf("after: got %v; want %v", err, ErrNotRunning)
+	if _, err := Dial(r.o.Dir); !errors.Is(err, errNotRunning) {
+		t.Errorf("after: got %v; want %v", err, errNotRunning)
 	}
 	testkit.NoError(t, os.WriteFile(filepath.Join(r.o.Dir, endpointFile), left, 0o600)) // as a killed issuer would leave it
 	c, err = Dial(r.o.Dir)
 	testkit.NoError(t, err)
-	if _, err := c.Hosts(t.Context()); !errors.Is(err, ErrNotRunning) {
-		t.Errorf("killed: got %v; want %v", err, ErrNotRunning)
+	if _, err := c.Hosts(t.Context()); !errors.Is(err, errNotRunning) {
+		t.Errorf("killed: got %v; want %v", err, errNotRunning)
 	}
 }

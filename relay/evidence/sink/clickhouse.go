@@ -199,7 +199,7 @@ func (c *ClickHouse) Write(ctx context.Context, events []evidence.Event) (failed
 // their content, it splits them in half until it finds the rows to add to failed.
 func (c *ClickHouse) insertParts(ctx context.Context, settings url.Values, rows [][]byte, first int, failed map[int]error) error {
 	err := c.insertRows(ctx, settings, eventsTable, rows)
-	if e, ok := errors.AsType[*ClickHouseError](err); !ok || !e.rejectsData() {
+	if e, ok := errors.AsType[*clickHouseError](err); !ok || !e.rejectsData() {
 		return err
 	}
 	if len(rows) == 1 {

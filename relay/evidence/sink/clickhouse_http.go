@@ -117,16 +117,16 @@ func responseError(resp *http.Response, body []byte) error {
 		code = string(m[1])
 	}
 	if n, err := strconv.Atoi(code); err == nil && n > 0 {
-		return &ClickHouseError{Status: resp.StatusCode, Code: n}
+		return &clickHouseError{Status: resp.StatusCode, Code: n}
 	}
 	if resp.StatusCode != http.StatusOK {
-		return &ClickHouseError{Status: resp.StatusCode}
+		return &clickHouseError{Status: resp.StatusCode}
 	}
 	return nil
 }
 
-// ClickHouseError is an error response from ClickHouse, or from a proxy in front of it.
-type ClickHouseError struct {
+// clickHouseError is an error response from ClickHouse, or from a proxy in front of it.
+type clickHouseError struct {
 	Status int // HTTP status
 	Code   int // ClickHouse's error code, or 0 if the response has none
 }
@@ -170,16 +170,16 @@ var dataErrors = []int{6, 25, 26, 27, 36, 38, 41, 69, 72, 131, 321, 376, 395, 46
 
 // rejectsData reports whether the error is about the rows that were sent, so that a smaller
 // batch, or one without a faulty row, may succeed.
-func (e *ClickHouseError) rejectsData() bool {
+func (e *clickHouseError) rejectsData() bool {
 	return e.Status == http.StatusRequestEntityTooLarge || slices.Contains(dataErrors, e.Code)
 }
 
 // Is matches [evidence.ErrSinkMisconfigured] for errors about the schema or about settings.
-func (e *ClickHouseError) Is(target error) bool {
+func (e *clickHouseError) Is(target error) bool {
 	return target == evidence.ErrSinkMisconfigured && misconfigurations[e.Code] != ""
 }
 
-func (e *ClickHouseError) Error() string {
+func (e *clickHouseError) Error() string {
 	text := fmt.Sprintf("ClickHouse returned HTTP %d", e.Status)
 	if e.Code > 0 {
 		text += fmt.Sprintf(", code %d", e.Code)

@@ -89,7 +89,7 @@ func (c *ClickHouse) negotiateSettings(ctx context.Context) (url.Values, error) 
 
 // errorCode returns ClickHouse's code for err, or 0 if it has none.
 func errorCode(err error) int {
-	if e, ok := errors.AsType[*ClickHouseError](err); ok {
+	if e, ok := errors.AsType[*clickHouseError](err); ok {
 		return e.Code
 	}
 	return 0

@@ -49,7 +49,7 @@ var (
 	ErrNoRecord  = errors.New("this host is not signed in: run agentmbx login --base-url URL")
 	ErrBadRecord = errors.New("account.json is invalid: sign in again with agentmbx login --base-url URL")
 	ErrNoKey     = errors.New("cloud.key is missing: restore it from a backup, or run agentmbx logout and then agentmbx login --base-url URL")
-	ErrBadKey    = errors.New("cloud.key is not a key file: restore it from a backup, or move it away and run agentmbx logout and then agentmbx login --base-url URL")
+	errBadKey    = errors.New("cloud.key is not a key file: restore it from a backup, or move it away and run agentmbx logout and then agentmbx login --base-url URL")
 )
 
 // ReadRecord reads a home's account.json. It returns ErrNoRecord when there is
@@ -153,7 +153,7 @@ func ReadKey(home string) (wire.PrivateKey, error) {
 	}
 	k, err := wire.ParseKeyFile(input.Text(data))
 	if err != nil {
-		return wire.PrivateKey{}, ErrBadKey
+		return wire.PrivateKey{}, errBadKey
 	}
 	return k, nil
 }

@@ -23,8 +23,8 @@ const clientID = "agentmbx-cli"
 
 // Errors that Login returns when the user does not approve the sign-in.
 var (
-	ErrDenied  = errors.New("the sign-in was denied: run agentmbx login --base-url URL again if that was a mistake")
-	ErrExpired = errors.New("the code expired before it was approved: run agentmbx login --base-url URL again")
+	errDenied  = errors.New("the sign-in was denied: run agentmbx login --base-url URL again if that was a mistake")
+	errExpired = errors.New("the code expired before it was approved: run agentmbx login --base-url URL again")
 )
 
 // Prompt holds the page that the user must open and the code to enter there. Its text comes
@@ -213,7 +213,7 @@ func runDeviceFlow(ctx context.Context, c *issuerClient, base string, o LoginOpt
 	pollCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(timeouts.Of(pollGrace), cancel) })()
-	expired := ErrExpired
+	expired := errExpired
 	for wait := interval; ; {
 		if err := o.Wait(ctx, wait); err != nil {
 			return nil, err
@@ -225,8 +225,8 @@ func runDeviceFlow(ctx context.Context, c *issuerClient, base string, o LoginOpt
 			"grant_type":  {"urn:ietf:params:oauth:grant-type:device_code"},
 			"device_code": {jsonString(a.Device)}, "client_id": {clientID},
 		})
-		if expired = ErrExpired; netutil.IsCloudflare(err) {
-			expired = fmt.Errorf("%w; %w", err, ErrExpired)
+		if expired = errExpired; netutil.IsCloudflare(err) {
+			expired = fmt.Errorf("%w; %w", err, errExpired)
 		}
 		if isTemporary(err) {
 			wait = min(max(wait, time.Second)*2, maxPollInterval) // keep polling, since the user may be entering the code
@@ -237,9 +237,9 @@ func runDeviceFlow(ctx context.Context, c *issuerClient, base string, o LoginOpt
 		case "slow_down":
 			interval += defaultPollInterval
 		case "access_denied":
-			return nil, ErrDenied
+			return nil, errDenied
 		case "expired_token":
-			return nil, ErrExpired
+			return nil, errExpired
 		default:
 			return body, err
 		}

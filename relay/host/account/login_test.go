@@ -115,10 +115,10 @@ func TestLoginFails(t *testing.T) {
 		is         error
 		session    bool
 	}{
-		{name: "denied", token: oauthError(400, "access_denied"), is: ErrDenied},
-		{name: "expired", token: oauthError(400, "expired_token"), is: ErrExpired},
-		{name: "never approved", token: oauthError(400, "authorization_pending"), is: ErrExpired},
-		{name: "unreachable for good", token: dropConnection, is: ErrExpired},
+		{name: "denied", token: oauthError(400, "access_denied"), is: errDenied},
+		{name: "expired", token: oauthError(400, "expired_token"), is: errExpired},
+		{name: "never approved", token: oauthError(400, "authorization_pending"), is: errExpired},
+		{name: "unreachable for good", token: dropConnection, is: errExpired},
 		{name: "another error", token: oauthError(400, "invalid_grant"), want: "returned 400 invalid_grant"},
 		{name: "not a bearer", token: func(w http.ResponseWriter) {
 			writeJSON(w, 200, map[string]string{"access_token": testBearer, "token_type": "DPoP"})
@@ -253,7 +253,7 @@ func TestCloudKey(t *testing.T) {
 	if err := os.WriteFile(path, []byte("secret nonsense"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := loadOrCreateCloudKey(home); !errors.Is(err, ErrBadKey) || strings.Contains(err.Error(), "nonsense") {
+	if _, err := loadOrCreateCloudKey(home); !errors.Is(err, errBadKey) || strings.Contains(err.Error(), "nonsense") {
 		t.Errorf("damaged: got %v; want ErrBadKey", err)
 	}
 }

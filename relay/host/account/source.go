@@ -189,7 +189,7 @@ func (s *Source) Token(ctx context.Context, relay string, timeout time.Duration)
 
 func (s *Source) fetchResult(relay string, kind Kind) fetchResult {
 	a := fetchResult{relay: relay, kind: kind}
-	if !IsSecureURL(relay) {
+	if !isSecureURL(relay) {
 		a.err = errors.New("tokens are not sent over plain HTTP: use the relay's https URL")
 	}
 	if a.err == nil {

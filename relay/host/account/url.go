@@ -14,7 +14,7 @@ var errBase = errors.New("not a valid issuer URL: use https://HOST[/PATH] withou
 // use HTTPS or be on loopback, because tokens are sent to it. The error does not quote s.
 func ParseBase(s string) (string, error) {
 	s = strings.TrimRight(s, "/")
-	if !IsSecureURL(s) || strings.Contains(s, "?") {
+	if !isSecureURL(s) || strings.Contains(s, "?") {
 		return "", errBase
 	}
 	return s, nil
@@ -52,8 +52,8 @@ func parseURL(s string) (u *url.URL, ok bool) {
 	return u, true
 }
 
-// IsSecureURL reports whether a token may be sent to this URL, which must use HTTPS or be on loopback.
-func IsSecureURL(relay string) bool {
+// isSecureURL reports whether a token may be sent to this URL, which must use HTTPS or be on loopback.
+func isSecureURL(relay string) bool {
 	u, ok := parseURL(relay)
 	if !ok {
 		return false

@@ -19,7 +19,7 @@ func readSignatureHeaders(h http.Header) (hp signatureHeaders, ok bool) {
 	for _, f := range [...]struct {
 		name string
 		to   *string
-	}{{wire.HeaderHost, &hp.host}, {wire.HeaderTS, &hp.ts}, {wire.HeaderSig, &hp.sig}, {HeaderPort, &hp.port}} {
+	}{{wire.HeaderHost, &hp.host}, {wire.HeaderTS, &hp.ts}, {wire.HeaderSig, &hp.sig}, {headerPort, &hp.port}} {
 		switch lines := h.Values(f.name); len(lines) {
 		case 0:
 		case 1:

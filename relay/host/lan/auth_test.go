@@ -168,7 +168,7 @@ func TestSeen(t *testing.T) {
 	} {
 		req := r.signedRequest("GET", "/v1/enc-key", "")
 		if port != "" {
-			req.Header.Set(HeaderPort, port)
+			req.Header.Set(headerPort, port)
 		}
 		r.want(http.StatusOK, req)
 		if got := r.node.seen[len(r.node.seen)-1]; got != want {

@@ -164,7 +164,7 @@ func (c *Client) newRequest(ctx context.Context, caller *Caller, method, addr, p
 	req.Header.Set(wire.HeaderTS, ts)
 	req.Header.Set(wire.HeaderSig, sig)
 	if caller.Port > 0 && caller.Port <= 65535 {
-		req.Header.Set(HeaderPort, strconv.Itoa(caller.Port))
+		req.Header.Set(headerPort, strconv.Itoa(caller.Port))
 	}
 	return req, nil
 }

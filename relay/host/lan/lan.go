@@ -17,8 +17,8 @@ import (
 // DefaultPort is the port on which a host listens by default.
 const DefaultPort = 7373
 
-// HeaderPort names the sender's own LAN port. It is not signed.
-const HeaderPort = "x-mbx-port"
+// headerPort names the sender's own LAN port. It is not signed.
+const headerPort = "x-mbx-port"
 
 // Size limits of requests and responses.
 const (

@@ -18,7 +18,7 @@ const (
 	ClassMalformed
 )
 
-// Reasons for a rejected item. The protocol fixes their text, so ParseClass can rely on it.
+// Reasons for a rejected item. The protocol fixes their text, so parseClass can rely on it.
 const (
 	ReasonRate              = "rate"
 	ReasonQuota             = "quota:" // a prefix
@@ -28,8 +28,8 @@ const (
 	ReasonConflict          = "conflict"
 )
 
-// ParseClass returns the class of a stored rejection, which has only its reason.
-func ParseClass(reason string) Class {
+// parseClass returns the class of a stored rejection, which has only its reason.
+func parseClass(reason string) Class {
 	switch {
 	case reason == ReasonRate:
 		return ClassRate

@@ -39,7 +39,7 @@ type Rejection struct {
 }
 
 // Kind returns the name of the class that covers the reason, such as "quota".
-func (r Rejection) Kind() string { return ClassNames[ParseClass(r.Reason)] }
+func (r Rejection) Kind() string { return ClassNames[parseClass(r.Reason)] }
 
 type rejectionKey struct {
 	sender, target             wire.PublicKey

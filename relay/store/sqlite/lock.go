@@ -35,9 +35,9 @@ type Holder struct {
 	Since        time.Time `json:"since"`                   // when the lock was taken
 }
 
-// ThisProcess describes the calling process. Since is left zero: it is filled
+// thisProcess describes the calling process. Since is left zero: it is filled
 // in when the lock is taken.
-func ThisProcess() Holder {
+func thisProcess() Holder {
 	host, _ := os.Hostname() // the other fields are enough if this fails
 	return Holder{PID: os.Getpid(), Host: host, DeploymentID: os.Getenv("RAILWAY_DEPLOYMENT_ID")}
 }
@@ -76,7 +76,7 @@ func (e *LockedError) nextStep() string {
 	// Stopping the relay of one's own deployment would end the shell too.
 	const besideRelay = "if that is a command, wait for it to end; for what works beside a running relay, see docs/troubleshoot/README.md#on-railway"
 	switch {
-	case e.Holder.DeploymentID != "" && e.Holder.DeploymentID != ThisProcess().DeploymentID:
+	case e.Holder.DeploymentID != "" && e.Holder.DeploymentID != thisProcess().DeploymentID:
 		return "wait for that deployment to end, or remove it, then try again"
 	case e.Holder.PID == 0:
 		return display.Advice("find it with `fuser "+e.Path+"` and stop it, then try again", besideRelay)
@@ -119,7 +119,7 @@ func AcquireLock(ctx context.Context, dir string, wait time.Duration, notify fun
 		var refusal error = &LockedError{Path: path, Holder: readHolder(path)}
 		if l != nil {
 			if l.claim, err = claim.Acquire(ctx, filepath.Join(dir, FileName)); err == nil {
-				l.writeHolder(ThisProcess())
+				l.writeHolder(thisProcess())
 				return l, nil
 			}
 			if releaseErr := l.Release(); releaseErr != nil || !errors.Is(err, claim.ErrInUse) {

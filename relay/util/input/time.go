@@ -11,9 +11,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 )
 
-// ErrDateOrder is returned for a date such as 01/02/2026. Dates such as 25/12/2026
+// errDateOrder is returned for a date such as 01/02/2026. Dates such as 25/12/2026
 // return it too, so that a script does not work on some days and fail on others.
-var ErrDateOrder = errors.New("the order of day and month is ambiguous: use YYYY-MM-DD")
+var errDateOrder = errors.New("the order of day and month is ambiguous: use YYYY-MM-DD")
 
 var (
 	errTime    = errors.New("expected a time such as 2026-12-01 or 2026-12-01T09:30:00Z")
@@ -123,7 +123,7 @@ func parseDate(s string, now time.Time) (time.Time, error) {
 	case s == "":
 		return time.Time{}, errNoDate
 	case yearLast().MatchString(s):
-		return time.Time{}, ErrDateOrder
+		return time.Time{}, errDateOrder
 	}
 	day, err := parseLayouts(dateFiller().ReplaceAllString(s, "$1$2 "), "2006 1 2", "20060102", "2006 Jan 2", "2 Jan 2006", "2 January 2006", "Jan 2 2006", "January 2 2006")
 	if err == nil && named != "" && !strings.EqualFold(named[:3], day.Format("Mon")) {

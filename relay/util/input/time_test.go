@@ -18,7 +18,7 @@ func TestTime(t *testing.T) {
 		errNoDate.Error():        {"22:00", "10pm UTC"},
 		errWeekday.Error():       {"Mon 1 Feb 2026"},
 		"2026-02-01T21:30:00.5Z": {"2026-02-01T23:30:00.500+02:00"},
-		ErrDateOrder.Error():     {"01/02/2026", "1.2.26", "25-12-2026 10:00"},
+		errDateOrder.Error():     {"01/02/2026", "1.2.26", "25-12-2026 10:00"},
 		errTime.Error():          {"", "2026", "2026-02-30", "2026-02-01-09", "2026-02-01 25:00", "2026020109", "1 Feb 26", "1 Feb", "today"},
 	} {
 		for _, text := range texts {

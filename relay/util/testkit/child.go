@@ -139,8 +139,8 @@ func (c *Child) Wait() (lines []string, killed bool) {
 	return c.lines, killed
 }
 
-// WaitKilled is Wait for a child that must end by SIGKILL.
-func (c *Child) WaitKilled() (lines []string) {
+// waitKilled is Wait for a child that must end by SIGKILL.
+func (c *Child) waitKilled() (lines []string) {
 	c.t.Helper()
 	lines, killed := c.Wait()
 	if !killed {
@@ -154,7 +154,7 @@ func (c *Child) WaitKilled() (lines []string) {
 func (c *Child) KillAndWait() (lines []string) {
 	c.t.Helper()
 	c.Kill()
-	return c.WaitKilled()
+	return c.waitKilled()
 }
 
 // KillAt is KillAndWait once the child has printed line.

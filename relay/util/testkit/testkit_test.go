@@ -110,7 +110,7 @@ func TestWaits(t *testing.T) {
 func TestChild(t *testing.T) {
 	EqualSlices(t, "KillAt", start(t, "wait").KillAt("here"), []string{"started", "here"})
 	EqualSlices(t, "KillAfter", start(t, "count").KillAfter(3)[:3], []string{"started", "0", "1"})
-	EqualSlices(t, "KillSelf", start(t, "die").WaitKilled(), []string{"started"})
+	EqualSlices(t, "KillSelf", start(t, "die").waitKilled(), []string{"started"})
 
 	c := start(t, "read")
 	c.WaitForLine("started")
@@ -125,5 +125,5 @@ func TestChild(t *testing.T) {
 func TestChildThatMisbehaves(t *testing.T) {
 	Contains(t, "it fails", failureOf(t, func(t testing.TB) { start(t, "fail").Wait() }), "no space")
 	Contains(t, "it ends early", failureOf(t, func(t testing.TB) { start(t, "exit").KillAt("here") }), "too early")
-	Contains(t, "it is not killed", failureOf(t, func(t testing.TB) { start(t, "exit").WaitKilled() }), "want it killed")
+	Contains(t, "it is not killed", failureOf(t, func(t testing.TB) { start(t, "exit").waitKilled() }), "want it killed")
 }

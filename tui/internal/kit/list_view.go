@@ -98,7 +98,7 @@ func (m List[T]) drawRows(a listAreas) []string {
 	panel := e.Panel(widget.Truncate(m.spec.Title, max(minTitle, e.Width-borderCells-len(count)-widget.Width(widget.Sanitise(filter)))) + count)
 	panel.Highlight, panel.Caption = filter, m.spec.Caption
 	if m.list.filter.open {
-		panel.Caption = m.spec.Grammar.Hint()
+		panel.Caption = m.spec.Grammar.hint()
 	}
 	panel.Note, panel.Position = m.list.note(), t.Position(height)
 	table := t.Lines(e.Width, height, m.list.emptyText(m.list.filter.emptyText(m.spec.Empty)))

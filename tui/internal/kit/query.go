@@ -34,8 +34,8 @@ var spellings = map[string]string{"sender": "from", "target": "to", "by": "actor
 // examples has a value of each field for the hint.
 var examples = map[string]string{"from": "HOST", "to": "HOST", "host": "HOST", "actor": "NAME", "kind": "KIND", "since": "12h", "until": "1h"}
 
-// Hint lists what a filter can contain.
-func (g Grammar) Hint() string {
+// hint lists what a filter can contain.
+func (g Grammar) hint() string {
 	words := append([]string{"any text"}, g.Kinds...)
 	for _, name := range g.Fields {
 		if name != "kind" || g.Kinds == nil {

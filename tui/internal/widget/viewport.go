@@ -44,13 +44,13 @@ func Visible(lines []string, top, h int) (visible []string, position string) {
 	return lines[v.YOffset:][:v.Height:v.Height], fmt.Sprintf("lines %d-%d of %d", v.YOffset+1, v.YOffset+v.Height, len(lines))
 }
 
-// ScrollHint follows a position where j and k scroll.
-const ScrollHint = " (j/k to scroll)"
+// scrollHint follows a position where j and k scroll.
+const scrollHint = " (j/k to scroll)"
 
 // Scrolled draws sanitised lines from the offset top in the panel.
 func (p Panel) Scrolled(lines []string, top, w, h int) []string {
 	if lines, p.Position = Visible(lines, top, h-PanelLines); p.Position != "" {
-		p.Position += ScrollHint
+		p.Position += scrollHint
 	}
 	return p.Draw(p.Padded(lines), w, h)
 }
@@ -62,7 +62,7 @@ func ScrolledView(t *Theme, lines []string, top, w, h int) string {
 		return Block(lines, w, h)
 	}
 	visible, position := Visible(lines, top, h-1)
-	return Block(append(visible, t.Faint(Truncate(position+ScrollHint, w))), w, h)
+	return Block(append(visible, t.Faint(Truncate(position+scrollHint, w))), w, h)
 }
 
 // ScrolledHeight returns how many of n lines a ScrolledView of h lines shows.

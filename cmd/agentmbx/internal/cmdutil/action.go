@@ -39,7 +39,7 @@ func BindAction(cmd *cobra.Command, requireReason bool) *ActionFlags {
 		cmd.Flags().Lookup("reason").Usage += " (required)"
 		Require(cmd, "reason")
 	}
-	Check(cmd, func([]string) error { return CheckAction(f.Action()) })
+	Check(cmd, func([]string) error { return checkAction(f.Action()) })
 	return f
 }
 
@@ -88,13 +88,13 @@ func BindReason(cmd *cobra.Command, usage string) *admin.Action {
 	cmd.Flags().StringVar(&a.Reason, "reason", "", usage)
 	Check(cmd, func([]string) error {
 		a.Actor = Actor()
-		return CheckAction(*a)
+		return checkAction(*a)
 	})
 	return a
 }
 
-// CheckAction rejects invalid UTF-8, which JSON encoding would silently replace.
-func CheckAction(a admin.Action) error {
+// checkAction rejects invalid UTF-8, which JSON encoding would silently replace.
+func checkAction(a admin.Action) error {
 	switch {
 	case !utf8.ValidString(a.Reason):
 		return errkind.Usage(errors.New("--reason must be valid UTF-8"))

@@ -20,7 +20,7 @@ func IDArgs(cmd *cobra.Command, of string) *[]int64 {
 			return err
 		}
 		for _, arg := range args {
-			id, err := RowID(arg, "it")
+			id, err := rowID(arg, "it")
 			if err != nil || id == 0 {
 				return errkind.Usage(fmt.Errorf("%s is not the number of %s", QuoteValue(arg), of))
 			}
@@ -47,9 +47,9 @@ func IDsOrAll(cmd *cobra.Command, of, what, allUsage string) *[]int64 {
 	return IDArgs(cmd, of)
 }
 
-// RowID parses the number of a row; "" is 0. Unlike input.Int it rejects "101,102",
+// rowID parses the number of a row; "" is 0. Unlike input.Int it rejects "101,102",
 // which is more likely two IDs than one.
-func RowID(text, what string) (int64, error) {
+func rowID(text, what string) (int64, error) {
 	if text == "" {
 		return 0, nil
 	}

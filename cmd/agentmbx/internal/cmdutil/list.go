@@ -292,7 +292,7 @@ func AgeDescriber(out io.Writer) describe.Describer {
 // PageByID returns a page of a list that is ordered by ID, newest first. The cursor is the
 // last ID on the page. fetch reports whether more rows follow.
 func PageByID[T any](p admin.Paging, id func(T) int64, fetch func(before int64, limit int) (found []T, more bool, err error)) (page admin.Page[T], err error) {
-	before, err := RowID(p.After, "--before")
+	before, err := rowID(p.After, "--before")
 	if err != nil {
 		return page, err
 	}

@@ -71,8 +71,8 @@ func (h *Histogram) Quantile(q float64) time.Duration {
 	return h.Max()
 }
 
-// Reset empties the histogram. Durations that are added concurrently may be lost.
-func (h *Histogram) Reset() {
+// reset empties the histogram. Durations that are added concurrently may be lost.
+func (h *Histogram) reset() {
 	for b := range h.buckets {
 		h.buckets[b].Store(0)
 	}

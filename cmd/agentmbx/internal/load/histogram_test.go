@@ -68,7 +68,7 @@ func TestHistogramQuantileIsNeverOverMax(t *testing.T) {
 	if got := h.Quantile(0.999); got != time.Second {
 		t.Errorf("p99.9: got %v; want 1s, not the end of its bucket", got)
 	}
-	h.Reset()
+	h.reset()
 	if h.Count() != 0 || h.Quantile(1) != 0 {
 		t.Error("a reset histogram holds something")
 	}

@@ -45,7 +45,7 @@ func (r *loadRun) reportProgress() {
 			for _, t := range r.targets {
 				p.UnderWay += t.backlogSize()
 			}
-			r.latencies.recent.Reset()
+			r.latencies.recent.reset()
 			was, at = items, now
 			r.Show(p)
 		}

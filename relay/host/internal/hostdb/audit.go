@@ -27,6 +27,6 @@ type AuditEntry struct {
 
 // AuditLog returns up to limit entries, newest first. An empty event matches all of them.
 func AuditLog(t *Tx, event string, limit int) ([]AuditEntry, error) {
-	return t.Collect(func(e *AuditEntry) []any { return []any{ScanMillis(&e.At), &e.Event, &e.Detail} },
+	return t.Collect(func(e *AuditEntry) []any { return []any{scanMillis(&e.At), &e.Event, &e.Detail} },
 		"SELECT at, event, detail FROM audit WHERE ?1 = '' OR event = ?1 ORDER BY id DESC LIMIT ?2", event, limit)
 }

@@ -28,7 +28,7 @@ func MarkConfirmed(t *Tx, msg string, p *Peer) error {
 	if err := errors.Join(resendEarlier(t, msg, p.HostID), EndRoute(t, msg, p.HostID, "settled", "confirmed")); err != nil {
 		return err
 	}
-	err := t.ExecAll([]string{
+	err := t.execAll([]string{
 		// A late receipt overrides an earlier failure.
 		"UPDATE relay_sent SET state = 'settled' WHERE msg = ?1 AND fold = ?2 AND state <> 'settled'",
 		// The peer verified the message, so it knows the keys that this host had by then.
@@ -49,7 +49,7 @@ func ConfirmedState(t *Tx, msg, recipient string) (state string, seq int64, foun
 
 // Confirmations returns the stored receipts for a message, ordered by recipient.
 func Confirmations(t *Tx, msg string) ([]wire.Receipt, error) {
-	return t.Collect(func(r *wire.Receipt) []any { return []any{&r.Recipient, &r.State, ScanMillis(&r.At), &r.Note, &r.Did} },
+	return t.Collect(func(r *wire.Receipt) []any { return []any{&r.Recipient, &r.State, scanMillis(&r.At), &r.Note, &r.Did} },
 		"SELECT recipient, state, at, note, did FROM confirmations WHERE msg = ? ORDER BY recipient", msg)
 }
 

@@ -17,7 +17,7 @@ type Delivery struct {
 const selectDeliveries = "SELECT m.id, m.origin, d.mailbox, m.envelope, m.at, d.state, d.note, d.did FROM deliveries d JOIN messages m ON m.id = d.msg "
 
 func (d *Delivery) columns() []any {
-	return []any{&d.Msg, &d.Origin, &d.Mailbox, &d.Envelope, ScanMillis(&d.StoredAt), &d.State, &d.Note, &d.Did}
+	return []any{&d.Msg, &d.Origin, &d.Mailbox, &d.Envelope, scanMillis(&d.StoredAt), &d.State, &d.Note, &d.Did}
 }
 
 // FindDelivery returns a message if the mailbox has it.
@@ -115,7 +115,7 @@ func DeliveryStates(t *Tx, id string) (boxes []string, receipts []wire.Receipt, 
 	err = t.Each("SELECT mailbox, state, at, note, did FROM deliveries WHERE msg = ?", []any{id}, func(scan func(...any) error) error {
 		var r wire.Receipt
 		var box string
-		err := scan(&box, &r.State, ScanMillis(&r.At), &r.Note, &r.Did)
+		err := scan(&box, &r.State, scanMillis(&r.At), &r.Note, &r.Did)
 		boxes, receipts = append(boxes, box), append(receipts, r)
 		return err
 	})

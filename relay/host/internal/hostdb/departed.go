@@ -33,7 +33,7 @@ func (p *Peer) Known() KnownHost {
 // KnownHosts returns the peers, followed by the former peers that have open mail.
 func KnownHosts(t *Tx) (hosts []KnownHost, err error) {
 	peers, errPeers := AllPeers(t)
-	departed, errDeparted := DepartedHosts(t)
+	departed, errDeparted := departedHosts(t)
 	if err := errors.Join(errPeers, errDeparted); err != nil {
 		return nil, err
 	}
@@ -52,8 +52,8 @@ func KnownHosts(t *Tx) (hosts []KnownHost, err error) {
 const fromUnsettledMail = fromDeliveries + "d.state <> 'acked' AND coalesce((SELECT value <> '' FROM facts WHERE name = " + withheldName + "), " +
 	"m.kind <> 'alert' OR json_extract(" + envelopeJSON + ", '$.needs_reply'))"
 
-// DepartedHosts returns the former peers that have open mail.
-func DepartedHosts(t *Tx) (hosts []KnownHost, err error) {
+// departedHosts returns the former peers that have open mail.
+func departedHosts(t *Tx) (hosts []KnownHost, err error) {
 	pairingIDs, err := factSuffixes(t, departedFact)
 	if err != nil || len(pairingIDs) == 0 {
 		return nil, err
@@ -101,7 +101,7 @@ func RecordDeparture(t *Tx, p *Peer) error {
 	if err := t.saveJSON(departedFact+k.pairingID(), k); err != nil {
 		return err
 	}
-	current, errCurrent := DepartedHosts(t)
+	current, errCurrent := departedHosts(t)
 	recorded, errRecorded := factSuffixes(t, departedFact)
 	err := errors.Join(errCurrent, errRecorded)
 	for _, id := range recorded {

@@ -109,7 +109,7 @@ func DeleteMailbox(t *Tx, name string) error {
 	if err != nil {
 		return err
 	}
-	return t.ExecAll([]string{"DELETE FROM deliveries WHERE mailbox = ?", "DELETE FROM mailboxes WHERE name = ?"}, name)
+	return t.execAll([]string{"DELETE FROM deliveries WHERE mailbox = ?", "DELETE FROM mailboxes WHERE name = ?"}, name)
 }
 
 // WasMailboxRemoved reports whether a local user's mailbox was removed, and no local user has created it again.

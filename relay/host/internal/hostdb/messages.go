@@ -26,7 +26,7 @@ func SenderAndSubject(t *Tx, msg string) (sender, subject string, err error) {
 
 // OwnMessage is like Envelope for a message from this host, and also returns when it was stored.
 func OwnMessage(t *Tx, msg string) (env []byte, at time.Time, found bool, err error) {
-	found, err = t.Get("SELECT envelope, at FROM messages WHERE id = ? AND origin = ''", []any{msg}, &env, ScanMillis(&at))
+	found, err = t.Get("SELECT envelope, at FROM messages WHERE id = ? AND origin = ''", []any{msg}, &env, scanMillis(&at))
 	return env, at, found, err
 }
 

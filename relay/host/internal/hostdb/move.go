@@ -46,7 +46,7 @@ func (m Move) Finish(t *Tx) error {
 	if !unused {
 		return Move{}.Save(t)
 	}
-	err = t.ExecAll([]string{
+	err = t.execAll([]string{
 		"UPDATE OR REPLACE relays SET url = ?2, hold_until = 0 WHERE url = ?1",
 		"UPDATE OR REPLACE links SET url = ?2 WHERE url = ?1",
 		"UPDATE OR REPLACE sessions SET url = ?2 WHERE url = ?1",

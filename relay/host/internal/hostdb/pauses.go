@@ -84,7 +84,7 @@ func (p Pause) End(t *Tx, k KnownHost) (released int64, err error) {
 	if k.IsPeer() {
 		// The pause must not count towards OutboxLife, and the revocation may have been as wrong as the theft.
 		const restart = " SET queued_at = ?2, next_at = ?2, attempts = 0, faults = 0, fault = '', error = '' WHERE fold = ?1"
-		errQueues := t.ExecAll([]string{"UPDATE outbox" + restart, "UPDATE receipts_out" + restart}, k.HostID(), t.Now)
+		errQueues := t.execAll([]string{"UPDATE outbox" + restart, "UPDATE receipts_out" + restart}, k.HostID(), t.Now)
 		if err := errors.Join(errQueues, deleteFact(t, revokedFact+k.HostID())); err != nil {
 			return 0, err
 		}

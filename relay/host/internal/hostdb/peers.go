@@ -47,8 +47,8 @@ func MarkSeen(t *Tx, p *Peer, signed time.Time) error {
 const peerColumns = "fold, name, key, addr, paired_at, seen_at, lan_failures, lan_bad, seen_addr, enc_key, ad_key, ad_iat, ad_refused, confirms, " + isRevoked + ", " + isPaused
 
 func (p *Peer) columns() []any {
-	return []any{&p.HostID, &p.Name, KeyColumn(p.Key[:]), &p.Addr, &p.PairedAt, &p.SeenAt, &p.LANFailures, &p.LANFailed, &p.SeenAddr,
-		KeyColumn(p.EncKey[:]), KeyColumn(p.AdKey[:]), &p.AdIAT, &p.AdRefused, &p.Confirms, &p.Revoked, &p.Paused}
+	return []any{&p.HostID, &p.Name, keyColumn(p.Key[:]), &p.Addr, &p.PairedAt, &p.SeenAt, &p.LANFailures, &p.LANFailed, &p.SeenAddr,
+		keyColumn(p.EncKey[:]), keyColumn(p.AdKey[:]), &p.AdIAT, &p.AdRefused, &p.Confirms, &p.Revoked, &p.Paused}
 }
 
 // FindPeer returns the peer with this ID, or nil if it is not paired.
@@ -89,7 +89,7 @@ func KeysOf(t *Tx, p *Peer) ([]wire.PublicKey, error) {
 
 // keyList returns the results of a query for host keys.
 func keyList(t *Tx, query string, args ...any) ([]wire.PublicKey, error) {
-	return t.Collect(func(k *wire.PublicKey) []any { return []any{KeyColumn(k[:])} }, query, args...)
+	return t.Collect(func(k *wire.PublicKey) []any { return []any{keyColumn(k[:])} }, query, args...)
 }
 
 // TryOtherAddr switches a peer to the address that it was last seen at, if its current
@@ -160,7 +160,7 @@ func IsKeyTaken(t *Tx, key wire.PublicKey, hostID string) (bool, error) {
 
 // DeletePeer deletes a peer with everything that is queued for it, and ends its routes.
 func DeletePeer(t *Tx, hostID string) error {
-	return t.ExecAll([]string{
+	return t.execAll([]string{
 		"UPDATE routes SET state = 'undelivered', at = ?2, error = 'the host is no longer paired' WHERE fold = ?1 AND state = 'queued'",
 		"UPDATE routes SET state = 'unconfirmed', at = ?2, error = 'the host is no longer paired' WHERE fold = ?1 AND state = 'relay-accepted'",
 		"UPDATE routes AS r SET error = 'the host is no longer paired, and had not acked it' WHERE fold = ?1 AND " + awaitsAck,

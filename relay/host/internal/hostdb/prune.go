@@ -159,7 +159,7 @@ func pruneMessage(t *Tx, id, origin string) error {
 	if err != nil {
 		return err
 	}
-	return t.ExecAll([]string{deleteMailFacts, "DELETE FROM relay_sent WHERE msg = ?", "DELETE FROM wires WHERE msg = ?", "DELETE FROM messages WHERE id = ?"}, id)
+	return t.execAll([]string{deleteMailFacts, "DELETE FROM relay_sent WHERE msg = ?", "DELETE FROM wires WHERE msg = ?", "DELETE FROM messages WHERE id = ?"}, id)
 }
 
 // Shrink returns free pages to the file system. It works in short steps, so that a running daemon can

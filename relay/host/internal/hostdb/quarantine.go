@@ -19,7 +19,7 @@ type Quarantined struct {
 const quarantineColumns = "id, relay, epoch, seq, kind, item_id, sender, claims, reason, bytes, at"
 
 func (q *Quarantined) columns() []any {
-	return []any{&q.ID, &q.Relay, &q.Epoch, &q.Seq, &q.Kind, &q.ItemID, &q.Sender, &q.Claims, &q.Reason, &q.Bytes, ScanMillis(&q.At)}
+	return []any{&q.ID, &q.Relay, &q.Epoch, &q.Seq, &q.Kind, &q.ItemID, &q.Sender, &q.Claims, &q.Reason, &q.Bytes, scanMillis(&q.At)}
 }
 
 // Insert stores q, unless the same item from the same sender is in quarantine already.

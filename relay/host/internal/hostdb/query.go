@@ -33,8 +33,8 @@ func (t *Tx) Column[T any](query string, args ...any) ([]T, error) {
 	return values, err
 }
 
-// ScanMillis returns a scan destination that converts stored milliseconds to a time in UTC.
-func ScanMillis(t *time.Time) sql.Scanner { return (*millis)(t) }
+// scanMillis returns a scan destination that converts stored milliseconds to a time in UTC.
+func scanMillis(t *time.Time) sql.Scanner { return (*millis)(t) }
 
 type millis time.Time
 
@@ -48,11 +48,11 @@ func (m *millis) Scan(src any) error {
 	return nil
 }
 
-// KeyColumn is a scan destination for the bytes of a key. NULL leaves them unchanged.
-type KeyColumn []byte
+// keyColumn is a scan destination for the bytes of a key. NULL leaves them unchanged.
+type keyColumn []byte
 
 // Scan implements sql.Scanner.
-func (k KeyColumn) Scan(src any) error {
+func (k keyColumn) Scan(src any) error {
 	b, ok := src.([]byte)
 	if !ok && src != nil {
 		return fmt.Errorf("a key has the type %T", src)

@@ -77,8 +77,8 @@ var CauseOfReason = map[string]Cause{
 	wire.ReasonAccountFull:  CauseAccountFull,
 }
 
-// NeedsLogin reports whether a new sign-in fixes c.
-func (c Cause) NeedsLogin() bool {
+// needsLogin reports whether a new sign-in fixes c.
+func (c Cause) needsLogin() bool {
 	return c == CauseNoSignIn || c == CauseSignInUsed || c == CauseIssuerDenied
 }
 
@@ -88,7 +88,7 @@ func (c Cause) IsConflict() bool {
 }
 
 // IsAboutAccount reports whether the owner of the host's account can fix c.
-func (c Cause) IsAboutAccount() bool { return c.NeedsLogin() || c.IsConflict() }
+func (c Cause) IsAboutAccount() bool { return c.needsLogin() || c.IsConflict() }
 
 // Relay is the host's stored state for one relay.
 type Relay struct {
@@ -128,7 +128,7 @@ func loadRelayRow(t *Tx, url string) (*Relay, error) {
 	_, err := t.Get(`SELECT key, pin_source, expected, served, epoch, position, acked, v1_cursor, enrolled, ad_at, ad_for,
 		senders_for, senders_iat, state, detail, state_at, ok_at, hold_until, holds,
 		coalesce((SELECT value FROM facts WHERE name = '`+causeFact+`' || url), '') FROM relays WHERE url = ?`, []any{url},
-		KeyColumn(r.Key[:]), &r.PinSource, &r.Expected, &r.Served, &r.Epoch, &r.Position, &r.Acked, &r.V1Cursor, &r.Enrolled, &r.AdAt, &r.AdFor,
+		keyColumn(r.Key[:]), &r.PinSource, &r.Expected, &r.Served, &r.Epoch, &r.Position, &r.Acked, &r.V1Cursor, &r.Enrolled, &r.AdAt, &r.AdFor,
 		&r.SendersFor, &r.SendersIAT, &r.State, &r.Detail, &r.StateAt, &r.OKAt, &r.HoldUntil, &r.Holds, &fact)
 	if cause, ok := strings.CutPrefix(fact, r.State+" "); ok {
 		r.Cause = Cause(cause)
@@ -145,9 +145,9 @@ func RelayInUse(t *Tx) (*Relay, error) {
 	return LoadRelay(t, url)
 }
 
-// SetRelayCause stores the cause of a relay's state. LoadRelay ignores it once the state
+// setRelayCause stores the cause of a relay's state. LoadRelay ignores it once the state
 // differs, because version 0.7.0 can change the state without updating the cause.
-func SetRelayCause(t *Tx, url, state string, cause Cause) error {
+func setRelayCause(t *Tx, url, state string, cause Cause) error {
 	return SetFact(t, causeFact+url, state+" "+string(cause))
 }
 
@@ -215,7 +215,7 @@ func SetNewlyEnrolled(t *Tx, url, enrolment string) error {
 
 // SaveState stores the relay's state with its cause, times and backoff.
 func (r *Relay) SaveState(t *Tx) error {
-	if err := SetRelayCause(t, r.URL, r.State, r.Cause); err != nil {
+	if err := setRelayCause(t, r.URL, r.State, r.Cause); err != nil {
 		return err
 	}
 	return t.Exec("UPDATE relays SET state = ?, detail = ?, state_at = ?, ok_at = ?, hold_until = ?, holds = ? WHERE url = ?",

@@ -115,7 +115,7 @@ type Sealed struct {
 
 // LoadSealed returns a message's sealed bytes, or the zero value if it has none.
 func LoadSealed(t *Tx, msg, hostID string) (s Sealed, err error) {
-	_, err = t.Get("SELECT target, wire, hash, sealed_at FROM wires WHERE msg = ? AND fold = ?", []any{msg, hostID}, KeyColumn(s.Target[:]), &s.Wire, &s.Hash, &s.At)
+	_, err = t.Get("SELECT target, wire, hash, sealed_at FROM wires WHERE msg = ? AND fold = ?", []any{msg, hostID}, keyColumn(s.Target[:]), &s.Wire, &s.Hash, &s.At)
 	return s, err
 }
 

@@ -37,7 +37,7 @@ const (
 func requeue(t *Tx, where, resends string, args ...any) (int64, error) {
 	where = " WHERE state = 'relay-accepted' AND " + where
 	args = append([]any{t.Now}, args...)
-	err := t.ExecAll([]string{
+	err := t.execAll([]string{
 		"INSERT INTO outbox (msg, fold, state, queued_at, next_at) SELECT msg, fold, 'repush', ?1, ?1 FROM relay_sent" + where +
 			" AND +fold IN (SELECT fold FROM peers) ON CONFLICT DO NOTHING",
 		"UPDATE routes SET state = 'queued', at = ?1 WHERE (msg, fold) IN (SELECT msg, fold FROM relay_sent" + where + ")",
@@ -168,7 +168,7 @@ func SetRelayStart(t *Tx, id string) error {
 // this host's rotations to be checked, and its published records and receipts to be sent
 // again. The caller requeues mail.
 func StartOver(t *Tx, url string) error {
-	err := t.ExecAll([]string{
+	err := t.execAll([]string{
 		"UPDATE relays SET position = 0, acked = 0, ad_for = '', senders_for = '' WHERE url = ?",
 		"UPDATE links SET enrolled = 0 WHERE url = ?",
 	}, url)

@@ -34,13 +34,13 @@ func TakeNewlyRevoked(t *Tx) ([]Peer, error) {
 const maxFormerKeys = 16
 
 // LookupKeys returns the peers' current keys, and the former keys to ask a relay about: those of
-// DepartedHosts, and the peers' retired ones. A thief who rotates only over the LAN leaves the revoked
+// departedHosts, and the peers' retired ones. A thief who rotates only over the LAN leaves the revoked
 // key among the retired ones. A peer's oldest are returned, because further rotations cannot displace those.
 func LookupKeys(t *Tx) (keys, former []wire.PublicKey, err error) {
 	keys, errKeys := keyList(t, "SELECT key FROM peers ORDER BY fold")
 	former, errFormer := keyList(t, `SELECT key FROM (SELECT key, fold, row_number() OVER (PARTITION BY fold ORDER BY retired_at, key) n FROM retired_keys)
 		WHERE n <= ? ORDER BY fold, n`, maxFormerKeys)
-	departed, errDeparted := DepartedHosts(t)
+	departed, errDeparted := departedHosts(t)
 	for _, k := range departed {
 		former = append(former, k.Keys...)
 	}

@@ -102,7 +102,7 @@ func dropAbandonedRotations(t *Tx, chain [][]byte) error {
 		delete(abandoned, string(record))
 	}
 	for record := range abandoned {
-		err := t.ExecAll([]string{
+		err := t.execAll([]string{
 			"DELETE FROM rotation_peers WHERE new_key IN (SELECT new_key FROM rotations WHERE record = ?)",
 			"DELETE FROM rotations WHERE record = ?",
 		}, []byte(record))

@@ -84,7 +84,7 @@ func QueueAgain(t *Tx, msg, hostID string) ([]WaitingRoute, error) {
 	if err != nil || len(found) == 0 {
 		return nil, err
 	}
-	err = t.ExecAll([]string{
+	err = t.execAll([]string{
 		"DELETE FROM relay_sent WHERE msg = ? AND fold = ?",
 		"DELETE FROM confirmations WHERE msg = ? AND fold = ?", // the new machine's receipts would count as stale
 		"DELETE FROM routes WHERE msg = ? AND fold = ?",
@@ -184,7 +184,7 @@ func RoutesOf(t *Tx, id string) (routes []Route, err error) {
 		LEFT JOIN outbox o ON o.msg = r.msg AND o.fold = r.fold WHERE r.msg = ? ORDER BY r.fold`, []any{id}, func(scan func(...any) error) error {
 		var r Route
 		var to []byte
-		if err := scan(&r.Host, &to, &r.State, ScanMillis(&r.At), &r.Relay, &r.Attempts, &r.Error, &r.Stopped, &r.ResentAs); err != nil {
+		if err := scan(&r.Host, &to, &r.State, scanMillis(&r.At), &r.Relay, &r.Attempts, &r.Error, &r.Stopped, &r.ResentAs); err != nil {
 			return err
 		}
 		if r.Stopped == Discarded {

@@ -90,7 +90,7 @@ func RecordLogin(t *Tx, url string) error {
 	if err != nil {
 		return err
 	}
-	if r.Cause.NeedsLogin() {
+	if r.Cause.needsLogin() {
 		r.State, r.StateAt, r.Cause, r.Detail = RelaySessionExpired, t.Now, "", "this host has signed in, and has yet to enrol"
 	}
 	r.HoldUntil, r.Holds = 0, 0

@@ -50,5 +50,5 @@ func CountTokenFailure(t *Tx) error {
 
 // TokenKeys returns the keys of the pairing tokens.
 func TokenKeys(t *Tx) ([][32]byte, error) {
-	return t.Collect(func(k *[32]byte) []any { return []any{KeyColumn(k[:])} }, "SELECT key FROM pair_tokens ORDER BY id")
+	return t.Collect(func(k *[32]byte) []any { return []any{keyColumn(k[:])} }, "SELECT key FROM pair_tokens ORDER BY id")
 }

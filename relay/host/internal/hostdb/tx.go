@@ -106,8 +106,8 @@ func (t *Tx) Exec(query string, args ...any) error {
 	return err
 }
 
-// ExecAll runs the statements in order, each with the same arguments.
-func (t *Tx) ExecAll(queries []string, args ...any) error {
+// execAll runs the statements in order, each with the same arguments.
+func (t *Tx) execAll(queries []string, args ...any) error {
 	for _, query := range queries {
 		if err := t.Exec(query, args...); err != nil {
 			return err

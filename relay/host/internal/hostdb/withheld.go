@@ -74,7 +74,7 @@ func releasePaused(t *Tx, k KnownHost) (messages int64, err error) {
 		return 0, err
 	}
 	t.Delivered = true
-	err = t.ExecAll([]string{
+	err = t.execAll([]string{
 		`UPDATE deliveries SET n = moved.position + (SELECT seq FROM sqlite_sequence WHERE name = 'messages')
 			FROM (SELECT d.msg, d.mailbox, dense_rank() OVER (ORDER BY m.n) AS position` + marked + `) AS moved
 			WHERE deliveries.msg = moved.msg AND deliveries.mailbox = moved.mailbox`,

@@ -62,13 +62,13 @@ func (b *Budget) Do(ctx context.Context, request func() error) error {
 		}
 	}
 	err := request()
-	b.Spend(time.Now())
+	b.spend(time.Now())
 	return err
 }
 
-// Spend records a request. Call it after the response, so that the request leaves this
+// spend records a request. Call it after the response, so that the request leaves this
 // count no earlier than the server's.
-func (b *Budget) Spend(now time.Time) {
+func (b *Budget) spend(now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.dropExpired(now)

@@ -31,7 +31,7 @@ func TestBudgetStaysWithinTheLimit(t *testing.T) {
 			if !server.Allow("host", now) {
 				t.Fatalf("seed %d: request %d was refused", seed, i)
 			}
-			b.Spend(now)
+			b.spend(now)
 		}
 	}
 }
@@ -40,7 +40,7 @@ func TestFloodStartsAtOnceAndUsesTheBudget(t *testing.T) {
 	b, now := New(120), t0
 	atOnce, total := 0, 0
 	for ; now.Before(t0.Add(10 * time.Minute)); now = now.Add(b.UntilMail(now)) {
-		b.Spend(now)
+		b.spend(now)
 		total++
 		if now.Equal(t0) {
 			atOnce++
@@ -61,7 +61,7 @@ func TestSteadyReceiptsDoNotDelayMail(t *testing.T) {
 			t.Fatalf("got a wait of %s; want %s to 5s", wait, ReceiptDelay)
 		}
 		now = now.Add(wait)
-		b.Spend(now)
+		b.spend(now)
 		testkit.Equal(t, "wait of mail", b.UntilMail(now), 0)
 	}
 }
@@ -70,7 +70,7 @@ func TestSteadyMailDoesNotStarveReceipts(t *testing.T) {
 	b, now := New(PeerLimit), t0
 	for range 300 {
 		now = now.Add(100 * time.Millisecond)
-		b.Spend(now)
+		b.spend(now)
 	}
 	testkit.Equal(t, "wait after a second", b.UntilReceipts(now, now.Add(-time.Second), false), 0)
 }

@@ -198,9 +198,9 @@ func (c *counters) addItem(it store.Item, account string) error {
 		return err
 	}
 	now, one := q.value, store.Usage{Items: 1, Bytes: it.Size}
-	now.Usage = AddUsage(now.Usage, one)
+	now.Usage = addUsage(now.Usage, one)
 	if it.Held {
-		now.held = AddUsage(now.held, one)
+		now.held = addUsage(now.held, one)
 	} else {
 		now = now.afterAppend(it.AcceptedAt)
 	}
@@ -215,9 +215,9 @@ func (c *counters) subtractItems(target, sender wire.PublicKey, account string, 
 		return err
 	}
 	now := q.value
-	now.Usage = AddUsage(now.Usage, negateUsage(u))
+	now.Usage = addUsage(now.Usage, negateUsage(u))
 	if held {
-		now.held = AddUsage(now.held, negateUsage(u))
+		now.held = addUsage(now.held, negateUsage(u))
 	} else {
 		now.stale = true
 	}
@@ -232,7 +232,7 @@ func (c *counters) countHeld(target wire.PublicKey, size int64) error {
 		return err
 	}
 	now := q.value
-	now.held, now.stale = AddUsage(now.held, store.Usage{Items: 1, Bytes: size}), true
+	now.held, now.stale = addUsage(now.held, store.Usage{Items: 1, Bytes: size}), true
 	c.setCounter(q, now)
 	return c.addTotal(totalHeld, 1)
 }
@@ -243,7 +243,7 @@ func (c *counters) countReleased(target wire.PublicKey, size int64, accepted tim
 		return err
 	}
 	now := q.value
-	now.held = AddUsage(now.held, store.Usage{Items: -1, Bytes: -size})
+	now.held = addUsage(now.held, store.Usage{Items: -1, Bytes: -size})
 	c.setCounter(q, now.afterAppend(accepted))
 	return c.addTotal(totalHeld, -1)
 }
@@ -254,7 +254,7 @@ func (c *counters) addUsage(target, sender wire.PublicKey, account string, u sto
 	if err != nil {
 		return err
 	}
-	c.setCounter(s, AddUsage(s.value, u))
+	c.setCounter(s, addUsage(s.value, u))
 	if err := c.addAccountUsage(account, u); err != nil {
 		return err
 	}
@@ -277,6 +277,6 @@ func (c *counters) addAccountUsage(account string, u store.Usage) error {
 	if err != nil {
 		return err
 	}
-	c.setCounter(a, AddUsage(a.value, u))
+	c.setCounter(a, addUsage(a.value, u))
 	return nil
 }

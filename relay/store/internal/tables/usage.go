@@ -11,8 +11,8 @@ func scanUsage(u *store.Usage) func(Row) {
 	return func(row Row) { *u = store.Usage{Items: row.Int(0), Bytes: row.Int(1)} }
 }
 
-// AddUsage returns the sum of a and b.
-func AddUsage(a, b store.Usage) store.Usage {
+// addUsage returns the sum of a and b.
+func addUsage(a, b store.Usage) store.Usage {
 	return store.Usage{Items: a.Items + b.Items, Bytes: a.Bytes + b.Bytes}
 }
 

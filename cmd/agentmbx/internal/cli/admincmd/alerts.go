@@ -22,7 +22,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-var Resolutions = []string{string(alert.AsDelivered), string(alert.AsResend), string(alert.AsDiscard)}
+var resolutions = []string{string(alert.AsDelivered), string(alert.AsResend), string(alert.AsDiscard)}
 
 func newAdminDeliveries(e cmdutil.Streams) *cobra.Command {
 	list := listDeliveries(e, &cobra.Command{
@@ -95,7 +95,7 @@ func printDelivery(e cmdutil.Streams, d admin.Delivery) error {
 	if err := cmdutil.PrintFacts(e.Out, cmdutil.Describer().Alert(d)); err != nil || advice == "" {
 		return err
 	}
-	resolve := fmt.Sprintf("%s, then: agentmbx relay admin alerts resolve %s --as OUTCOME (%s)", advice, d.ID, strings.Join(Resolutions, ", "))
+	resolve := fmt.Sprintf("%s, then: agentmbx relay admin alerts resolve %s --as OUTCOME (%s)", advice, d.ID, strings.Join(resolutions, ", "))
 	return cmdutil.PrintLines(e.Err, e.Suggest(resolve))
 }
 
@@ -124,9 +124,9 @@ keeps the changes made before it.`,
 	}
 	cmdutil.Takes(cmd, cmdutil.ID)
 	f := cmdutil.BindAction(cmd, false)
-	cmdutil.Choice(Resolutions...).FlagVar(cmd, &as, "as", "", "the `resolution`, one of: "+strings.Join(Resolutions, ", "))
+	cmdutil.Choice(resolutions...).FlagVar(cmd, &as, "as", "", "the `resolution`, one of: "+strings.Join(resolutions, ", "))
 	cmdutil.Check(cmd, func([]string) error {
-		if !slices.Contains(Resolutions, as) {
+		if !slices.Contains(resolutions, as) {
 			return errkind.Usage(fmt.Errorf("--as is %s: use delivered, resend or discard", cmdutil.QuoteValue(as)))
 		}
 		return nil
