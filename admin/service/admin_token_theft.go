@@ -41,7 +41,7 @@ func readTheftChanges(ctx context.Context, theft *admin.TokenTheft, snap *snapsh
 			theft.Omitted[o.Op]++
 		default:
 			listed[o.Op]++
-			theft.Changes = append(theft.Changes, admin.TokenChange{o.ID, o.At, o.Op, actor, summary})
+			theft.Changes = append(theft.Changes, admin.TokenChange{ID: o.ID, At: o.At, Op: o.Op, Actor: actor, Summary: summary})
 		}
 		return true
 	})

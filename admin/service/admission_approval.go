@@ -97,7 +97,7 @@ func (l *Local) decideAdmission(ctx context.Context, a admin.ApprovalAction, nee
 		return admin.ApprovalResult{}, err
 	}
 	hosts, err := decide(ctx, keys, a.ForRelay(a.DryRun))
-	return admin.ApprovalResult{hosts, a.DryRun}, translateError(err)
+	return admin.ApprovalResult{Hosts: hosts, DryRun: a.DryRun}, translateError(err)
 }
 
 // applicantFinder resolves the hosts of an ApprovalAction in one snapshot.

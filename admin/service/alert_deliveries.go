@@ -141,7 +141,7 @@ func (l *Local) ResolveDelivery(ctx context.Context, a admin.DeliveryAction) (r 
 	if err != nil {
 		return r, translateNotFound(err, deliveryNotFound(a.ID))
 	}
-	return admin.DeliveryResult{deliveryView(d), a.DryRun}, nil
+	return admin.DeliveryResult{Delivery: deliveryView(d), DryRun: a.DryRun}, nil
 }
 
 // TestChannel implements [admin.API].
@@ -160,5 +160,5 @@ func (l *Local) TestChannel(ctx context.Context, a admin.ChannelAction) (admin.D
 	if err != nil {
 		return admin.DeliveryResult{}, err
 	}
-	return admin.DeliveryResult{deliveryView(d), a.DryRun}, nil
+	return admin.DeliveryResult{Delivery: deliveryView(d), DryRun: a.DryRun}, nil
 }

@@ -20,5 +20,5 @@ func (l *Local) PlanEpoch(ctx context.Context, a admin.Action) (admin.Plan, erro
 		return admin.Plan{}, err
 	}
 	epoch, err := l.o.Relay.PlanEpoch(ctx, a.Actor, a.Reason)
-	return admin.Plan{true, "replace the epoch " + epoch + ", so that hosts resend unconfirmed mail and pull from the start"}, err
+	return admin.Plan{DryRun: true, Effect: "replace the epoch " + epoch + ", so that hosts resend unconfirmed mail and pull from the start"}, err
 }

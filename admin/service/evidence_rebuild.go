@@ -37,5 +37,5 @@ func (l *Local) RebuildEvidence(ctx context.Context, a admin.RebuildAction) (adm
 	if err != nil {
 		return admin.RebuildResult{}, err
 	}
-	return admin.RebuildResult{n, a.DryRun}, nil
+	return admin.RebuildResult{Replayed: n, DryRun: a.DryRun}, nil
 }

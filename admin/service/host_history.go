@@ -34,7 +34,7 @@ func (snap *snapshot) detailedView(e store.Enrolment) (admin.Enrolment, error) {
 		}
 		row = cmp.Or(row, &store.Enrolment{})
 		if i > 0 {
-			h.Rotations = append(h.Rotations, admin.FormerKey{newHost(key, row), row.RevokedAt})
+			h.Rotations = append(h.Rotations, admin.FormerKey{Host: newHost(key, row), RotatedAt: row.RevokedAt})
 		}
 		h.FormerNames = append(append(h.FormerNames, names...), wire.FoldName(row.Name))
 	}

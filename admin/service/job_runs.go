@@ -135,7 +135,7 @@ func (l *Local) PlanJob(ctx context.Context, q jobs.Request) (admin.Plan, error)
 	if state.Running != nil {
 		effect += "; the job is running now"
 	}
-	return admin.Plan{true, effect}, err
+	return admin.Plan{DryRun: true, Effect: effect}, err
 }
 
 func (l *Local) planSweep(ctx context.Context, confirmed bool) (effect string, err error) {

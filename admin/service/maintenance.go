@@ -15,5 +15,5 @@ func (l *Local) SetMaintenance(ctx context.Context, a admin.MaintenanceAction) (
 	if err != nil {
 		return admin.MaintenanceResult{}, translateError(err)
 	}
-	return admin.MaintenanceResult{m, changed, a.DryRun}, nil
+	return admin.MaintenanceResult{Maintenance: m, Changed: changed, DryRun: a.DryRun}, nil
 }

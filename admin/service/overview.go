@@ -27,7 +27,7 @@ func (l *Local) Overview(ctx context.Context) (o admin.Overview, err error) {
 		return o, err
 	}
 	for _, x := range rejections { // newest first
-		o.Rejected = admin.RejectionSummary{o.Rejected.Count + x.Count, rejections[0].LastAt}
+		o.Rejected = admin.RejectionSummary{Count: o.Rejected.Count + x.Count, LastAt: rejections[0].LastAt}
 	}
 	err = l.view(ctx, func(snap *snapshot) error {
 		for _, top := range []struct {

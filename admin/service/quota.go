@@ -44,7 +44,7 @@ func (l *Local) SetQuota(ctx context.Context, a admin.SetQuotaAction) (admin.Quo
 	if err != nil {
 		return admin.QuotaResult{}, translateError(err)
 	}
-	return admin.QuotaResult{u, changed, append(overQuotaWarnings(u), l.lowerLimitWarnings(ctx, u)...), a.DryRun}, nil
+	return admin.QuotaResult{Quota: u, Changed: changed, Warnings: append(overQuotaWarnings(u), l.lowerLimitWarnings(ctx, u)...), DryRun: a.DryRun}, nil
 }
 
 // UnsetQuota implements [admin.API].
@@ -56,7 +56,7 @@ func (l *Local) UnsetQuota(ctx context.Context, a admin.QuotaAction) (admin.Quot
 	if err != nil {
 		return admin.QuotaResult{}, translateError(err)
 	}
-	return admin.QuotaResult{u, changed, overQuotaWarnings(u), a.DryRun}, nil
+	return admin.QuotaResult{Quota: u, Changed: changed, Warnings: overQuotaWarnings(u), DryRun: a.DryRun}, nil
 }
 
 func overQuotaWarnings(u relay.QuotaUsage) (list []string) {

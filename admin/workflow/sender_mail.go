@@ -43,7 +43,7 @@ func (r SenderMailResult) Summary() string {
 func ChangeSenderMail(ctx context.Context, svc admin.API, p SenderMailPlan, progress func(items int64)) (SenderMailResult, error) {
 	r := SenderMailResult{DryRun: p.DryRun}
 	if p.Block {
-		blocked, err := svc.Block(ctx, admin.BlockAction{p.HostAction, p.Until})
+		blocked, err := svc.Block(ctx, admin.BlockAction{HostAction: p.HostAction, Until: p.Until})
 		if err != nil {
 			return r, err
 		}

@@ -177,7 +177,7 @@ func (t *Tx) RemoveDenial(id int64) error {
 	if err := t.Conn.Run("DELETE FROM deny WHERE id = ?", id); err != nil {
 		return err
 	}
-	return t.AddLifted(store.LiftedDenial{id, DenialDigest(d)})
+	return t.AddLifted(store.LiftedDenial{ID: id, Digest: DenialDigest(d)})
 }
 
 // DenialDigest identifies a denial by all its fields but the ID.
