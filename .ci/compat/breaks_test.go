@@ -66,6 +66,8 @@ var intendedBreaks = []intendedBreak{
 	{what: "a read-only copy that last ran 0.8.0 loses its monitors", phrase: "last ran 0.8.0"},
 	{what: "the image does not filter GODEBUG", phrase: "GODEBUG"},
 	{what: "the CLI needs the Content-Encoding of a response", phrase: "Content-Encoding"},
+	{what: "the CLI refuses a download that is labelled as HTML", phrase: "Content-Type"},
+	{what: "a missing AWS_CA_BUNDLE is an invalid setting", phrase: "AWS_CA_BUNDLE"},
 }
 
 // requireIntended reports the differences from the release that no intended break explains. It also
