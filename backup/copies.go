@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -101,7 +100,7 @@ func isRoutineCopy(e Entry) bool {
 }
 
 // Prune removes the [OlderCopies.Expired] copies, and returns the paths of those that it removed,
-// even with an error. It returns [errkind.ErrRefused] unless the new backup is in the folder, verified
+// even with an error. It returns [ErrRefused] unless the new backup is in the folder, verified
 // and not redacted. Several processes may prune one folder at once.
 func (c *OlderCopies) Prune(keep int) (removed []string, err error) {
 	expired := c.Expired(keep)
@@ -109,7 +108,7 @@ func (c *OlderCopies) Prune(keep int) (removed []string, err error) {
 		return nil, nil
 	}
 	if e, _ := c.folder.readEntry(filepath.Base(c.latest.File)); !e.Verified || e.Receipt.Redacted {
-		return nil, fmt.Errorf("%w: %s is missing, damaged or redacted", errkind.ErrRefused, c.latest.File)
+		return nil, fmt.Errorf("%w: %s is missing, damaged or redacted", ErrRefused, c.latest.File)
 	}
 	for _, path := range slices.Backward(expired) {
 		if removeErr := removeCopy(path); removeErr != nil {

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -93,8 +92,8 @@ func TestOlderCopiesCountOnlyGoodOnes(t *testing.T) {
 	}
 	testkit.NoError(t, os.Remove(copies[0].File)) // an interrupted removal
 	testkit.NoError(t, os.Truncate(copies[3].File, 1))
-	if removed, err := copiesBefore(t, copies[3]).Prune(1); !errors.Is(err, errkind.ErrRefused) || len(removed) > 0 {
-		t.Errorf("after a damaged copy: got %q, %v; want errkind.ErrRefused", removed, err)
+	if removed, err := copiesBefore(t, copies[3]).Prune(1); !errors.Is(err, ErrRefused) || len(removed) > 0 {
+		t.Errorf("after a damaged copy: got %q, %v; want ErrRefused", removed, err)
 	}
 	removed, err := copiesBefore(t, copies[4]).Prune(2)
 	if want := []string{copies[0].File, copies[1].File}; err != nil || !slices.Equal(removed, want) {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup/internal/fileio"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
@@ -20,7 +19,7 @@ import (
 // path; if it ends in a slash, the backup is named after its time inside that
 // directory. If another relay takes such a name first, the backup gets the next one.
 //
-// Create returns [ErrExists], [ErrNoSpace] or [errkind.ErrRefused] if it cannot write the
+// Create returns [ErrExists], [ErrNoSpace] or [ErrRefused] if it cannot write the
 // backup, and [ErrBad] if the copy fails verification, which suggests that the store is
 // damaged.
 //
@@ -115,7 +114,7 @@ func (job *createJob) prepareNumbered(ctx context.Context) error {
 // prepareNamed checks the destination that the operator chose, and marks the backup as pending.
 func (job *createJob) prepareNamed(ctx context.Context, file string) error {
 	if !filepath.IsAbs(file) {
-		return fmt.Errorf("%w: %s is not an absolute path", errkind.ErrRefused, file)
+		return fmt.Errorf("%w: %s is not an absolute path", ErrRefused, file)
 	}
 	if strings.HasSuffix(file, "/") {
 		job.timeInName = job.manifest.At

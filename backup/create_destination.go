@@ -11,12 +11,11 @@ import (
 	"unicode/utf8"
 
 	"github.com/agentmbx/agentmbx/backup/internal/rollback"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 // CheckDestination makes the checks that [Folder.Create] starts with for the same file, and
-// leaves nothing behind. It returns [errkind.ErrRefused] or [ErrExists] if the name cannot be used.
+// leaves nothing behind. It returns [ErrRefused] or [ErrExists] if the name cannot be used.
 func (f *Folder) CheckDestination(file string) error {
 	if file == "" {
 		if err := f.checkDir(false); err != nil {
@@ -63,7 +62,7 @@ func checkParent(dir string) error {
 	case err != nil:
 		return fmt.Errorf("check the destination folder: %w", err)
 	case !st.IsDir():
-		return fmt.Errorf("%w: %s is not a folder", errkind.ErrRefused, dir)
+		return fmt.Errorf("%w: %s is not a folder", ErrRefused, dir)
 	}
 	return nil
 }
@@ -73,20 +72,20 @@ func (job *createJob) checkName(dir, base string) error {
 	low := strings.ToLower(base)
 	for _, end := range []string{".partial", manifestSuffix, failedSuffix, "-wal", "-shm", "-journal"} {
 		if strings.HasSuffix(low, end) {
-			return fmt.Errorf("%w: names that end in %s are reserved for unfinished files, manifests and SQLite's side files: choose another", errkind.ErrRefused, end)
+			return fmt.Errorf("%w: names that end in %s are reserved for unfinished files, manifests and SQLite's side files: choose another", ErrRefused, end)
 		}
 	}
 	isNumberedOrMarker := numberedName().MatchString(base) || strings.HasPrefix(base, pendingMarkerPrefix)
 	switch {
 	case !utf8.ValidString(job.path):
-		return fmt.Errorf("%w: the path %q is not valid UTF-8, which the manifest requires: choose another", errkind.ErrRefused, job.path)
+		return fmt.Errorf("%w: the path %q is not valid UTF-8, which the manifest requires: choose another", ErrRefused, job.path)
 	case sameFolder(dir, job.StoreDir) && isStoreFileName(low),
 		sameFolder(dir, filepath.Dir(job.Dir)) && base == filepath.Base(job.Dir):
-		return fmt.Errorf("%w: the name %s is reserved for the store: choose another", errkind.ErrRefused, job.path)
+		return fmt.Errorf("%w: the name %s is reserved for the store: choose another", ErrRefused, job.path)
 	case sameFolder(dir, filepath.Join(job.StoreDir, rollback.FolderName)):
-		return fmt.Errorf("%w: %s is reserved for stores that a restore replaced: choose another folder", errkind.ErrRefused, dir)
+		return fmt.Errorf("%w: %s is reserved for stores that a restore replaced: choose another folder", ErrRefused, dir)
 	case sameFolder(dir, job.Dir) && isNumberedOrMarker:
-		return fmt.Errorf("%w: names like %s are reserved for numbered backups: choose another name, or omit FILE", errkind.ErrRefused, base)
+		return fmt.Errorf("%w: names like %s are reserved for numbered backups: choose another name, or omit FILE", ErrRefused, base)
 	}
 	return nil
 }

@@ -14,7 +14,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/backup/internal/rollback"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // An unusable backup folder must not prevent a backup to a named file, since it may be the
@@ -27,10 +26,10 @@ func TestCreateWithUnusableFolder(t *testing.T) {
 		t.Errorf("got %+v, %v; want a backup", r, err)
 	}
 	f.Recipients = []age.Recipient{backuptest.NewIdentity(t).Recipient()}
-	if _, err := f.Create(t.Context(), s, filepath.Join(t.TempDir(), "x.db"), nil); !errors.Is(err, errkind.ErrRefused) {
+	if _, err := f.Create(t.Context(), s, filepath.Join(t.TempDir(), "x.db"), nil); !errors.Is(err, ErrRefused) {
 		t.Errorf("encrypted: got %v; want a refusal: it has no private place", err)
 	}
-	if _, err := f.List(t.Context()); !errors.Is(err, errkind.ErrRefused) || !strings.Contains(err.Error(), "MBX_BACKUP_DIR") {
+	if _, err := f.List(t.Context()); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "MBX_BACKUP_DIR") {
 		t.Errorf("list: got %v; want a refusal that says what to do", err)
 	}
 }
@@ -51,7 +50,7 @@ func TestCreateRefusesNames(t *testing.T) {
 		for _, name := range []string{"agentmbx.yaml", "relay.db", "relay.db-wal", "relay.key", "relay.key.next", "relay.lock", "RELAY.KEY", "admin.sock", "admin.addr", "admin.new",
 			"reserve", "rollback", "restore.partial", "mine.db-wal", "mine.db-shm", "mine.db-journal", "rollback/mine.db", "backups/" + f.backupName(backuptest.Day0, 9), "backups/.making-x"} {
 			_, err := f.Create(t.Context(), s, filepath.Join(dir, name), nil)
-			if !errors.Is(err, errkind.ErrRefused) && !errors.Is(err, ErrExists) {
+			if !errors.Is(err, ErrRefused) && !errors.Is(err, ErrExists) {
 				t.Errorf("%s in %s: got %v; want a refusal", name, dir, err)
 			}
 		}
@@ -61,7 +60,7 @@ func TestCreateRefusesNames(t *testing.T) {
 	}
 	other := *f
 	other.Dir = filepath.Join(s.Dir(), "later")
-	if _, err := other.Create(t.Context(), s, filepath.Join(alias, "later"), nil); !errors.Is(err, errkind.ErrRefused) {
+	if _, err := other.Create(t.Context(), s, filepath.Join(alias, "later"), nil); !errors.Is(err, ErrRefused) {
 		t.Errorf("the place of the backup folder: got %v; want a refusal", err)
 	}
 	if _, err := f.Create(t.Context(), s, filepath.Join(out, "live.db"), nil); !errors.Is(err, ErrExists) {

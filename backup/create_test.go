@@ -17,7 +17,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup/internal/space"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -91,12 +90,12 @@ func TestCreateToAFile(t *testing.T) {
 		{"a dangling link", filepath.Join(dir, "link.db"), ErrExists},
 		{"a folder", dir, ErrExists},
 		{"no folder", filepath.Join(dir, "none", "x.db"), fs.ErrNotExist},
-		{"a file as its folder", filepath.Join(dir, "a file", "x.db"), errkind.ErrRefused},
-		{"a relative path", "x.db", errkind.ErrRefused},
-		{"a receipt's name", filepath.Join(dir, "x.json"), errkind.ErrRefused},
-		{"an unfinished file's name", filepath.Join(dir, "x.partial"), errkind.ErrRefused},
-		{"the store's database", filepath.Join(s.Dir(), "relay.db"), errkind.ErrRefused},
-		{"the store's log", filepath.Join(s.Dir(), "relay.db-journal"), errkind.ErrRefused},
+		{"a file as its folder", filepath.Join(dir, "a file", "x.db"), ErrRefused},
+		{"a relative path", "x.db", ErrRefused},
+		{"a receipt's name", filepath.Join(dir, "x.json"), ErrRefused},
+		{"an unfinished file's name", filepath.Join(dir, "x.partial"), ErrRefused},
+		{"the store's database", filepath.Join(s.Dir(), "relay.db"), ErrRefused},
+		{"the store's log", filepath.Join(s.Dir(), "relay.db-journal"), ErrRefused},
 	} {
 		was := backuptest.NamesIn(t, dir)
 		if _, err := f.Create(t.Context(), s, c.file, nil); !errors.Is(err, c.want) {

@@ -2,10 +2,12 @@ package backup
 
 import (
 	"errors"
+	"fmt"
+
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
-// Errors that callers can test for with [errors.Is]. A safety check that stops an operation
-// returns errkind.ErrRefused.
+// Errors that callers can test for with [errors.Is].
 var (
 	// ErrBad means that a file is not a restorable backup. Its Report says why.
 	ErrBad = errors.New("not a good backup")
@@ -21,6 +23,9 @@ var (
 	ErrEncrypted = errors.New("the backup is encrypted: provide its age identity")
 	// ErrNoKey means that a restore requires the relay's key, which is missing.
 	ErrNoKey = errors.New("a restore requires the relay key, which is missing")
+	// ErrRefused means that a safety check stopped the operation. Unlike other errors of its
+	// kind, it concerns the backups or their folder, and not the request.
+	ErrRefused = fmt.Errorf("%w", errkind.ErrRefused)
 )
 
 // Damaged reports whether err shows that a backup itself is at fault. It is false for an

@@ -12,7 +12,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -126,7 +125,7 @@ func (f *Folder) nextNumber(list []Entry) (int64, error) {
 	}
 	if n >= maxBackupNumber {
 		return 0, fmt.Errorf("%w: %s has the highest possible backup number, so no backup can follow it: move it and its manifest out of the folder",
-			errkind.ErrRefused, last)
+			ErrRefused, last)
 	}
 	return n + 1, nil
 }

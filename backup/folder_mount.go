@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/backup/internal/fileio"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
@@ -26,7 +25,7 @@ const (
 
 // ErrFolderGone means that the backup folder is not the one that held this store's
 // backups, for example because its disk is not mounted. Such an error also matches
-// [errkind.ErrRefused].
+// [ErrRefused].
 var ErrFolderGone = errors.New("is not the one that held this store's backups")
 
 // Check returns an error if the folder cannot be reached, or [ErrFolderGone] if it is
@@ -43,7 +42,7 @@ func (f *Folder) Check() error {
 	}
 	if _, err = os.Lstat(filepath.Join(f.Dir, marker)); fileio.IsNotExist(err) {
 		return fmt.Errorf("%w: the backup folder %s %w: mount its disk, or start a new folder there with: agentmbx relay backup --new-folder",
-			errkind.ErrRefused, f.Dir, ErrFolderGone)
+			ErrRefused, f.Dir, ErrFolderGone)
 	} else if err != nil {
 		return fmt.Errorf("access the backup folder: %w; check its disk and its permissions", err)
 	}

@@ -14,7 +14,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup/internal/fileio"
 	"github.com/agentmbx/agentmbx/backup/internal/space"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
@@ -98,7 +97,7 @@ func (f *Folder) prepareDir() error { return f.checkDir(true) }
 // the folder and makes it private.
 func (f *Folder) checkDir(repair bool) error {
 	if !filepath.IsAbs(f.Dir) {
-		return fmt.Errorf("%w: the backup folder %s is not an absolute path", errkind.ErrRefused, f.Dir)
+		return fmt.Errorf("%w: the backup folder %s is not an absolute path", ErrRefused, f.Dir)
 	}
 	if err := f.Check(); err != nil {
 		return err
@@ -118,7 +117,7 @@ func (f *Folder) checkDir(repair bool) error {
 	}
 	switch {
 	case st.Mode()&fs.ModeSymlink != 0:
-		return fmt.Errorf("%w: the backup folder %s is a symbolic link: set MBX_BACKUP_DIR to its target", errkind.ErrRefused, f.Dir)
+		return fmt.Errorf("%w: the backup folder %s is a symbolic link: set MBX_BACKUP_DIR to its target", ErrRefused, f.Dir)
 	case !st.IsDir():
 		return f.notAFolderError()
 	}
@@ -138,11 +137,11 @@ func (f *Folder) checkDir(repair bool) error {
 		return nil
 	}
 	return fmt.Errorf("%w: other users can write to the backup folder %s (mode %04o): run chmod 700 on it, or set MBX_BACKUP_DIR to a new folder inside it",
-		errkind.ErrRefused, f.Dir, st.Mode().Perm())
+		ErrRefused, f.Dir, st.Mode().Perm())
 }
 
 func (f *Folder) notAFolderError() error {
-	return fmt.Errorf("%w: the backup folder %s is not a folder: move it away, or set MBX_BACKUP_DIR", errkind.ErrRefused, f.Dir)
+	return fmt.Errorf("%w: the backup folder %s is not a folder: move it away, or set MBX_BACKUP_DIR", ErrRefused, f.Dir)
 }
 
 // hasOnlyRelayFiles reports whether the folder holds nothing but what a relay puts there.
@@ -163,7 +162,7 @@ func (f *Folder) hasOnlyRelayFiles() (bool, error) {
 // explainNotWritable adds the next step to a permission error in dir.
 func (f *Folder) explainNotWritable(err error, dir string) error {
 	notWritable := errors.Is(err, syscall.EROFS) || errors.Is(err, fs.ErrPermission)
-	if !notWritable || errors.Is(err, errkind.ErrRefused) {
+	if !notWritable || errors.Is(err, ErrRefused) {
 		return err
 	}
 	if dir == f.Dir {

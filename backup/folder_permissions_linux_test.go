@@ -6,8 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 func TestFolderOnFSGroupVolume(t *testing.T) {
@@ -16,7 +14,7 @@ func TestFolderOnFSGroupVolume(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(f.Dir, "other"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for mode, want := range map[fs.FileMode]error{0o770: nil, 0o775: nil, 0o777: errkind.ErrRefused} {
+	for mode, want := range map[fs.FileMode]error{0o770: nil, 0o775: nil, 0o777: ErrRefused} {
 		if err := os.Chmod(f.Dir, fs.ModeSetgid|mode); err != nil {
 			t.Fatal(err)
 		}

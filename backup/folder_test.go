@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // Foreign or edited manifests do not affect numbering. A new backup follows this relay's
@@ -66,7 +65,7 @@ func TestNumberingIgnoresForeignManifests(t *testing.T) {
 	f := fakeFolder(t, 1)
 	f.addFakeAt(t, filepath.Join(f.Dir, f.backupName(backuptest.Day0, maxBackupNumber)), maxBackupNumber, nil)
 	was := backuptest.NamesIn(t, f.Dir)
-	if _, err := f.Create(t.Context(), s, "", nil); !errors.Is(err, errkind.ErrRefused) || !strings.Contains(err.Error(), "move it and its manifest out") {
+	if _, err := f.Create(t.Context(), s, "", nil); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "move it and its manifest out") {
 		t.Errorf("no number left: got %v; want a refusal that says what to do", err)
 	}
 	if got := backuptest.NamesIn(t, f.Dir); !reflect.DeepEqual(got, was) {
@@ -199,7 +198,7 @@ func TestCreateFolder(t *testing.T) {
 		{"a link", "link", "is a symbolic link"},
 		{"others may write and it holds their files", "open", "other users can write"},
 	} {
-		if _, err := at(filepath.Join(base, c.dir)).Create(t.Context(), s, "", nil); !errors.Is(err, errkind.ErrRefused) || !strings.Contains(err.Error(), c.says) {
+		if _, err := at(filepath.Join(base, c.dir)).Create(t.Context(), s, "", nil); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%s: got %v; want a refusal with %q", c.name, err, c.says)
 		}
 	}

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup/internal/fileio"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -158,13 +157,13 @@ func (m Manifest) encode() ([]byte, error) {
 func (m Manifest) checkEncoded(b []byte, path string) error {
 	read, err := parseManifest(b)
 	if err != nil {
-		return fmt.Errorf("%w: read back the manifest of %s: %w", errkind.ErrRefused, path, err)
+		return fmt.Errorf("%w: read back the manifest of %s: %w", ErrRefused, path, err)
 	}
 	base := filepath.Base(path)
 	numberFitsName := read.N == 0 || read.N == numberInName(base)
 	sameBackup := read.N == m.N && read.RelayKey == m.RelayKey && read.SHA256 == m.SHA256 && read.Bytes == m.Bytes
 	if filepath.Base(read.File) != base || !numberFitsName || !sameBackup {
-		return fmt.Errorf("%w: the new manifest of %s does not match the backup", errkind.ErrRefused, path)
+		return fmt.Errorf("%w: the new manifest of %s does not match the backup", ErrRefused, path)
 	}
 	return nil
 }

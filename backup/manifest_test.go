@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // The commands are literal because stored manifests keep the wording of their release.
@@ -37,11 +36,11 @@ func TestCreateValidatesItsManifest(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "x.db")
 	f.Version = strings.Repeat("x", maxManifestBytes)
 	for _, to := range []string{"", file} {
-		if _, err := f.Create(t.Context(), s, to, nil); !errors.Is(err, errkind.ErrRefused) || !strings.Contains(err.Error(), "too large") {
+		if _, err := f.Create(t.Context(), s, to, nil); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "too large") {
 			t.Errorf("to %q: got %v; want a refusal", to, err)
 		}
 	}
-	if _, err := f.Create(t.Context(), s, file+"\xff", nil); !errors.Is(err, errkind.ErrRefused) {
+	if _, err := f.Create(t.Context(), s, file+"\xff", nil); !errors.Is(err, ErrRefused) {
 		t.Errorf("a name that JSON cannot hold: got %v; want a refusal", err)
 	}
 	if got := append(backuptest.NamesIn(t, f.Dir), backuptest.NamesIn(t, filepath.Dir(file))...); len(got) > 0 {

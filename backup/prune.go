@@ -12,7 +12,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup/internal/fileio"
 	"github.com/agentmbx/agentmbx/relay/util/display"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
@@ -28,7 +27,7 @@ type Decision struct {
 	entry Entry
 }
 
-// Plan returns what [Folder.Prune] would do. It returns [errkind.ErrRefused] if no verified
+// Plan returns what [Folder.Prune] would do. It returns [ErrRefused] if no verified
 // backup would remain.
 func (f *Folder) Plan(ctx context.Context) ([]Decision, error) { return f.planWithCheck(ctx, 0, false) }
 
@@ -130,7 +129,7 @@ func (f *Folder) checkHash(ctx context.Context, e *Entry, record bool) error {
 
 func (f *Folder) planRetention(list []Entry) (plan []Decision, err error) {
 	if f.Keep < 1 {
-		return nil, fmt.Errorf("%w: cannot keep %s: MBX_BACKUP_KEEP must be at least 1", errkind.ErrRefused, display.Plural(f.Keep, "backup"))
+		return nil, fmt.Errorf("%w: cannot keep %s: MBX_BACKUP_KEEP must be at least 1", ErrRefused, display.Plural(f.Keep, "backup"))
 	}
 	rule := f.newRule()
 	rank, ours := 0, 0
@@ -166,7 +165,7 @@ func (f *Folder) planRetention(list []Entry) (plan []Decision, err error) {
 		plan = append(plan, d)
 	}
 	if ours > 0 && rank == 0 {
-		return plan, fmt.Errorf("%w: %s has no verified backup, so nothing was pruned: take one with agentmbx relay backup", errkind.ErrRefused, f.Dir)
+		return plan, fmt.Errorf("%w: %s has no verified backup, so nothing was pruned: take one with agentmbx relay backup", ErrRefused, f.Dir)
 	}
 	if rank > 0 && !f.NewHosts && !f.ScratchClaimed() { // scratch files would count as used space
 		f.planEvictions(plan)
@@ -241,13 +240,13 @@ func (f *Folder) applyPlan(ctx context.Context, good int64) (done []Decision, er
 // manifest's name if the backup still exists, and otherwise removes the manifest.
 func (f *Folder) removeBackup(e Entry) error {
 	if e.Receipt.N == 0 || !e.Ours {
-		return fmt.Errorf("%w: it is not one of this relay's numbered backups", errkind.ErrRefused)
+		return fmt.Errorf("%w: it is not one of this relay's numbered backups", ErrRefused)
 	}
 	// Check that the file is still the one that was listed.
 	if st, err := os.Lstat(e.Path); err != nil {
 		return err
 	} else if !st.Mode().IsRegular() || st.Size() != e.size || filepath.Dir(e.Path) != f.Dir {
-		return fmt.Errorf("%w: the file changed after it was listed", errkind.ErrRefused)
+		return fmt.Errorf("%w: the file changed after it was listed", ErrRefused)
 	}
 	manifestPath := e.Path + manifestSuffix
 	aside := manifestPath + f.partialSuffix()

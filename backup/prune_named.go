@@ -8,12 +8,11 @@ import (
 	"slices"
 
 	"github.com/agentmbx/agentmbx/relay/util/display"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // RemoveNamed removes the relay's numbered backups that have the given file names, and returns its
 // decisions up to the first failure. It removes nothing if a name is not listed, which is an
-// [fs.ErrNotExist], or belongs to the newest good backup, which is [errkind.ErrRefused].
+// [fs.ErrNotExist], or belongs to the newest good backup, which is [ErrRefused].
 func (f *Folder) RemoveNamed(ctx context.Context, names []string, dryRun bool) (done []Decision, err error) {
 	list, err := f.List(ctx)
 	if err != nil {
@@ -29,7 +28,7 @@ func (f *Folder) RemoveNamed(ctx context.Context, names []string, dryRun bool) (
 		case !slices.ContainsFunc(list, hasName):
 			return nil, fmt.Errorf("no backup %.100q in %s: %w; list the backups with agentmbx relay backups", name, f.Dir, fs.ErrNotExist)
 		case !slices.ContainsFunc(removable, hasName):
-			return nil, fmt.Errorf("%w: %s was kept, and nothing was removed: only this relay's numbered backups can be removed, and never the newest good one", errkind.ErrRefused, name)
+			return nil, fmt.Errorf("%w: %s was kept, and nothing was removed: only this relay's numbered backups can be removed, and never the newest good one", ErrRefused, name)
 		}
 	}
 	for _, e := range removable {

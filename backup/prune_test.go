@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -130,11 +129,11 @@ func TestPlan(t *testing.T) {
 			backuptest.WriteFile(t, f.addFake(t, 2, nil), make([]byte, 4))
 		}, []string{
 			"2 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify FILE",
-			"1 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify FILE"}, errkind.ErrRefused},
+			"1 keep: the file changed after it was verified: its SHA-256 differs from its manifest: kept; check it with agentmbx relay verify FILE"}, ErrRefused},
 		{"no verified one would be left", 1, func(t *testing.T, f *Folder) {
 			f.addFake(t, 1, func(r *Manifest) { r.Verified = false })
-		}, []string{"1 keep: not verified: kept; check it with agentmbx relay verify FILE"}, errkind.ErrRefused},
-		{"to keep none", 0, func(t *testing.T, f *Folder) { f.addFake(t, 1, nil) }, nil, errkind.ErrRefused},
+		}, []string{"1 keep: not verified: kept; check it with agentmbx relay verify FILE"}, ErrRefused},
+		{"to keep none", 0, func(t *testing.T, f *Folder) { f.addFake(t, 1, nil) }, nil, ErrRefused},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := fakeFolder(t, c.keep)
@@ -184,7 +183,7 @@ func TestPruneRefusesWhatChanged(t *testing.T) {
 		t.Fatal(err)
 	}
 	backuptest.WriteFile(t, old, []byte("somebody else's by now"))
-	if err := f.removeBackup(list[1]); !errors.Is(err, errkind.ErrRefused) {
+	if err := f.removeBackup(list[1]); !errors.Is(err, ErrRefused) {
 		t.Errorf("got %v; want a refusal", err)
 	}
 	if string(backuptest.ReadFile(t, old)) != "somebody else's by now" {

@@ -16,7 +16,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/backup/internal/rollback"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -198,11 +197,11 @@ func TestRemoveNamedKeepsTheNewestGoodBackup(t *testing.T) {
 		_, err := v.RemoveNamed(t.Context(), names, dryRun)
 		return err
 	}
-	testkit.ErrorIs(t, "the newest", remove(false, v.name(1), v.name(5)), errkind.ErrRefused)
+	testkit.ErrorIs(t, "the newest", remove(false, v.name(1), v.name(5)), ErrRefused)
 	testkit.ErrorIs(t, "a path", remove(false, v.name(1), v.paths[2]), fs.ErrNotExist)
 	testkit.NoError(t, remove(true, v.name(1)))
 	backuptest.WriteFile(t, v.paths[5], make([]byte, 4*mib))
-	testkit.ErrorIs(t, "the newest good one", remove(false, v.name(4)), errkind.ErrRefused)
+	testkit.ErrorIs(t, "the newest good one", remove(false, v.name(4)), ErrRefused)
 	testkit.EqualSlices(t, "after the refusals", v.numbers(), []int64{5, 4, 3, 2, 1})
 	testkit.NoError(t, remove(false, v.name(5), v.name(2), v.name(2)))
 	testkit.EqualSlices(t, "backups", v.numbers(), []int64{4, 3, 1})

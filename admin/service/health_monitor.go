@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/admin/service/internal/backupjobs"
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/state"
@@ -77,10 +78,10 @@ func (l *Local) reportRun(run jobs.Run) {
 }
 
 // concernsOnlyRequest reports whether a requested run was refused. The requester sees that
-// error, and any lasting cause has its own condition. A held sweep and a purge that cannot go on
-// count as failures, because their work is still to be done.
+// error, and any lasting cause has its own condition. A held sweep, a purge that cannot go on and
+// a backup that its folder prevents count as failures, because their work is still to be done.
 func concernsOnlyRequest(run jobs.Run) bool {
-	if run.Job == admin.JobPurge || errors.As(run.Err, new(*relay.HeldSweepError)) {
+	if run.Job == admin.JobPurge || errors.As(run.Err, new(*relay.HeldSweepError)) || errors.Is(run.Err, backup.ErrRefused) {
 		return false
 	}
 	refusals := []error{errkind.ErrBadRequest, errkind.ErrRefused, errkind.ErrNotFound, relay.ErrDetached, backupjobs.ErrGivenIdentity}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/util/display"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -93,7 +92,7 @@ func (c *Client) Resolve(ctx context.Context, at Location, key wire.PublicKey) (
 	case len(folders) == 0:
 		return nil, "", notFoundError(fmt.Sprintf("there are no backups in %s", at))
 	case len(folders) > 1:
-		return nil, "", fmt.Errorf("%w: %s has the backups of %s: set MBX_RELAY_KEY to choose one, or use a URL from agentmbx relay backups", errkind.ErrRefused, at, display.Plural(len(folders), "relay"))
+		return nil, "", fmt.Errorf("%w: %s has the backups of %s: set MBX_RELAY_KEY to choose one, or use a URL from agentmbx relay backups", backup.ErrRefused, at, display.Plural(len(folders), "relay"))
 	}
 	return folders[0], name, nil
 }

@@ -16,7 +16,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -53,7 +52,7 @@ func TestResolve(t *testing.T) {
 		}
 	}
 	newRelay(t, r.server).upload(100)
-	if _, _, err := r.client.Resolve(t.Context(), prefix, wire.PublicKey{}); !errors.Is(err, errkind.ErrRefused) {
+	if _, _, err := r.client.Resolve(t.Context(), prefix, wire.PublicKey{}); !errors.Is(err, backup.ErrRefused) {
 		t.Errorf("two relays and no key: got %v; want a refusal", err)
 	}
 }

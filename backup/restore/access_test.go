@@ -13,7 +13,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // restoredStore returns a stopped store's access record and the text of its last alert.
@@ -56,7 +55,7 @@ func TestRestoreMergesAccessRecords(t *testing.T) {
 		}
 		if junk {
 			backuptest.WriteFile(t, filepath.Join(dir, sqlite.FileName), []byte(strings.Repeat("junk", 4000)))
-			if _, err := restoreInto(t, dir, file, options); !errors.Is(err, errkind.ErrRefused) || !strings.Contains(err.Error(), url) {
+			if _, err := restoreInto(t, dir, file, options); !errors.Is(err, backup.ErrRefused) || !strings.Contains(err.Error(), url) {
 				t.Errorf("without --force: got %v; want a refusal that names the source", err)
 			}
 			calls = 0

@@ -15,7 +15,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/backup/internal/rollback"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -228,7 +227,7 @@ func TestSweepRestoreLeavesOthersAlone(t *testing.T) {
 	if err := os.Symlink(elsewhere, filepath.Join(dir, workFolder)); err != nil {
 		t.Fatal(err)
 	}
-	if err := Sweep(dir); !errors.Is(err, errkind.ErrRefused) || !strings.Contains(err.Error(), "move it away") {
+	if err := Sweep(dir); !errors.Is(err, backup.ErrRefused) || !strings.Contains(err.Error(), "move it away") {
 		t.Errorf("a link: got %v; want a refusal", err)
 	}
 	if backuptest.NamesIn(t, elsewhere)[0] != "mine" {

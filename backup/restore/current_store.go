@@ -19,7 +19,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup/internal/space"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -118,10 +117,10 @@ func (j *job) handleCurrentError(ctx context.Context, err error, path string) er
 			hint = "to restore the backup of " + wire.FormatTime(j.receipt.TakenAt) + " anyway"
 		}
 		return fmt.Errorf("%w: the current store cannot be read in full, so revocations and denials since the backup may be lost: %w; nothing was restored; %s",
-			errkind.ErrRefused, err, j.forceHint(hint))
+			backup.ErrRefused, err, j.forceHint(hint))
 	case sqlite.Unwritable(err):
 		return fmt.Errorf("%w: the current store cannot be accessed, but may be intact: %w%s; nothing was restored: check its disk and its owner (--force only replaces a damaged store)",
-			errkind.ErrRefused, err, ownerHint)
+			backup.ErrRefused, err, ownerHint)
 	}
 	return err
 }
@@ -214,7 +213,7 @@ func (j *job) checkCurrent(ctx context.Context, path string) (err error) {
 		return fmt.Errorf("%s: %w: it has no relay key", path, store.ErrNotAStore)
 	case !j.HadLock && !j.Force && j.startedAt.Sub(in.Heartbeat).Abs() < recentHeartbeat:
 		return fmt.Errorf("%w: the store in %s was in use at %s and has no lock file, so a relay may still be serving it: stop that relay or wait %s; %s",
-			errkind.ErrRefused, j.StoreDir, wire.FormatTime(in.Heartbeat), recentHeartbeat, j.forceHint("if no relay is running"))
+			backup.ErrRefused, j.StoreDir, wire.FormatTime(in.Heartbeat), recentHeartbeat, j.forceHint("if no relay is running"))
 	}
 	j.current.info, j.receipt.From = in, in.Epoch
 	if err := f.View(func(r store.Reader) error {
@@ -286,21 +285,21 @@ func (j *job) copyFile(ctx context.Context, from, to string) (_ *fileio.Digest, 
 // checkStoreDir checks that the lock is held and that the store's paths have the right file types.
 func (j *job) checkStoreDir() error {
 	if j.Lock == nil && j.Serving == nil {
-		return fmt.Errorf("%w: a restore needs the store's lock", errkind.ErrRefused)
+		return fmt.Errorf("%w: a restore needs the store's lock", backup.ErrRefused)
 	}
 	st, err := os.Stat(j.StoreDir)
 	if err != nil {
 		return err
 	}
 	if !st.IsDir() {
-		return fmt.Errorf("%w: %s is not a folder", errkind.ErrRefused, j.StoreDir)
+		return fmt.Errorf("%w: %s is not a folder", backup.ErrRefused, j.StoreDir)
 	}
 	old := filepath.Join(j.StoreDir, rollback.FolderName)
 	if st, err = os.Lstat(old); err == nil && !st.IsDir() {
-		return fmt.Errorf("%w: %s must be a folder, to keep the replaced store in: move it away", errkind.ErrRefused, old)
+		return fmt.Errorf("%w: %s must be a folder, to keep the replaced store in: move it away", backup.ErrRefused, old)
 	}
 	if st, err = os.Lstat(j.dbPath); err == nil && !st.Mode().IsRegular() {
-		return fmt.Errorf("%w: %s is not a regular file: set --store-dir to the folder that contains the real file", errkind.ErrRefused, j.dbPath)
+		return fmt.Errorf("%w: %s is not a regular file: set --store-dir to the folder that contains the real file", backup.ErrRefused, j.dbPath)
 	}
 	return nil
 }

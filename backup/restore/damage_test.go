@@ -16,7 +16,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -168,7 +167,7 @@ func TestRestoreNamesWhatItCouldNotRead(t *testing.T) {
 	t.Run("a mail page", func(t *testing.T) {
 		dir := t.TempDir()
 		backuptest.WriteFile(t, filepath.Join(dir, sqlite.FileName), without("items"))
-		if _, err := restoreInto(t, dir, r.backup, nil); !errors.Is(err, errkind.ErrRefused) {
+		if _, err := restoreInto(t, dir, r.backup, nil); !errors.Is(err, backup.ErrRefused) {
 			t.Errorf("without --force: got %v; want a refusal", err)
 		}
 		preview, err := withLock(t, dir, r.backup, previewRestore, func(o *testOptions) { o.Force = true })

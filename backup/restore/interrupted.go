@@ -9,10 +9,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/internal/fileio"
 	"github.com/agentmbx/agentmbx/backup/internal/rollback"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
@@ -46,7 +46,7 @@ func Sweep(storeDir string) error {
 		return err
 	}
 	if !st.IsDir() {
-		return fmt.Errorf("%w: %s is not a folder, and restores need that name: move it away", errkind.ErrRefused, work)
+		return fmt.Errorf("%w: %s is not a folder, and restores need that name: move it away", backup.ErrRefused, work)
 	}
 	// The swap moves the new database out of the work folder, and the rollback copy is put
 	// there only after the new database. If the new database is missing, either the swap has
@@ -148,7 +148,7 @@ func finishRestore(work, storeDir string) error {
 	return safefile.Sync(storeDir)
 }
 
-// CheckNotStarted returns [errkind.ErrRefused] if a restore of the SQLite store in storeDir is running or
+// CheckNotStarted returns [backup.ErrRefused] if a restore of the SQLite store in storeDir is running or
 // was interrupted. Call it before the store is opened, which removes the traces.
 func CheckNotStarted(storeDir string) error {
 	_, err := os.Lstat(filepath.Join(storeDir, workFolder))
@@ -158,5 +158,5 @@ func CheckNotStarted(storeDir string) error {
 	case err != nil:
 		return err
 	}
-	return fmt.Errorf("%w: a restore into %s is running or was interrupted, and may need a replaced store: finish the restore, or start the relay, and try again", errkind.ErrRefused, storeDir)
+	return fmt.Errorf("%w: a restore into %s is running or was interrupted, and may need a replaced store: finish the restore, or start the relay, and try again", backup.ErrRefused, storeDir)
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -18,7 +17,7 @@ import (
 func (j *job) checkKey(ctx context.Context) error {
 	key := j.report.Info.RelayKey
 	if !j.PrivateKey.IsZero() && j.PrivateKey.Public() != j.Key {
-		return fmt.Errorf("%w: the private key does not belong to the relay %s", errkind.ErrRefused, j.Key.Fingerprint())
+		return fmt.Errorf("%w: the private key does not belong to the relay %s", backup.ErrRefused, j.Key.Fingerprint())
 	}
 	if key.IsZero() || j.Key.IsZero() || key == j.Key {
 		return nil
@@ -78,5 +77,5 @@ func (j *job) formerKeys(ctx context.Context, key wire.PublicKey) ([]string, err
 
 func (j *job) keyRequiredError(key wire.PublicKey) error {
 	return fmt.Errorf("%w: %w: %s predates a rekey and must be bound to the current key: put the relay.key whose fingerprint is %s into %s, or set MBX_RELAY_KEY to it",
-		errkind.ErrRefused, backup.ErrNoKey, j.source, key.Fingerprint(), j.StoreDir)
+		backup.ErrRefused, backup.ErrNoKey, j.source, key.Fingerprint(), j.StoreDir)
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -153,7 +152,7 @@ func TestRestoreByTheCurrentKey(t *testing.T) {
 		t.Errorf("got %+v, %v; want it restored", r.Carried, err)
 	}
 	_, err := restoreInto(t, t.TempDir(), file, noKey)
-	if !errors.Is(err, errkind.ErrRefused) || !strings.Contains(err.Error(), backuptest.RelayKey.Fingerprint()) {
+	if !errors.Is(err, backup.ErrRefused) || !strings.Contains(err.Error(), backuptest.RelayKey.Fingerprint()) {
 		t.Errorf("no store: got %v; want a refusal that names the key to bring", err)
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -75,7 +74,7 @@ func (j *job) prepareFiles(ctx context.Context) error {
 	}
 	if j.Key.IsZero() && j.current.path == "" && !j.KeyLost {
 		return fmt.Errorf("%w: %w: put the relay.key whose fingerprint is %s into %s, or set MBX_RELAY_KEY to it",
-			errkind.ErrRefused, backup.ErrNoKey, j.report.Info.RelayKey.Fingerprint(), j.StoreDir)
+			backup.ErrRefused, backup.ErrNoKey, j.report.Info.RelayKey.Fingerprint(), j.StoreDir)
 	}
 	j.beganWriting = true
 	if err := j.prepareCopy(ctx); err != nil {

@@ -22,7 +22,7 @@ import (
 // the backup are merged in from the current store and the bucket. The replacement is one atomic rename.
 //
 // [backup.ErrBad], [backup.ErrEncrypted] and [fs.ErrNotExist] report a problem with the backup.
-// [errkind.ErrRefused] and [store.ErrOtherKey] protect the current store. An error after the
+// [backup.ErrRefused] and [store.ErrOtherKey] protect the current store. An error after the
 // rename is [ErrRestored], and the receipt is then valid.
 func Run(ctx context.Context, source string, o Options) (Receipt, error) {
 	return newRestorer(o).restoreSource(ctx, source)

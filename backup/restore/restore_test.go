@@ -18,7 +18,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -133,10 +132,10 @@ func TestRestoreRefuses(t *testing.T) {
 		{"junk", at("junk.db", []byte(strings.Repeat("junk", 4000))), nil, backup.ErrBad, "not an SQLite database"},
 		{"another relay's", otherFile, nil, store.ErrOtherKey, backuptest.Key("another relay").Public().Fingerprint()},
 		{"a newer schema", newer, nil, backup.ErrBad, "newer"},
-		{"the store itself", filepath.Join(dir, "relay.db"), nil, errkind.ErrRefused, "the store itself"},
+		{"the store itself", filepath.Join(dir, "relay.db"), nil, backup.ErrRefused, "the store itself"},
 		{"encrypted, no identity", sealed, nil, backup.ErrEncrypted, "identity"},
 		{"encrypted, another identity", sealed, func(o *testOptions) { o.Identities = []age.Identity{backuptest.NewIdentity(t)} }, backup.ErrBad, "with these identities"},
-		{"no lock", file, func(o *testOptions) { o.Lock = nil }, errkind.ErrRefused, "lock"},
+		{"no lock", file, func(o *testOptions) { o.Lock = nil }, backup.ErrRefused, "lock"},
 		{"no room", file, func(o *testOptions) { o.Free = func(string) (int64, error) { return 1 << 20, nil } }, backup.ErrNoSpace, "free up space"},
 		{"another relay's key", file, func(o *testOptions) { o.Key = backuptest.Key("another relay").Public() }, store.ErrOtherKey, backuptest.RelayKey.Fingerprint()},
 		{"ended early", file, func(o *testOptions) {
@@ -216,16 +215,16 @@ func TestRestoreChecksCurrentStore(t *testing.T) {
 		text    string
 		carried bool // whether the revocation is merged with Force
 	}{
-		{"junk beside a log that has the revocation", junk, nil, errkind.ErrRefused, nil, "--force", true},
+		{"junk beside a log that has the revocation", junk, nil, backup.ErrRefused, nil, "--force", true},
 		{"junk alone", func(t *testing.T, dir string) {
 			junk(t, dir)
 			if err := os.Remove(filepath.Join(dir, "relay.db-wal")); err != nil {
 				t.Fatal(err)
 			}
-		}, nil, errkind.ErrRefused, nil, "--force", false},
-		{"a wrong counter", damaged, nil, errkind.ErrRefused, nil, "--force", true},
-		{"holes", holed, nil, errkind.ErrRefused, nil, "--force", true},
-		{"a fresh heartbeat, no lock file", func(*testing.T, string) {}, fresh, errkind.ErrRefused, nil, "may still be serving", true},
+		}, nil, backup.ErrRefused, nil, "--force", false},
+		{"a wrong counter", damaged, nil, backup.ErrRefused, nil, "--force", true},
+		{"holes", holed, nil, backup.ErrRefused, nil, "--force", true},
+		{"a fresh heartbeat, no lock file", func(*testing.T, string) {}, fresh, backup.ErrRefused, nil, "may still be serving", true},
 		{"another relay's store", func(t *testing.T, dir string) {
 			o := backuptest.OtherStore(t, backuptest.Key("another relay").Public())
 			backuptest.WriteFile(t, filepath.Join(dir, "relay.db-wal"), nil)
@@ -246,8 +245,8 @@ func TestRestoreChecksCurrentStore(t *testing.T) {
 			if err := errors.Join(os.Remove(filepath.Join(dir, "relay.db")), os.Symlink(file, filepath.Join(dir, "relay.db"))); err != nil {
 				t.Fatal(err)
 			}
-		}, nil, errkind.ErrRefused, errkind.ErrRefused, "not a regular file", false},
-		{"no key anywhere", junk, func(o *testOptions) { o.Key = wire.PublicKey{} }, errkind.ErrRefused, errkind.ErrRefused, "", false},
+		}, nil, backup.ErrRefused, backup.ErrRefused, "not a regular file", false},
+		{"no key anywhere", junk, func(o *testOptions) { o.Key = wire.PublicKey{} }, backup.ErrRefused, backup.ErrRefused, "", false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := copyDir(t, base)

@@ -13,7 +13,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup/internal/space"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -47,7 +46,7 @@ func TestPreviewOfAnOpenStoreMatchesTheRestore(t *testing.T) {
 	if err != nil || !reflect.DeepEqual(got.Carried, want.Carried) || !reflect.DeepEqual(got.Before, want.Before) {
 		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
-	if _, err := runRestore(t.Context(), o); !errors.Is(err, errkind.ErrRefused) {
+	if _, err := runRestore(t.Context(), o); !errors.Is(err, backup.ErrRefused) {
 		t.Errorf("Restore: got %v; want a refusal", err)
 	}
 }

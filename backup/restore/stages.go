@@ -5,14 +5,14 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // runJob restores r.chosen. A dry run prepares and merges, and discards the result.
 func (r *restorer) runJob(ctx context.Context, bucket bucketReader) (Receipt, error) {
 	if r.Serving != nil && !r.DryRun {
-		return Receipt{}, fmt.Errorf("%w: a store must be closed before it is replaced", errkind.ErrRefused)
+		return Receipt{}, fmt.Errorf("%w: a store must be closed before it is replaced", backup.ErrRefused)
 	}
 	j, err := r.newJob(bucket)
 	if err != nil {
@@ -60,7 +60,7 @@ type preparedJob struct {
 func (p *preparedJob) finish(ctx context.Context, lock *sqlite.Lock) (Receipt, error) {
 	j := p.job
 	if j == nil {
-		return Receipt{}, fmt.Errorf("%w: this restore has already ended", errkind.ErrRefused)
+		return Receipt{}, fmt.Errorf("%w: this restore has already ended", backup.ErrRefused)
 	}
 	p.job, j.Lock = nil, lock
 	return j.runToEnd(ctx, j.resume, j.merge, j.swap)

@@ -17,7 +17,6 @@ import (
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -103,7 +102,7 @@ func TestPrepareFindsDamageAfterThePreview(t *testing.T) {
 			backuptest.WriteFile(t, file+".json", testkit.Must(json.Marshal(m)))
 		}},
 		{"a WAL beside the backup", backup.ErrBad, func(t *testing.T, _, file string) { backuptest.WriteFile(t, file+"-wal", []byte("log")) }},
-		{"the store's dedup tables", errkind.ErrRefused, func(t *testing.T, db, _ string) { backuptest.ExecSQL(t, db, strayPrefix) }},
+		{"the store's dedup tables", backup.ErrRefused, func(t *testing.T, db, _ string) { backuptest.ExecSQL(t, db, strayPrefix) }},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			dir, file := storeWithNewerChanges(t)
@@ -137,7 +136,7 @@ func TestFinishFindsDamageOfTheStore(t *testing.T) {
 			dir, file := storeWithNewerChanges(t)
 			r := previewBeside(t, dir, file)
 			_, err := r.finish(testkit.Must(r.prepare()), func() { damage(t, dir, filepath.Join(dir, sqlite.FileName)) })
-			if !errors.Is(err, errkind.ErrRefused) || r.hasWorkFolder() {
+			if !errors.Is(err, backup.ErrRefused) || r.hasWorkFolder() {
 				t.Errorf("got %v and %q; want a refusal and no work folder", err, backuptest.NamesIn(t, dir))
 			}
 		})

@@ -18,7 +18,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // failCheckpoint makes the in-place checkpoint of the current store fail with err, as a bad disk
@@ -243,12 +242,12 @@ func TestRestoreOverAnUndecodableState(t *testing.T) {
 	}
 	backuptest.ExecSQL(t, path, "INSERT OR REPLACE INTO state (name, value) VALUES ('restored_paths', '[1]')")
 	was := string(backuptest.ReadFile(t, path))
-	if _, err := restoreInto(t, dir, file, nil); !errors.Is(err, errkind.ErrRefused) || !strings.Contains(err.Error(), "to restore anyway, use --force") {
+	if _, err := restoreInto(t, dir, file, nil); !errors.Is(err, backup.ErrRefused) || !strings.Contains(err.Error(), "to restore anyway, use --force") {
 		t.Errorf("got %v; want a refusal", err)
 	}
 	// A restore at start-up has no --force flag, so the error gives the full command.
 	_, err := restoreInto(t, dir, file, func(o *testOptions) { o.Consume = file })
-	if want := "agentmbx relay restore " + file + " --store-dir " + dir + " --force"; !errors.Is(err, errkind.ErrRefused) || !strings.Contains(err.Error(), want) {
+	if want := "agentmbx relay restore " + file + " --store-dir " + dir + " --force"; !errors.Is(err, backup.ErrRefused) || !strings.Contains(err.Error(), want) {
 		t.Errorf("at a start: got %v; want the command that goes on: %s", err, want)
 	}
 	r, err := restoreInto(t, dir, file, func(o *testOptions) { o.Force = true })

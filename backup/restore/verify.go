@@ -13,7 +13,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/internal/fileio"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // checkSource refuses a source that is not a regular file or is the store itself. It reads
@@ -36,7 +35,7 @@ func (j *job) checkSource() error {
 		return fmt.Errorf("%s: %w: it is not a regular file", j.source, backup.ErrBad)
 	}
 	if live, err := os.Lstat(j.dbPath); err == nil && os.SameFile(live, st) {
-		return fmt.Errorf("%w: %s is the store itself: choose a backup from agentmbx relay backups", errkind.ErrRefused, j.source)
+		return fmt.Errorf("%w: %s is the store itself: choose a backup from agentmbx relay backups", backup.ErrRefused, j.source)
 	}
 	return nil
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/internal/backuptest"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // A report replaces the verification only if it is good and the file is unchanged.
@@ -92,7 +91,7 @@ func TestRestoreRetriesFromAFreshCopy(t *testing.T) {
 			}
 		})
 		after := readState(t, dir)
-		if force && (err != nil || after.restores != 1) || !force && (!errors.Is(err, errkind.ErrRefused) || after != before) {
+		if force && (err != nil || after.restores != 1) || !force && (!errors.Is(err, backup.ErrRefused) || after != before) {
 			t.Errorf("force %v: got %v and %+v; want one restore if forced, and otherwise a refusal", force, err, after)
 		}
 	}

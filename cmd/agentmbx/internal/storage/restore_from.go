@@ -234,7 +234,7 @@ func (h restoreHistory) logSkipped(s config.Settings, log *slog.Logger) {
 }
 
 // errOwnFile refuses to restore the store over itself.
-var errOwnFile = fmt.Errorf("%w: it is the store itself", errkind.ErrRefused)
+var errOwnFile = fmt.Errorf("%w: it is the store itself", backup.ErrRefused)
 
 // resolveSetting returns the path or URL that MBX_RELAY_RESTORE_FROM stands for.
 func (r *startRestore) resolveSetting(ctx context.Context) (string, error) {

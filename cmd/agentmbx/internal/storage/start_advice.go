@@ -7,13 +7,13 @@ import (
 	"io/fs"
 	"slices"
 
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/display"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -60,7 +60,7 @@ func explainLeftovers(s config.Settings, err error) error {
 	switch {
 	case isInterrupted && usesVariables(s) && sqlite.CheckInterruptedImport(s.StoreDir) == nil:
 		return fmt.Errorf("restore into %s: %w: %s", s.StoreDir, sqlite.ErrInterrupted, restoreStep(s))
-	case isInterrupted, errors.Is(err, errkind.ErrRefused):
+	case isInterrupted, errors.Is(err, backup.ErrRefused):
 		return withNewFolderStep(s, err)
 	}
 	return err
