@@ -63,7 +63,7 @@ func TestNoOpenerBypassesConfigure(t *testing.T) {
 		switch {
 		case err != nil:
 			return err
-		case path == ".git", path == ".ci", path == "cmd/agentmbx/bench", path == "relay/store/testdb": // not in the program
+		case path == ".git", path == ".ci", path == "cmd/agentmbx/bench", path == "relay/store/testdb", path == "backup/internal/backuptest": // not in the program
 			if e.IsDir() {
 				return fs.SkipDir
 			}
