@@ -169,7 +169,7 @@ type Replica struct {
 	// LongPolls is the number of open long polls at LastSeen.
 	LongPolls int `json:"long_polls"`
 	// LockShare is the share of the two minutes before LastSeen, from 0 to 1, for which it held the
-	// database's write lock. Releases before 0.11.0 do not report it.
+	// database's write lock.
 	LockShare float64 `json:"lock_share,omitempty"`
 	// Database is a digest of its database URL without the password, or "" if unknown.
 	Database string `json:"database,omitempty"`

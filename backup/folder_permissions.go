@@ -124,10 +124,14 @@ func (f *Folder) checkDir(repair bool) error {
 	if err := safefile.SyncParents(f.Dir); err != nil || st.Mode().Perm()&0o077 == 0 {
 		return err
 	}
-	if exclusive, err := f.hasOnlyRelayFiles(); err != nil {
+	exclusive, err := f.hasOnlyRelayFiles()
+	if err != nil {
 		return err
-	} else if exclusive && safefile.IsOurs(f.Dir, st) && (!repair || os.Chmod(f.Dir, 0o700) == nil) {
-		return nil
+	}
+	if exclusive && safefile.IsOurs(f.Dir, st) { // the relay may make it private
+		if !repair || os.Chmod(f.Dir, 0o700) == nil {
+			return nil
+		}
 	}
 	if st.Mode().Perm()&0o022 == 0 || safefile.FSGroup(st) {
 		return nil // others may list it; the files in it are 0600

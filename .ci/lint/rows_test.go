@@ -65,8 +65,9 @@ func TestStateRowsAndPoliciesAreDeclared(t *testing.T) {
 			}
 		}
 	}
+	declared := read(t, stateKinds).text + read(t, policyKinds).text
 	for dir, list := range functions {
-		tracer := nameTracer{list}
+		tracer := nameTracer{list, declared}
 		for writer, argument := range stateWriters {
 			for _, name := range tracer.traceCalls(writer, argument) {
 				t.Errorf("%s writes the state row %s: declare it in %s", dir, name, stateKinds)
@@ -114,6 +115,7 @@ var stateWriters = map[string]int{"SetState": 0, "SetJSON": 0, "SetStateJSON": 1
 // that a name may start with and that are not declared names.
 type nameTracer struct {
 	functions []*ast.FuncDecl
+	declared  string // the source of the lists of kinds
 }
 
 func (n nameTracer) traceCalls(callee string, argument int) (undeclared []string) {
@@ -147,9 +149,10 @@ func (n nameTracer) tracePolicies() (undeclared []string) {
 
 func (n nameTracer) trace(fn *ast.FuncDecl, name ast.Expr) []string {
 	text := types.ExprString(name)
-	isStored := text == "r.Text(0)" || text == "p.Kind" // a restore copies rows of any name, and a rotation moves any policy
-	isListed := strings.HasPrefix(text, "state.") || text == "kind.Name"
-	if isListed || isStored || text == `""` {
+	isStored := text == "r.Text(0)" || text == "p.Kind"    // a restore copies rows of any name, and a rotation moves any policy
+	constant, ofState := strings.CutPrefix(text, "state.") // a local variable may also be named state
+	isListed := ofState && regexp.MustCompile(`(?m)^\t`+regexp.QuoteMeta(constant)+` += "`).MatchString(n.declared)
+	if isListed || text == "kind.Name" || isStored || text == `""` {
 		return nil
 	}
 	switch name := name.(type) {

@@ -22,12 +22,9 @@ var releasedText = []string{
 	"its sender's queue is full: the notice of it finds no room", // relay.ProblemSenderFull, a JSON value; describe.OutcomeText rewords it for display
 }
 
-// releasedNames matches exported Go names, which doc comments have to mention.
-var releasedNames = regexp.MustCompile(`\b(Deed|Courier|Door)\b`)
-
 // documentedPackages are the packages whose exported doc comments are checked. Package
 // comments are checked everywhere.
-var documentedPackages = []string{"relay", "relay/store", "admin", "admin/service", "backup"}
+var documentedPackages = []string{"relay", "relay/store", "admin", "admin/service", "backup", "backup/restore"}
 
 func TestDocsHaveNoJargon(t *testing.T) {
 	t.Parallel()
@@ -62,7 +59,7 @@ func TestProgramHasNoJargon(t *testing.T) {
 	}
 	checkComment := func(c *ast.CommentGroup) {
 		if c != nil {
-			check(c.Pos(), releasedNames.ReplaceAllString(c.Text(), ""))
+			check(c.Pos(), c.Text())
 		}
 	}
 	for _, f := range readAll(t, isCode) {

@@ -24,8 +24,8 @@ const restorePlanLife = 15 * time.Minute
 // planStopTimeout limits the wait for a cancelled plan, whose backup may be on a share that hangs.
 const planStopTimeout = 5 * time.Second
 
-// planAbandonedAfter is how long nobody must have asked for the state of an unfinished plan
-// before another may replace it.
+// planAbandonedAfter is how long an unfinished plan must go without a request for its state
+// before another plan may replace it.
 const planAbandonedAfter = 5 * time.Second
 
 // RestorePlan is a restore that the serving process has checked; see Process.PlanRestore.

@@ -11,7 +11,7 @@ import (
 // session. The dispatcher, its jobs and the long poll read it, and the long poll drops it after a failure.
 // Any goroutine may mark it as stale or raise a doubt.
 //
-// It stores and returns copies, so a caller's changes to a session affect nobody else.
+// It stores and returns copies, so a caller's changes to a session do not affect other callers.
 type sessionHolder struct {
 	opened chan struct{} // signals awaitLongPoll that there is a session
 	doubts atomic.Uint64

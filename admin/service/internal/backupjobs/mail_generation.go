@@ -27,7 +27,7 @@ var errMailPilesUp = errors.New("uploads have stopped, because the earlier copie
 type mailGeneration struct {
 	*offsite.MailWriter
 	base     []mailRange      // what the base still lacks
-	replaces offsite.Segments // what the store had when it began
+	replaces offsite.Segments // the store's segments when this generation began
 	ending   bool             // the pending segment ends the base
 	complete bool             // the base is in the bucket
 	endsMail bool             // an end segment follows some of its mail

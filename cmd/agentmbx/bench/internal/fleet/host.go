@@ -29,7 +29,7 @@ const (
 	receiptDelay       = 500 * time.Millisecond
 	receiptAckDelay    = 10 * time.Second
 	maxUnackedReceipts = 20
-	unnoticedRestore   = 10 * time.Minute // what was sent this long before an outage is resent
+	unnoticedRestore   = 10 * time.Minute // mail that was sent this long before an outage is resent
 	replayAtOnce       = 25 * time.Hour
 	replaySpread       = 55 * time.Minute
 	receiptLife        = 14 * day

@@ -198,8 +198,8 @@ type indexedDenial struct {
 	end              int64 // as tables.DenialEnd computes it
 }
 
-// rebuildDenial inserts d, unless it names nobody or the table has it already. It gets a new id if
-// its own is invalid or taken, and never ends if its end is out of range.
+// rebuildDenial inserts d, unless it has neither a fingerprint nor a client ID, or the table has it
+// already. It gets a new id if its own is invalid or taken, and never ends if its end is out of range.
 func (s *DB) rebuildDenial(d indexedDenial, now time.Time) {
 	if d.hostFP == "" && d.clientID == "" {
 		return
