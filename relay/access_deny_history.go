@@ -107,7 +107,7 @@ func denialsBeforeRotation(v store.Reader, e store.Enrolment, now time.Time) (li
 	if err != nil {
 		return nil, err
 	}
-	prefetchEach(v, keys, func(key wire.PublicKey) {
+	store.PrefetchEach(v, keys, func(key wire.PublicKey) {
 		if former, err := v.Enrolment(key); err == nil && !former.RevokedAt.Before(e.SessionEnds) {
 			_, _ = issuerDenialsOf(v, former)
 		}

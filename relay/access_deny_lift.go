@@ -82,7 +82,7 @@ func (b denyListBatch) readLoggedLifts(v store.Reader) (subjects []string, err e
 // wasLifted reports whether the operator lifted an entry after its list was issued, under any
 // of these fingerprints.
 func (b denyListBatch) wasLifted(v store.Reader, fps []string, clientID string) (bool, error) {
-	prefetchEach(v, fps, func(fp string) { _, _ = readLift(v, fp, clientID, b.now) })
+	store.PrefetchEach(v, fps, func(fp string) { _, _ = readLift(v, fp, clientID, b.now) })
 	for _, fp := range fps {
 		lift, err := readLift(v, fp, clientID, b.now)
 		if err != nil {

@@ -100,7 +100,7 @@ func (tx *txn) markStolen(keys []wire.PublicKey) (changed bool, err error) {
 		_, marked, err := readPolicy[bool](tx, state.PolicyStolen, key.String())
 		return current == key && !marked, errors.Join(keyErr, err)
 	}
-	prefetchEach(tx, keys, func(key wire.PublicKey) { _, _ = needsMark(key) })
+	store.PrefetchEach(tx, keys, func(key wire.PublicKey) { _, _ = needsMark(key) })
 	var unmarked []wire.PublicKey // all are read first, because a write drops what was prefetched
 	for _, key := range keys {
 		if needed, err := needsMark(key); err != nil {
@@ -140,7 +140,7 @@ func (tx *txn) revokeHost(key wire.PublicKey, entry *actionEntry) (keys []wire.P
 		return nil, false, fmt.Errorf("look up host %s: %w", key.Fingerprint(), err)
 	}
 	entry.Host = &hostEntry{keys[0], keys[0].Fingerprint(), name}
-	prefetchEach(tx, keys, func(k wire.PublicKey) { _, _ = tx.Enrolment(k) })
+	store.PrefetchEach(tx, keys, func(k wire.PublicKey) { _, _ = tx.Enrolment(k) })
 	var unrevoked []wire.PublicKey // all are read first, because a write drops what was prefetched
 	for _, k := range keys {
 		e, err := tx.Enrolment(k)

@@ -108,7 +108,7 @@ func openInvitesOf(v store.Reader, keys []wire.PublicKey, now time.Time) ([]stor
 // a host removes both, and the log drops old entries. It returns what it could read, even with an error.
 func admittersOf(v store.Reader, keys []wire.PublicKey) (found map[string]bool, readErr error) {
 	found = map[string]bool{}
-	prefetchEach(v, keys, func(key wire.PublicKey) {
+	store.PrefetchEach(v, keys, func(key wire.PublicKey) {
 		_, _ = readAdmission(v, key)
 		_, _ = v.Enrolment(key)
 	})

@@ -79,7 +79,7 @@ func HostKeys(v store.Reader, key wire.PublicKey) (keys []wire.PublicKey, err er
 			return nil, err
 		}
 		lineage := slices.Insert(former, 0, last)
-		prefetchEach(v, lineage, func(k wire.PublicKey) { _, _ = publishedSuccessor(v, k) })
+		store.PrefetchEach(v, lineage, func(k wire.PublicKey) { _, _ = publishedSuccessor(v, k) })
 		for _, k := range lineage {
 			keys = append(keys, k)
 			if next, err := publishedSuccessor(v, k); err == nil {

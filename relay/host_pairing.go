@@ -147,7 +147,7 @@ func mayPair(v store.Reader, key wire.PublicKey, now time.Time) (current wire.Pu
 // usableSlots returns a copy of slots without those that have ended, and without the requests
 // of hosts that may no longer pair.
 func usableSlots(v store.Reader, slots []wire.PairSlot, now time.Time) (usable []wire.PairSlot, err error) {
-	prefetchEach(v, slots, func(s wire.PairSlot) {
+	store.PrefetchEach(v, slots, func(s wire.PairSlot) {
 		if !s.Request.IsZero() {
 			_, _, _ = mayPair(v, s.Request.HostKey, now)
 		}

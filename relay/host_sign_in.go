@@ -142,7 +142,7 @@ func checkUnrecordedSignIns(v store.Reader, g Grant, now time.Time) error {
 	}); err != nil {
 		return err
 	}
-	prefetchEach(v, denied, func(fp string) { _, _ = v.ByFingerprint(fp, maxDeniedEffects) })
+	store.PrefetchEach(v, denied, func(fp string) { _, _ = v.ByFingerprint(fp, maxDeniedEffects) })
 	for _, fp := range denied {
 		hosts, err := v.ByFingerprint(fp, maxDeniedEffects)
 		if err != nil {

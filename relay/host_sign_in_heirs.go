@@ -16,7 +16,7 @@ import (
 
 // heirsOf returns the current keys of the heirs of these fingerprints.
 func heirsOf(v store.Reader, fps []string) (heirs []wire.PublicKey, err error) {
-	prefetchEach(v, fps, func(fp string) { _, _ = v.State(state.SignInHosts + fp) })
+	store.PrefetchEach(v, fps, func(fp string) { _, _ = v.State(state.SignInHosts + fp) })
 	for _, fp := range fps {
 		indexed, err := store.StateJSON[[]wire.PublicKey](v, state.SignInHosts+fp)
 		if err != nil {

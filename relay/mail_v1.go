@@ -112,7 +112,7 @@ func (r *Relay) prepareV1(ctx context.Context, from Caller, wires [][]byte) (rea
 		}
 	}
 	err = r.view(ctx, func(v store.Reader) error {
-		prefetchEach(v, envelopes, func(e v1Envelope) {
+		store.PrefetchEach(v, envelopes, func(e v1Envelope) {
 			for _, addr := range e.to {
 				_, _ = r.resolveAddress(v, from, addr)
 			}

@@ -29,10 +29,6 @@ func (q Quota) percentUsed(u store.Usage) int {
 	return int(max(100*u.Items/max(q.Items, 1), 100*u.Bytes/max(q.Bytes, 1)))
 }
 
-func addUsage(a, b store.Usage) store.Usage {
-	return store.Usage{Items: a.Items + b.Items, Bytes: a.Bytes + b.Bytes}
-}
-
 func subtractUsage(a, b store.Usage) store.Usage {
 	return store.Usage{Items: a.Items - b.Items, Bytes: a.Bytes - b.Bytes}
 }

@@ -33,9 +33,9 @@ const (
 type usageByClass [mailClasses]store.Usage
 
 func (u *usageByClass) add(host *hostMail, class mailClass, more store.Usage) {
-	u[host.class] = addUsage(u[host.class], more)
+	u[host.class] = u[host.class].Plus(more)
 	if class == unpairedMail {
-		u[unpairedMail] = addUsage(u[unpairedMail], more)
+		u[unpairedMail] = u[unpairedMail].Plus(more)
 	}
 }
 
@@ -46,7 +46,7 @@ func (u usageByClass) excess(quota Quota) store.Usage {
 
 // counted returns the mail that counts against an account's quota.
 func (u usageByClass) counted(quota Quota) store.Usage {
-	return addUsage(u[ordinaryMail], u.excess(quota))
+	return u[ordinaryMail].Plus(u.excess(quota))
 }
 
 // inactiveDemand returns the usage that must fit the quota if a denied host is to get more mail.
@@ -129,7 +129,7 @@ func readAccountMail(v store.Reader, account string, now time.Time) (*accountMai
 	if err != nil {
 		return nil, err
 	}
-	prefetchEach(v, queues, func(q store.AccountQueue) { _, _ = isInactive(v, q.Host, now) })
+	store.PrefetchEach(v, queues, func(q store.AccountQueue) { _, _ = isInactive(v, q.Host, now) })
 	for _, q := range queues {
 		host, err := m.queueOf(q.Host)
 		if err != nil {
@@ -139,7 +139,7 @@ func readAccountMail(v store.Reader, account string, now time.Time) (*accountMai
 		m.add(host, host.class, subtractUsage(q.Usage, q.Unpaired))
 		rest = subtractUsage(rest, q.Usage)
 	}
-	m.total[inactiveMail] = addUsage(m.total[inactiveMail], rest) // what no live host has is for revoked ones
+	m.total[inactiveMail] = m.total[inactiveMail].Plus(rest) // what no live host has is for revoked ones
 	return m, nil
 }
 

@@ -73,14 +73,14 @@ func (b *pushBatch) checkQueue(t *pushTarget, one store.Usage) (refusal string, 
 	if err != nil {
 		return "", err
 	}
-	if after := addUsage(queue, one); !b.fits(t, queueID{QuotaSubject: host}, t.limits.queue, after, one) {
+	if after := queue.Plus(one); !b.fits(t, queueID{QuotaSubject: host}, t.limits.queue, after, one) {
 		return exceededText(t.limits.queue, after, t.Name), nil
 	}
 	share, err := b.senderUsage(t)
 	if err != nil {
 		return "", err
 	}
-	if !b.fits(t, queueID{host, b.from.Key}, t.limits.share, addUsage(share, one), one) {
+	if !b.fits(t, queueID{host, b.from.Key}, t.limits.share, share.Plus(one), one) {
 		return shareExceeded + t.Name, nil
 	}
 	return "", nil
@@ -96,7 +96,7 @@ func (b *pushBatch) senderUsage(t *pushTarget) (store.Usage, error) {
 		t.formerShare = &former
 	}
 	u, err := b.ShareUsage(t.Key, b.from.Key)
-	return addUsage(u, *t.formerShare), err
+	return u.Plus(*t.formerShare), err
 }
 
 // checkAccount returns a refusal if an item's copies do not fit in a target's account. The last
@@ -117,7 +117,7 @@ func (b *pushBatch) checkAccount(t *pushTarget, copies []queueChange) (refusal s
 		if !quota.dividedBy(2).allows(counted) { // such mail must never be what fills an account
 			return false
 		}
-		return quota.allowsUnpaired(unpaired) && t.limits.queue.allowsUnpaired(addUsage(queueBefore, last.usage))
+		return quota.allowsUnpaired(unpaired) && t.limits.queue.allowsUnpaired(queueBefore.Plus(last.usage))
 	}
 	if t.unpaired && fitsUnpaired(total, total, queue) {
 		return "", nil
@@ -169,7 +169,7 @@ func (b *pushBatch) checkAccount(t *pushTarget, copies []queueChange) (refusal s
 
 func applyChanges(u store.Usage, changes []queueChange) store.Usage {
 	for _, c := range changes {
-		u = addUsage(u, c.usage)
+		u = u.Plus(c.usage)
 	}
 	return u
 }
@@ -185,9 +185,9 @@ func (tx *txn) exceedsQuota(e store.Enrolment, size int64, leaving store.Item) (
 	freed := store.Usage{Items: -1, Bytes: -leaving.Size}
 	queue, err := tx.QueueUsage(e.Key)
 	if leaving.Target == e.Key {
-		queue = addUsage(queue, freed)
+		queue = queue.Plus(freed)
 	}
-	if err != nil || !l.queue.allows(addUsage(queue, notice.usage)) {
+	if err != nil || !l.queue.allows(queue.Plus(notice.usage)) {
 		return true, err
 	}
 	if e.Account == "" {

@@ -42,7 +42,7 @@ func (r *Relay) readHostLimit(v store.Reader, account string) (HostLimit, error)
 
 // deniedKeys returns the keys of the hosts that the issuer has denied.
 func deniedKeys(v store.Reader, hosts []store.Enrolment, now time.Time) (keys []wire.PublicKey, err error) {
-	prefetchEach(v, hosts, func(e store.Enrolment) { _, _ = issuerDenied(v, e, now) })
+	store.PrefetchEach(v, hosts, func(e store.Enrolment) { _, _ = issuerDenied(v, e, now) })
 	for _, e := range hosts {
 		if denied, err := issuerDenied(v, e, now); err != nil {
 			return nil, err
@@ -105,7 +105,7 @@ func (r *Relay) checkHostLimit(v store.Reader, was, e store.Enrolment) (displace
 			"run agentmbx leave on another host, revoke one at the accounts issuer, or ask the relay's operator to raise the limit",
 			display.Plural(l.Limit, "host"))}.refusalError()
 	}
-	prefetchEach(v, denied, func(key wire.PublicKey) { _, _ = isDisplaced(v, key) })
+	store.PrefetchEach(v, denied, func(key wire.PublicKey) { _, _ = isDisplaced(v, key) })
 	for _, key := range denied {
 		switch displaced, err := isDisplaced(v, key); {
 		case err != nil:

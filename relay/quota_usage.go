@@ -166,7 +166,7 @@ func (r *Control) applyAllowances(v store.Reader, u QuotaUsage) (QuotaUsage, err
 func (r *Control) setUsed(u *QuotaUsage, used store.Usage) {
 	rejected := r.fullQueues.lastRejected(queueID{u.Subject(), u.Sender.Key}, r.now())
 	u.Items, u.Bytes, u.Percent = used.Items, used.Bytes, u.Limit.percentUsed(used)
-	u.Full = u.Percent >= 100 || !u.Limit.allows(addUsage(used, rejected))
+	u.Full = u.Percent >= 100 || !u.Limit.allows(used.Plus(rejected))
 }
 
 // storedUsage returns the usage of id by the store's counters alone.
@@ -196,7 +196,7 @@ func (r *Control) storedUsage(v store.Reader, id queueID) (u QuotaUsage, err err
 		}
 		current, errCurrent := v.ShareUsage(id.Host, id.sender)
 		former, errFormer := v.FormerShareUsage(id.Host, id.sender)
-		used, err = addUsage(current, former), cmp.Or(errCurrent, errFormer)
+		used, err = current.Plus(former), cmp.Or(errCurrent, errFormer)
 	}
 	r.setUsed(&u, used)
 	return u, err

@@ -33,11 +33,8 @@ func child(dir string) error {
 	if err != nil {
 		return err
 	}
-	run, err := r.Start(context.Background(), Request{Job: "backup", By: "child"})
-	if err != nil {
-		return err
-	}
-	_, err = r.Wait(context.Background(), run.ID, nil)
+	_, err = r.Start(context.Background(), Request{Job: "backup", By: "child"})
+	r.runs.Wait()
 	return err
 }
 

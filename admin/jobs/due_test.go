@@ -142,8 +142,7 @@ func TestRecordedIsInTheTransaction(t *testing.T) {
 	testkit.Succeeds(t, "start", err)
 	hideCommit.Store(true)
 	g.free <- nil
-	_, err = r.Wait(ctx, run.ID, nil)
-	testkit.Succeeds(t, "wait", err)
+	r.awaitEnd(run.ID)
 	r.poll()
 	testkit.Equal(t, "an end of unknown outcome is recorded once", len(notified()), 4)
 

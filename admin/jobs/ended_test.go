@@ -28,8 +28,7 @@ func TestEndedIsCalled(t *testing.T) {
 	for _, job := range []string{"good", "bad"} {
 		run, err := r.Start(ctx, Request{Job: job, By: "op"})
 		testkit.Succeeds(t, "start", err)
-		_, err = r.Wait(ctx, run.ID, nil)
-		testkit.Succeeds(t, "wait", err)
+		r.awaitEnd(run.ID)
 	}
 	testkit.Equal(t, "ends", fmt.Sprint(notified), "[good ok bad failed]")
 	testkit.Succeeds(t, "a run that a crash leaves", r.store.Update(ctx, func(tx store.Tx) error {

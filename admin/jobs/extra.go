@@ -21,11 +21,16 @@ func LastRegularSuccess(r store.Reader, job string) (store.Run, error) {
 	if err != nil || advancesSchedule(last) {
 		return last, err
 	}
-	earlier, err := r.Runs(job, last.ID, keepRuns)
+	return findEarlier(r, last, advancesSchedule)
+}
+
+// findEarlier returns the newest matching run of a job before last, or store.ErrNotFound.
+func findEarlier(r store.Reader, last store.Run, match func(store.Run) bool) (store.Run, error) {
+	earlier, err := r.Runs(last.Job, last.ID, keepRuns)
 	if err != nil {
 		return store.Run{}, err
 	}
-	i := slices.IndexFunc(earlier, advancesSchedule)
+	i := slices.IndexFunc(earlier, match)
 	if i < 0 {
 		return store.Run{}, store.ErrNotFound
 	}

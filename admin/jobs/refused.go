@@ -1,7 +1,6 @@
 package jobs
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -33,13 +32,5 @@ func lastUnrefused(rd store.Reader, job, outcome string, lastOK int64) (store.Ru
 	if err != nil || !wasRefused(last) || last.ID < lastOK {
 		return last, err
 	}
-	earlier, err := rd.Runs(job, last.ID, keepRuns)
-	if err != nil {
-		return store.Run{}, err
-	}
-	i := slices.IndexFunc(earlier, func(row store.Run) bool { return row.Outcome == outcome && !wasRefused(row) })
-	if i < 0 {
-		return store.Run{}, store.ErrNotFound
-	}
-	return earlier[i], nil
+	return findEarlier(rd, last, func(row store.Run) bool { return row.Outcome == outcome && !wasRefused(row) })
 }

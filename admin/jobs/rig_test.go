@@ -143,8 +143,24 @@ func (r *rig) started(q Request) Run {
 	r.t.Helper()
 	run, err := r.Start(context.Background(), q)
 	testkit.Succeeds(r.t, "start "+q.Job, err)
-	run, err = r.Wait(context.Background(), run.ID, nil)
-	testkit.Succeeds(r.t, "wait for "+q.Job, err)
+	return r.awaitEnd(run.ID)
+}
+
+// awaitEnd returns a run once it has ended.
+func (r *rig) awaitEnd(id int64) Run {
+	r.t.Helper()
+	return r.awaitRun(id, "the run ends", func(run Run) bool { return run.Outcome != "" })
+}
+
+// awaitRun returns a run once it satisfies done.
+func (r *rig) awaitRun(id int64, what string, done func(Run) bool) (run Run) {
+	r.t.Helper()
+	testkit.WaitUntil(r.t, what, func() bool {
+		var err error
+		run, err = r.Find(context.Background(), id)
+		testkit.Succeeds(r.t, "find the run", err)
+		return done(run)
+	})
 	return run
 }
 

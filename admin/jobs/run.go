@@ -44,11 +44,10 @@ type localRun struct {
 
 	// Guarded by Runner.mu.
 	run      Run
-	err      error         // why it failed
-	refused  bool          // see Options.Refused
-	changed  chan struct{} // closed at the next change; nil if there are no waiters
-	returned bool          // Job.Do has returned
-	done     bool          // recordEnd has returned too, even if it failed
+	err      error // why it failed
+	refused  bool  // see Options.Refused
+	returned bool  // Job.Do has returned
+	done     bool  // recordEnd has returned too, even if it failed
 }
 
 // reserveRun creates a run of j, which keeps other runs of j from starting. The caller must
@@ -96,15 +95,11 @@ func (r *Runner) discardRun(l *localRun, err error) {
 	r.runs.Done()
 }
 
-// updateRun calls f with r.mu held and wakes the run's waiters.
+// updateRun calls f with r.mu held.
 func (r *Runner) updateRun(l *localRun, f func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f()
-	if l.changed != nil {
-		close(l.changed)
-		l.changed = nil
-	}
 }
 
 // setProgress records a run's progress. It ignores updates after the job has returned,
@@ -119,7 +114,7 @@ func (r *Runner) setProgress(l *localRun, p Progress) {
 
 // Start begins a requested run and returns it once it is recorded. On a full SQLite store,
 // the run has no row until there is space; see also Job.WhileReadOnly. Cancelling ctx does not
-// stop the run; use Wait to wait for it. Errors include store.ErrRunning, ErrNoJob and ErrStopped.
+// stop the run; use Find to follow it. Errors include store.ErrRunning, ErrNoJob and ErrStopped.
 func (r *Runner) Start(ctx context.Context, q Request) (Run, error) {
 	j := r.findJob(q.Job)
 	if j == nil {

@@ -110,8 +110,7 @@ func TestTwoOfOneJobNeverRun(t *testing.T) {
 	testkit.ErrorIs(t, "a request during a scheduled run", err, store.ErrRunning)
 	g.free <- nil
 	g.free <- nil
-	run, err := r.Wait(ctx, byHand.ID, nil)
-	testkit.Succeeds(t, "wait", err)
+	run := r.awaitEnd(byHand.ID)
 	testkit.Equal(t, "its end", brief(&run), `op ok "through"`)
 	r.runs.Wait()
 
@@ -204,8 +203,7 @@ func TestAnotherHolderTakesOver(t *testing.T) {
 	testkit.Succeeds(t, "start", err)
 	<-g.began
 	g.free <- nil
-	_, err = r.Wait(ctx, next.ID, nil)
-	testkit.Succeeds(t, "wait", err)
+	r.awaitEnd(next.ID)
 	testkit.Equal(t, "rows", r.outcomes("backup"), "crashed ok")
 	r.poll()
 	var row store.Run
@@ -392,18 +390,12 @@ func TestATask(t *testing.T) {
 	testkit.Succeeds(t, "start", err)
 	cancel() // the run outlives the request's context
 	testkit.Equal(t, "begun", fmt.Sprint(run.Outcome, run.ID > 0, run.StartedAt.Equal(t0)), "true true")
-	var seen []string
-	var last Progress
-	run, err = r.Wait(ctx, run.ID, func(run Run) {
-		// Recording the end also counts as a change, so the last progress may be reported twice.
-		if p := run.Progress; p != nil && *p != last {
-			last = *p
-			seen = append(seen, fmt.Sprint(p.Stage, p.Done, p.Total))
-			steps <- struct{}{}
-		}
-	})
-	testkit.Succeeds(t, "wait", err)
-	testkit.Equal(t, "progress", strings.Join(seen, " "), "copy1 2 copy2 2")
+	for done := range int64(2) {
+		want := Progress{Stage: "copy", Done: done + 1, Total: 2}
+		r.awaitRun(run.ID, fmt.Sprint("the progress is ", want), func(run Run) bool { return run.Progress != nil && *run.Progress == want })
+		steps <- struct{}{}
+	}
+	run = r.awaitEnd(run.ID)
 	testkit.Equal(t, "end", brief(&run), `op ok "all; copied"`)
 	testkit.Equal(t, "result", string(run.Result), fmt.Sprintf(`{"at":"2026-03-27T12:00:00Z","by":"op","confirm":true,"id":%d,"n":2}`, run.ID))
 
@@ -411,16 +403,6 @@ func TestATask(t *testing.T) {
 	testkit.Equal(t, "failed", brief(&run)+run.Code, `op failed "none: refused"REFUSED`)
 	testkit.Equal(t, "a failed run may have a result", strings.Contains(string(run.Result), `"n":0`), true)
 
-	late, cancel := context.WithCancel(ctx)
-	cancel()
-	run, err = r.Start(ctx, Request{Job: "job", By: "op", Args: json.RawMessage("1")})
-	testkit.Succeeds(t, "start", err)
-	_, err = r.Wait(late, run.ID, nil)
-	testkit.ErrorIs(t, "a cancelled wait", err, context.Canceled)
-	steps <- struct{}{}
-	r.runs.Wait()
-	_, err = r.Wait(ctx, 1_000_000, nil)
-	testkit.ErrorIs(t, "wait for an unknown run", err, ErrNoRun)
 	_, err = r.Find(ctx, 1_000_000)
 	testkit.ErrorIs(t, "find an unknown run", err, ErrNoRun)
 	_, err = r.Runs(ctx, "no such", 0, 10)

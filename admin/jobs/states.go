@@ -12,36 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
-// Wait waits for a run of this process to end, calling each, if not nil, whenever the run
-// changes. It returns ErrNoRun if this process has no such run.
-func (r *Runner) Wait(ctx context.Context, id int64, each func(Run)) (Run, error) {
-	for {
-		r.mu.Lock()
-		l := r.findLocalRun(id)
-		if l == nil {
-			r.mu.Unlock()
-			return Run{}, fmt.Errorf("%w in this process: %d", ErrNoRun, id)
-		}
-		run, done := l.publicView(), l.done
-		if l.changed == nil && !done {
-			l.changed = make(chan struct{})
-		}
-		changed := l.changed
-		r.mu.Unlock()
-		if each != nil {
-			each(run)
-		}
-		if done {
-			return run, nil
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return run, ctx.Err()
-		}
-	}
-}
-
 // findLocalRun returns the run of this process with the given stored or temporary ID. The
 // caller must hold r.mu.
 func (r *Runner) findLocalRun(id int64) *localRun {

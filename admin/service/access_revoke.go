@@ -65,7 +65,7 @@ func (snap *snapshot) trustingPeers(key wire.PublicKey) ([]admin.Host, error) {
 	if err != nil {
 		return nil, err
 	}
-	snap.prefetchEach(keys, func(k wire.PublicKey) {
+	store.PrefetchEach(snap, keys, func(k wire.PublicKey) {
 		_, _ = snap.Reader.ListedBy(k)
 		_, _ = snap.SenderList(k)
 		_ = snap.SharesOf(k, wire.PublicKey{}, skipShare)
@@ -90,7 +90,7 @@ func (snap *snapshot) trustingPeers(key wire.PublicKey) ([]admin.Host, error) {
 			return nil, err
 		}
 	}
-	snap.prefetchEach(slices.Concat(listing, contacts), func(k wire.PublicKey) {
+	store.PrefetchEach(snap, slices.Concat(listing, contacts), func(k wire.PublicKey) {
 		if h, err := snap.currentHost(k); err == nil {
 			_, _, _ = snap.SenderCount(h.Key)
 		}

@@ -65,18 +65,9 @@ func (l *Local) acknowledgeAlerts(ctx context.Context, a admin.AcknowledgeAction
 	if len(list) == 0 {
 		return admin.AcknowledgeResult{}, errNone
 	}
-	err = l.applyLogged(ctx, opAcknowledge, a.Action, a.DryRun, func(tx store.Tx, now time.Time, h logHeader) (any, error) {
-		epochs, err := acknowledgedEpochs(tx) // repeated, because only the latest entries are read
-		if err != nil {
-			return nil, err
-		}
-		return acknowledgeLogEntry{h, a.ID, epochs}, monitored{l}.storeAlerts(tx, health.Acknowledge(list, now))
+	return l.dismiss(ctx, a, func(tx store.Tx) (health.Condition, error) {
+		return health.DescribeUnconfirmed(list), monitored{l}.storeAlerts(tx, health.Acknowledge(list, l.now()))
 	})
-	if err != nil {
-		return admin.AcknowledgeResult{}, err
-	}
-	l.monitor.Wake()
-	return admin.AcknowledgeResult{Condition: l.exportCondition(health.DescribeUnconfirmed(list)), DryRun: a.DryRun}, nil
 }
 
 // dismiss logs an acknowledgement in one transaction with end, which ends a condition and returns

@@ -142,7 +142,7 @@ func (s *survey) checkDisk() {
 		return
 	}
 	if isDiskLow(size) {
-		s.add(health.DiskLow.When("free disk space is low: free some space or enlarge the disk before new mail is refused; " + describeFreeSpace(s.Store) + s.replacedNote()))
+		s.add(health.DiskLow.When("free disk space is low: free some space or enlarge the disk before new mail is refused; " + describeFreeSpace(s.Store) + s.l.backups.ReplacedNote()))
 	}
 }
 
@@ -151,8 +151,6 @@ func (s *survey) checkDisk() {
 func isDiskLow(size store.Size) bool {
 	return size.Free < max(size.Disk/10, 2*store.LeastFree(size.Disk))
 }
-
-func (s *survey) replacedNote() string { return s.l.backups.ReplacedNote() }
 
 func describeFreeSpace(size store.Size) string {
 	return fmt.Sprintf("%d of %d MiB are free", size.Free>>20, size.Disk>>20)

@@ -128,7 +128,7 @@ func (s *survey) checkRelay(ctx context.Context) (err error) {
 		case health.StoreFull:
 			c.AlertText = "the disk is full: new mail and new hosts are refused until you free disk space; " + describeFreeSpace(s.Store)
 			if !s.l.o.Store.IsShared() {
-				c = c.WithNote(s.replacedNote())
+				c = c.WithNote(s.l.backups.ReplacedNote())
 			}
 		case health.Maintenance: // it may have been left on by mistake
 			c.AlertAt = s.Maintenance.Since.Add(time.Hour)

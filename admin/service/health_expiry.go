@@ -193,16 +193,7 @@ func (l *Local) acknowledgeExpiry(ctx context.Context, a admin.AcknowledgeAction
 	if at < 0 {
 		return admin.AcknowledgeResult{}, fmt.Errorf("%w: the relay does not report that mail is close to its expiry", errkind.ErrNotFound)
 	}
-	err = l.applyLogged(ctx, opAcknowledge, a.Action, a.DryRun, func(tx store.Tx, _ time.Time, h logHeader) (any, error) {
-		epochs, err := acknowledgedEpochs(tx) // repeated, because only the latest entries are read
-		if err != nil {
-			return nil, err
-		}
-		return acknowledgeLogEntry{h, a.ID, epochs}, store.SetStateJSON(tx, state.ExpirySeen, s.expiryCovered)
+	return l.dismiss(ctx, a, func(tx store.Tx) (health.Condition, error) {
+		return s.found[at], store.SetStateJSON(tx, state.ExpirySeen, s.expiryCovered)
 	})
-	if err != nil {
-		return admin.AcknowledgeResult{}, err
-	}
-	l.monitor.Wake()
-	return admin.AcknowledgeResult{Condition: l.exportCondition(s.found[at]), DryRun: a.DryRun}, nil
 }

@@ -40,7 +40,7 @@ func (s *survey) checkForecast(ctx context.Context) error {
 		begins := growing && soon.Minimum > soon.Available+soon.Available/20
 		if begins || s.l.monitor.Has(c.Kind) || s.ledger.IsOpen(c) {
 			if soon.Name == admin.VolumeStore || s.folder.Space.Folder.HasStore {
-				c = c.WithNote(s.replacedNote())
+				c = c.WithNote(s.l.backups.ReplacedNote())
 			}
 			s.add(c)
 		}

@@ -59,7 +59,7 @@ func (s *survey) checkLastRun(j checkedJob) {
 	c.Since = run.FinishedAt
 	c.AlertText = fmt.Sprintf("the %s failed%s; %s; for details, see run %d: agentmbx relay admin jobs runs %s", j.Name, describeFailure(*run), j.risk, run.ID, j.Name)
 	if errors.Is(run.Err, backup.ErrNoSpace) {
-		c.AlertText += s.replacedNote()
+		c.AlertText += s.l.backups.ReplacedNote()
 	}
 	if mayPassOnRetry(*run) {
 		c.AlertAt = cmp.Or(run.FinishedAt, s.l.started).Add(retryWait) // a crashed run may have no end yet

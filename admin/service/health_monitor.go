@@ -28,14 +28,6 @@ type Probes struct {
 	Heartbeat func(context.Context) error
 }
 
-// AlertMemory keeps one value, encoded as JSON, outside the store and beyond the end of the process.
-type AlertMemory interface {
-	// Load decodes the last saved value into v, which it leaves unchanged if there is none.
-	Load(v any) error
-	// Save replaces the value.
-	Save(v any) error
-}
-
 func (l *Local) newMonitor(registry *health.Registry) *health.Monitor {
 	probes := []health.Probe{{Kind: health.ListenerFailing, Run: l.parts.Probes.Listener}, {Kind: health.LogBlocked, Run: l.parts.Probes.Log}}
 	if l.o.Store.IsShared() {

@@ -19,7 +19,7 @@ func (snap *snapshot) detailedView(e store.Enrolment) (admin.Enrolment, error) {
 		return view, err
 	}
 	view.LeftAt = departure.LeftAt
-	snap.prefetchEach(keys, func(key wire.PublicKey) {
+	store.PrefetchEach(snap, keys, func(key wire.PublicKey) {
 		_, _ = relay.FormerNames(snap.Reader, key)
 		_, _ = snap.findEnrolment(key)
 		_ = snap.SharesOf(key, wire.PublicKey{}, skipShare)

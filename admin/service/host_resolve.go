@@ -61,7 +61,7 @@ func (snap *snapshot) resolveHosts(text string) (found []store.Enrolment, err er
 	if err != nil {
 		return nil, err
 	}
-	snap.prefetchEach(keys, func(key wire.PublicKey) {
+	store.PrefetchEach(snap, keys, func(key wire.PublicKey) {
 		_, _ = snap.currentHost(key)
 		_, _ = snap.findEnrolment(key)
 	})

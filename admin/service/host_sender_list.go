@@ -41,7 +41,7 @@ func (l *Local) SenderList(ctx context.Context, key wire.PublicKey) (list admin.
 			return translateNotFound(err, fmt.Errorf("%w: %s has not published a sender list", errkind.ErrNotFound, key.Fingerprint()))
 		}
 		list = admin.SenderList{Target: target, Count: len(s.Senders), IAT: s.IAT, Senders: make([]admin.Host, len(s.Senders))}
-		snap.prefetchEach(s.Senders, func(k wire.PublicKey) { _, _ = snap.hostView(k) })
+		store.PrefetchEach(snap, s.Senders, func(k wire.PublicKey) { _, _ = snap.hostView(k) })
 		for i, k := range s.Senders {
 			if list.Senders[i], err = snap.hostView(k); err != nil {
 				return err

@@ -166,13 +166,10 @@ func (snap *snapshot) findByDedup(p *pager[admin.Item], f itemFilter, after stor
 		return false, err
 	}
 	d, err := snap.Dedup(f.Sender, f.ID, f.Target)
-	if errors.Is(err, store.ErrNotFound) {
-		return true, nil
+	var it store.Item
+	if err == nil {
+		it, err = snap.Reader.Item(f.Target, d.Seq)
 	}
-	if err != nil {
-		return false, err
-	}
-	it, err := snap.Reader.Item(f.Target, d.Seq)
 	switch {
 	case errors.Is(err, store.ErrNotFound):
 		return true, nil

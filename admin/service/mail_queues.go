@@ -29,7 +29,7 @@ type share struct {
 // senders, ordered by key. Each queue comes with the usage of only one of the senders.
 func (snap *snapshot) senderQueues(senders []wire.PublicKey) func(cursor, func(share) bool) error {
 	return func(after cursor, each func(share) bool) error {
-		snap.prefetchEach(senders, func(sender wire.PublicKey) { _ = snap.SharesOf(sender, after.Key, skipShare) })
+		store.PrefetchEach(snap, senders, func(sender wire.PublicKey) { _ = snap.SharesOf(sender, after.Key, skipShare) })
 		var merged []share
 		for _, sender := range senders {
 			// Callers read at most one batch, and one more row to see whether the list ends.
@@ -55,7 +55,7 @@ func shareReader(list func(key, after wire.PublicKey, each func(wire.PublicKey, 
 
 // hasItemsFrom reports whether target's queue has an item from one of the senders.
 func (snap *snapshot) hasItemsFrom(target wire.PublicKey, senders []wire.PublicKey) (bool, error) {
-	snap.prefetchEach(senders, func(sender wire.PublicKey) { _, _ = snap.ShareUsage(target, sender) })
+	store.PrefetchEach(snap, senders, func(sender wire.PublicKey) { _, _ = snap.ShareUsage(target, sender) })
 	for _, sender := range senders {
 		if u, err := snap.ShareUsage(target, sender); err != nil || u.Items > 0 {
 			return err == nil, err

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 )
 
@@ -52,7 +53,7 @@ type Parts struct {
 	Probes Probes
 	// AlertMemory records the alerts that were sent without the store, so that the next process
 	// does not repeat them, and resolves them. It may be nil.
-	AlertMemory AlertMemory
+	AlertMemory health.Memory
 	// StoreTraces is what this replica's files show of stores with the relay's key. If one is
 	// older than a shared store, the relay refuses hosts until the operator decides.
 	StoreTraces []StoreTrace

@@ -27,15 +27,6 @@ func (l *Local) view(ctx context.Context, fn func(snap *snapshot) error) error {
 	})
 }
 
-// prefetchEach combines the round trips of read for all keys; see [store.Reader.Prefetch].
-func (snap *snapshot) prefetchEach(keys []wire.PublicKey, read func(wire.PublicKey)) {
-	snap.Prefetch(func() {
-		for _, key := range keys {
-			read(key)
-		}
-	})
-}
-
 func skipShare(wire.PublicKey, store.Usage) bool { return true }
 
 // findEnrolment returns the enrolment of key, or nil if there is none.

@@ -1,8 +1,6 @@
 package server
 
 import (
-	"net/http"
-
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -16,11 +14,7 @@ func (c *call) handleProveMove() error {
 	if q["public"] == "1" {
 		publicURL = c.publicURL
 	}
-	proof, err := c.relay.ProveURL(c.ctx, q["nonce"], publicURL)
-	if err == nil {
-		c.sendResponse(http.StatusOK, proof)
-	}
-	return err
+	return c.sendMarshalled(c.relay.ProveURL(c.ctx, q["nonce"], publicURL))
 }
 
 // usedURL returns the URL that the caller says it uses. Hosts before 0.8.0 do not say, so

@@ -41,10 +41,3 @@ func (c *call) handleRequestPairing() error {
 		Reply wire.PairReply `json:"reply,omitzero"`
 	}{reply}))
 }
-
-func (c *call) sendMarshalled(body []byte, err error) error {
-	if err == nil {
-		c.sendResponse(http.StatusOK, body)
-	}
-	return err
-}

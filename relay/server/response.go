@@ -130,13 +130,16 @@ func (c *call) writeHeader(status, length int) {
 	c.w.WriteHeader(status)
 }
 
-// sendOK sends {"ok":true}, unless the request failed with err.
-func (c *call) sendOK(err error) error {
+// sendMarshalled sends body, unless the request failed with err.
+func (c *call) sendMarshalled(body []byte, err error) error {
 	if err == nil {
-		c.sendResponse(http.StatusOK, okBody)
+		c.sendResponse(http.StatusOK, body)
 	}
 	return err
 }
+
+// sendOK sends {"ok":true}, unless the request failed with err.
+func (c *call) sendOK(err error) error { return c.sendMarshalled(okBody, err) }
 
 var okBody = []byte(`{"ok":true}`)
 

@@ -31,3 +31,13 @@ type Prefetcher interface {
 	// PrefetchAck looks up what Tx.AckThrough will need, while an Update prefetches.
 	PrefetchAck(target wire.PublicKey, seq int64)
 }
+
+// PrefetchEach makes the lookups of read for a whole list in the round trips that one element
+// takes. Call it before a loop that makes the same lookups, and does not write their tables.
+func PrefetchEach[T any](v Prefetcher, list []T, read func(T)) {
+	v.Prefetch(func() {
+		for _, x := range list {
+			read(x)
+		}
+	})
+}

@@ -96,8 +96,6 @@ type SharedReader interface {
 	// Entries returns up to limit entries of a kind whose key is greater than after, in
 	// order. It includes expired ones.
 	Entries(kind, after string, limit int) ([]Entry, error)
-	// CountEntries counts the entries of a kind, including expired ones, up to limit.
-	CountEntries(kind string, limit int) (int, error)
 	// ExpiryRange returns the first and the last expiry of the entries of a kind.
 	ExpiryRange(kind string) (first, last time.Time, err error)
 }

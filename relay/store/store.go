@@ -215,6 +215,9 @@ type DedupKey struct {
 // Usage is the amount of mail in a queue, a sender's share of a queue or an account.
 type Usage struct{ Items, Bytes int64 }
 
+// Plus returns the sum of u and v.
+func (u Usage) Plus(v Usage) Usage { return Usage{u.Items + v.Items, u.Bytes + v.Bytes} }
+
 // MiB returns Bytes in MiB, rounded down.
 func (u Usage) MiB() int64 { return u.Bytes >> 20 }
 

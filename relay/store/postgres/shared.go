@@ -99,11 +99,6 @@ func (r sharedReader) Entries(kind, after string, limit int) ([]store.Entry, err
 	return r.queryEntries(kind, "key > ? ORDER BY key LIMIT ?", after, limit)
 }
 
-func (r sharedReader) CountEntries(kind string, limit int) (n int, err error) {
-	_, err = r.conn.One(func(row tables.Row) { n = int(row.Int(0)) }, "SELECT count(*) FROM (SELECT FROM entries WHERE kind = ? LIMIT ?) e", kind, limit)
-	return n, err
-}
-
 func (r sharedReader) ExpiryRange(kind string) (first, last time.Time, err error) {
 	_, err = r.conn.One(func(row tables.Row) { first, last = row.Time(0), row.Time(1) }, "SELECT min(expires), max(expires) FROM entries WHERE kind = ?", kind)
 	return first, last, err

@@ -107,10 +107,7 @@ func TestEntries(t *testing.T) {
 	}))
 	list := view(t, s, func(r store.Reader) ([]store.Entry, error) {
 		if _, err := r.Entry("k", "a"); !errors.Is(err, store.ErrNotFound) {
-			t.Errorf("a pruned entry: got %r; want ErrNotFound", err)
-		}
-		if n, err := r.CountEntries("k", 1); n != 1 || err != nil {
-			t.Errorf("CountEntries: got %d, %r; want the limit", n, err)
+			t.Errorf("a pruned entry: got %v; want ErrNotFound", err)
 		}
 		return r.Entries("k", "", 10)
 	})

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
 // The package walvfs tests how a failed sync is detected, and what is on the disk after it.
@@ -31,7 +32,7 @@ func TestStoreStopsAfterAFailedSync(t *testing.T) {
 	if err := s.Close(); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("Close: got %v; want the cause", err)
 	}
-	if fileSize(s.path+"-wal") == 0 {
+	if dbfile.Size(s.path+"-wal") == 0 {
 		t.Error("Close did not keep the WAL")
 	}
 

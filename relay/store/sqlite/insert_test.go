@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
@@ -118,7 +119,7 @@ func TestLargeCommitIsCheckpointedInTheBackground(t *testing.T) {
 		// The writer has started the checkpoint when it takes the next call.
 		err = errors.Join(err, s.Update(t.Context(), func(tx store.Tx) error { return tx.SetHeartbeat(time.Unix(1, 0)) }))
 		s.writer.checkpointer.running.Lock()
-		size := fileSize(s.path)
+		size := dbfile.Size(s.path)
 		s.writer.checkpointer.running.Unlock()
 		if err != nil || size > 2*largeCommit != want {
 			t.Errorf("%d bytes free: the database has %d bytes, %v; want a checkpoint: %v", free, size, err, want)

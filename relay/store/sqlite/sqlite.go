@@ -239,7 +239,7 @@ func Exists(dir string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	if st.Size() <= dbfile.PageSize && fileSize(path+"-journal") > 0 && fileSize(path+"-wal") == 0 {
+	if st.Size() <= dbfile.PageSize && dbfile.Size(path+"-journal") > 0 && dbfile.Size(path+"-wal") == 0 {
 		return false, nil
 	}
 	return st.Size() > 0, nil

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
@@ -88,7 +89,7 @@ func (w *writer) vacuumStep() (more bool, err error) {
 	defer func() {
 		w.measureFiles()
 		w.space.hasFreeSpace()
-		if dbfile.IsFull(err) { // the disk alerts report this
+		if sqlitefile.IsFull(err) { // the disk alerts report this
 			err = nil
 		}
 	}()
@@ -110,7 +111,7 @@ func (w *writer) vacuumStep() (more bool, err error) {
 	}
 	if err := vacuumFreePages(w.conn, vacuumPages); err != nil {
 		w.rollback()
-		return dbfile.IsFull(err) && w.conn != nil && w.space.handleDiskFull(), err
+		return sqlitefile.IsFull(err) && w.conn != nil && w.space.handleDiskFull(), err
 	}
 	w.measureFiles()
 	left := w.space.reusable.Load()

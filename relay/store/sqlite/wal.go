@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"sync"
 	"syscall"
 	"time"
@@ -43,15 +42,6 @@ func (w *writer) readHeaderValue(pragma string) (n int64, ok bool) {
 	return n, err == nil
 }
 
-// fileSize is 0 for a missing file. It opens nothing, so SQLite's locks are kept.
-func fileSize(path string) int64 {
-	st, err := os.Stat(path)
-	if err != nil {
-		return 0
-	}
-	return st.Size()
-}
-
 // walSize returns the length of the WAL without reading its timestamps. After a stat, recent
 // Linux kernels give the next write a new timestamp, and its sync may then write the inode too.
 // SQLite holds no locks on the WAL, so closing it releases none.
@@ -63,13 +53,13 @@ func (w *writer) walSize() int64 {
 			return size
 		}
 	}
-	return fileSize(path) // this needs no free file descriptor
+	return dbfile.Size(path) // this needs no free file descriptor
 }
 
 // checkpointGrowth is how many bytes a checkpoint would add to the database file.
 func (w *writer) checkpointGrowth() int64 {
 	pages, _ := w.readHeaderValue("page_count")
-	return max(pages*w.space.pageSize-fileSize(w.path), 0)
+	return max(pages*w.space.pageSize-dbfile.Size(w.path), 0)
 }
 
 // checkpointShortfall is positive if the disk lacks that many bytes for a checkpoint.

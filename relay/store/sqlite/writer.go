@@ -151,7 +151,7 @@ func (w *writer) serveGroup(first *call) {
 	began := time.Now()
 	w.commitTime = 0
 	group, alone, err := w.runGroup(first, began)
-	if dbfile.IsFull(err) && !errors.Is(err, store.ErrUnknownOutcome) && w.space.handleDiskFull() {
+	if sqlitefile.IsFull(err) && !errors.Is(err, store.ErrUnknownOutcome) && w.space.handleDiskFull() {
 		// The disk filled up and SQLite dropped the transaction. Retry, now that deleting the
 		// reserve has freed space for acks and new mail is refused.
 		w.rollback()
@@ -286,7 +286,7 @@ func (w *writer) runCall(c *call) (mustRestart bool, err error) {
 	c.err = w.tx.Call(func() error { return c.fn(w.tx) })
 	if broken := w.conn.Failed; broken != nil {
 		c.err = dbfile.TranslateError(cmp.Or(c.err, broken), w.path) // the closure may have ignored the error
-		if dbfile.IsFull(broken) || culpritUnknown(broken) {
+		if sqlitefile.IsFull(broken) || culpritUnknown(broken) {
 			return true, broken
 		}
 		return true, nil
@@ -299,7 +299,7 @@ func culpritUnknown(err error) bool {
 	if Damaged(err) {
 		return true
 	}
-	return errors.Is(err, tables.ErrBufferedInsert) && !dbfile.IsFull(err)
+	return errors.Is(err, tables.ErrBufferedInsert) && !sqlitefile.IsFull(err)
 }
 
 // commitGroup commits the group's transaction. Writes to a deleted or replaced file succeed
@@ -324,7 +324,7 @@ func (w *writer) commitGroup() error {
 	_, err := w.conn.Exec("COMMIT")
 	w.commitTime = time.Since(began)
 	if err != nil {
-		if dbfile.IsFull(err) {
+		if sqlitefile.IsFull(err) {
 			return err // the last frame was not written, so the transaction is known to be lost
 		}
 		return errors.Join(store.ErrUnknownOutcome, err, w.reopenConn())

@@ -102,7 +102,7 @@ func (t *Tx) deleteThrough(target wire.PublicKey, seq int64) (ackPlan, error) {
 	plan := ackPlan{through: seq, removed: map[wire.PublicKey]store.Usage{}}
 	err := t.Conn.maintained(func() error {
 		return t.Conn.Query(func(r Row) error {
-			plan.removed[r.Key(0)] = addUsage(plan.removed[r.Key(0)], store.Usage{Items: 1, Bytes: r.Int(1)})
+			plan.removed[r.Key(0)] = plan.removed[r.Key(0)].Plus(store.Usage{Items: 1, Bytes: r.Int(1)})
 			return nil
 		}, "DELETE"+fromAckedItems+" RETURNING sender_pubkey, bytes", target, seq)
 	})

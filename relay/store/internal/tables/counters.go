@@ -198,9 +198,9 @@ func (c *counters) addItem(it store.Item, account string) error {
 		return err
 	}
 	now, one := q.value, store.Usage{Items: 1, Bytes: it.Size}
-	now.Usage = addUsage(now.Usage, one)
+	now.Usage = now.Usage.Plus(one)
 	if it.Held {
-		now.held = addUsage(now.held, one)
+		now.held = now.held.Plus(one)
 	} else {
 		now = now.afterAppend(it.AcceptedAt)
 	}
@@ -215,9 +215,9 @@ func (c *counters) subtractItems(target, sender wire.PublicKey, account string, 
 		return err
 	}
 	now := q.value
-	now.Usage = addUsage(now.Usage, negateUsage(u))
+	now.Usage = now.Usage.Plus(negateUsage(u))
 	if held {
-		now.held = addUsage(now.held, negateUsage(u))
+		now.held = now.held.Plus(negateUsage(u))
 	} else {
 		now.stale = true
 	}
@@ -232,7 +232,7 @@ func (c *counters) countHeld(target wire.PublicKey, size int64) error {
 		return err
 	}
 	now := q.value
-	now.held, now.stale = addUsage(now.held, store.Usage{Items: 1, Bytes: size}), true
+	now.held, now.stale = now.held.Plus(store.Usage{Items: 1, Bytes: size}), true
 	c.setCounter(q, now)
 	return c.addTotal(totalHeld, 1)
 }
@@ -243,7 +243,7 @@ func (c *counters) countReleased(target wire.PublicKey, size int64, accepted tim
 		return err
 	}
 	now := q.value
-	now.held = addUsage(now.held, store.Usage{Items: -1, Bytes: -size})
+	now.held = now.held.Plus(store.Usage{Items: -1, Bytes: -size})
 	c.setCounter(q, now.afterAppend(accepted))
 	return c.addTotal(totalHeld, -1)
 }
@@ -254,7 +254,7 @@ func (c *counters) addUsage(target, sender wire.PublicKey, account string, u sto
 	if err != nil {
 		return err
 	}
-	c.setCounter(s, addUsage(s.value, u))
+	c.setCounter(s, s.value.Plus(u))
 	if err := c.addAccountUsage(account, u); err != nil {
 		return err
 	}
@@ -277,6 +277,6 @@ func (c *counters) addAccountUsage(account string, u store.Usage) error {
 	if err != nil {
 		return err
 	}
-	c.setCounter(a, addUsage(a.value, u))
+	c.setCounter(a, a.value.Plus(u))
 	return nil
 }

@@ -64,7 +64,7 @@ func (r Reader) sumFormerShares(target wire.PublicKey, l lineage, cached map[sha
 		if c, ok := cached[shareKey{target, row.Key(0)}]; ok {
 			u = c.value
 		}
-		sum = addUsage(sum, u)
+		sum = sum.Plus(u)
 		return nil
 	}, "SELECT host_pubkey, shares.* FROM ("+formerSenders+
 		") f LEFT JOIN shares ON target_pubkey = ?2 AND sender_pubkey = host_pubkey", l.id, target)

@@ -20,7 +20,6 @@ func (unshared) Now() (time.Time, error)                           { return time
 func (unshared) Lease() (store.Lease, error)                       { return store.Lease{}, errNotShared }
 func (unshared) Entry(_, _ string) (store.Entry, error)            { return store.Entry{}, errNotShared }
 func (unshared) Entries(_, _ string, _ int) ([]store.Entry, error) { return nil, errNotShared }
-func (unshared) CountEntries(string, int) (int, error)             { return 0, errNotShared }
 func (unshared) ExpiryRange(string) (first, last time.Time, err error) {
 	return first, last, errNotShared
 }

@@ -11,11 +11,6 @@ func scanUsage(u *store.Usage) func(Row) {
 	return func(row Row) { *u = store.Usage{Items: row.Int(0), Bytes: row.Int(1)} }
 }
 
-// addUsage returns the sum of a and b.
-func addUsage(a, b store.Usage) store.Usage {
-	return store.Usage{Items: a.Items + b.Items, Bytes: a.Bytes + b.Bytes}
-}
-
 func negateUsage(u store.Usage) store.Usage { return store.Usage{Items: -u.Items, Bytes: -u.Bytes} }
 
 // whereTotal selects the row of totals that ?1 names. On PostgreSQL, an update with it requires the write lock.

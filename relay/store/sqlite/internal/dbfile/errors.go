@@ -16,16 +16,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
-// IsFull reports whether a write failed because the disk is full.
-func IsFull(err error) bool { return sqlitefile.IsFull(err) }
-
 // TranslateError rewrites a driver error to name the file, its owner and what to check.
 // SQLite's own messages can mislead: for a missing folder it says "out of memory".
 func TranslateError(err error, path string) error {
 	if err == nil {
 		return nil
 	}
-	if IsFull(err) {
+	if sqlitefile.IsFull(err) {
 		return fmt.Errorf("%s: %w", path, store.ErrFull)
 	}
 	what := ""

@@ -81,12 +81,12 @@ func peek(path string, fn func(c *tables.Conn, isCurrent bool) error) (err error
 	if path, err = filepath.EvalSymlinks(path); err != nil { // SQLite keeps the WAL beside the real file
 		return err
 	}
-	option, isCurrent := "&immutable=1", fileSize(path+"-journal") == 0
+	option, isCurrent := "&immutable=1", Size(path+"-journal") == 0
 	switch {
-	case fileSize(path+"-wal") == 0:
-	case fileSize(path+"-shm") > 0:
+	case Size(path+"-wal") == 0:
+	case Size(path+"-shm") > 0:
 		option = "&readonly_shm=1"
-	case fileSize(path) <= maxPageSize: // SQLite must create the WAL's index, so let it do that for a copy
+	case Size(path) <= maxPageSize: // SQLite must create the WAL's index, so let it do that for a copy
 		dir, mkdirErr := os.MkdirTemp("", "agentmbx-inspect-")
 		if mkdirErr != nil {
 			return mkdirErr
@@ -111,15 +111,6 @@ func peek(path string, fn func(c *tables.Conn, isCurrent bool) error) (err error
 	return errors.Join(fn(c, isCurrent), c.Close())
 }
 
-// fileSize returns 0 for a file that cannot be examined.
-func fileSize(path string) int64 {
-	st, err := os.Stat(path)
-	if err != nil {
-		return 0
-	}
-	return st.Size()
-}
-
 // CopyFile copies a file to a new private one, without syncing it.
 func CopyFile(from, to string) (err error) {
 	r, err := safefile.Open(from)
@@ -133,4 +124,13 @@ func CopyFile(from, to string) (err error) {
 	}
 	_, err = io.Copy(w, r)
 	return errors.Join(err, w.Close())
+}
+
+// Size returns 0 for a file that cannot be examined. It opens nothing, so SQLite's locks are kept.
+func Size(path string) int64 {
+	st, err := os.Stat(path)
+	if err != nil {
+		return 0
+	}
+	return st.Size()
 }
