@@ -1,7 +1,9 @@
 package api
 
 import (
+	"bytes"
 	"context"
+	"net/http"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
@@ -55,4 +57,22 @@ var log = readRoute("Log", "/v1/log", admin.APIReader.Log)
 
 func (c *Client) Log(ctx context.Context, f admin.LogFilter) ([]admin.LogEntry, error) {
 	return c.invoke(ctx, log, f)
+}
+
+const metricsPath = "/metrics"
+
+func (h *handler) serveMetrics(w http.ResponseWriter, r *http.Request) {
+	if h.metrics == nil {
+		writeJSON(w, http.StatusNotFound, errorResponse{Error: "metrics are off: set MBX_METRICS to admin or open", Code: "NOT_FOUND"})
+		return
+	}
+	h.setResponseDeadline(w)
+	h.metrics.ServeHTTP(w, r)
+}
+
+// Metrics returns the relay's metrics in the Prometheus text format.
+func (c *Client) Metrics(ctx context.Context) ([]byte, error) {
+	var text bytes.Buffer
+	err := c.copyResponse(ctx, http.MethodGet, metricsPath, nil, &text)
+	return text.Bytes(), err
 }

@@ -50,3 +50,9 @@ func (l *Local) appendLog(ctx context.Context, op string, entry any) error {
 	at := l.o.Now().UTC()
 	return store.Record(ctx, l.o.Store, func(tx store.Tx) error { return store.AppendLog(tx, at, op, entry) })
 }
+
+// Arguments of Action.validate.
+const (
+	reasonOptional = false
+	reasonRequired = true
+)

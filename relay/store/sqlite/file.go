@@ -110,3 +110,11 @@ func (f *File) Signed(ctx context.Context, each func(store.Signed) error) error 
 
 // Close closes the file.
 func (f *File) Close() error { return f.db.Conn.Close() }
+
+// Damaged reports whether err shows that a file is damaged or is not a store. It returns
+// false for ErrNeedsImport, and for errors of the disk, of permissions and of free space.
+func Damaged(err error) bool { return dbfile.Damaged(err) }
+
+// Unwritable reports whether err comes from a failing or full disk or from a file's
+// permissions, and not from the file's contents.
+func Unwritable(err error) bool { return dbfile.Unwritable(err) }

@@ -130,7 +130,11 @@ func (r *hostsRig) rotate(name string) {
 func (r *hostsRig) backUp(by string) (outcome string) {
 	r.t.Helper()
 	run := testkit.Must(r.runner.Start(r.t.Context(), jobs.Request{Job: admin.JobBackup, By: by}))
-	return testkit.Must(r.runner.Wait(r.t.Context(), run.ID, nil)).Outcome
+	testkit.WaitUntil(r.t, "the backup ends", func() bool {
+		outcome = testkit.Must(r.runner.Find(r.t.Context(), run.ID)).Outcome
+		return outcome != ""
+	})
+	return outcome
 }
 
 // after advances the clock, checks the hosts, and runs the backup if it is requested. It returns

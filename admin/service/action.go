@@ -1,7 +1,0 @@
-package service
-
-// Arguments of Action.validate.
-const (
-	reasonOptional = false
-	reasonRequired = true
-)
