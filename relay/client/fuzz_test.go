@@ -50,7 +50,7 @@ func FuzzParseInfo(f *testing.F) {
 		}
 		l := in.Limits
 		if l.MaxItemBytes < 1 || l.MaxBatch < 1 || l.MaxBatch > 10_000 || l.MaxPull < 1 || l.MaxPull > 10_000 ||
-			l.MaxPullBytes < 1 || l.MaxTargets < 1 || l.RetentionDays < 0 || l.MaxWaitS < 0 || l.MaxWaitS > 25 {
+			l.MaxPullBytes < 1 || l.RetentionDays < 0 || l.MaxWaitS < 0 || l.MaxWaitS > 25 {
 			t.Errorf("limits out of bounds: %+v", l)
 		}
 		if !isLabel(&in.Epoch) || in.Version != printable(in.Version) || in.You != nil && in.You.Key != testKey.Public() {

@@ -57,7 +57,7 @@ func parseInfo(body []byte, caller *Caller) (Info, error) {
 		return Info{}, badResponse("relay_pubkey is not a key")
 	}
 	in := Info{RelayKey: key, Epoch: *a.Epoch, Version: printable(*a.Version), Limits: parseLimits(a.Limits), Served: map[string]int64{}, Move: a.Move}
-	in.Issuer, in.Tag = printable(jsonString(a.Issuer)), jsonString(a.Tag)
+	in.Issuer, in.Tag = printable(JSONString(a.Issuer)), JSONString(a.Tag)
 	features, _ := a.Features.([]any) // any other value advertises nothing
 	in.Features = Features{Rotations: slices.Contains(features, "rotations"), Redeliver: slices.Contains(features, "redeliver")}
 	for name, v := range a.Limits {
@@ -97,7 +97,7 @@ func (y *youResponse) parse() (*You, error) {
 	}
 	ad, err := parseYouAd(y.EncAd)
 	you := &You{Host: *y.Host, Key: key, HeadSeq: *y.HeadSeq, AckedThrough: *y.AckedThrough, Ad: ad}
-	if iat, invalid := wire.ParseTime(jsonString(y.SendersIAT)); invalid == nil { // without it, the host only publishes its list again
+	if iat, invalid := wire.ParseTime(JSONString(y.SendersIAT)); invalid == nil { // without it, the host only publishes its list again
 		you.SendersIAT = iat
 	}
 	return you, err
@@ -148,7 +148,6 @@ func parseLimits(m map[string]jsontext.Value) Limits {
 		MaxBatch:      int(at("max_batch", 1, maxBatch, 200)),
 		MaxPull:       int(at("max_pull", 1, maxPull, 500)),
 		MaxPullBytes:  at("max_pull_bytes", 1, 64<<20, 8<<20),
-		MaxTargets:    int(at("max_targets", 1, 1024, 64)),
 		RetentionDays: int(max(0, at("retention_days", -maxInteger, math.MaxInt32, 14))),
 		MaxWaitS:      int(at("max_wait_s", 0, int64(maxWait/time.Second), 0)),
 	}

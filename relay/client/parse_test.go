@@ -66,9 +66,9 @@ func TestParseInfo(t *testing.T) {
 
 func TestParseLimits(t *testing.T) {
 	const all = `{"max_item_bytes":%[1]s,"max_batch":%[1]s,"max_pull":%[1]s,"max_pull_bytes":%[1]s,"max_targets":%[1]s,"retention_days":%[1]s,"max_wait_s":%[1]s}`
-	def := Limits{512 << 10, 200, 500, 8 << 20, 64, 14, 0}
-	upper := Limits{4 << 20, 10_000, 3, 64 << 20, 1024, math.MaxInt32, 25}
-	zero, some, day := def, Limits{7, 7, 7, 7, 7, 7, 7}, def
+	def := Limits{512 << 10, 200, 500, 8 << 20, 14, 0}
+	upper := Limits{4 << 20, 10_000, 3, 64 << 20, math.MaxInt32, 25}
+	zero, some, day := def, Limits{7, 7, 7, 7, 7, 7}, def
 	zero.RetentionDays, day.RetentionDays = 0, 0
 	for value, want := range map[string]Limits{
 		"null": def, `"7"`: def, "7.5": def, "[]": def, "true": def,

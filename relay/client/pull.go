@@ -113,7 +113,7 @@ func parsePage(body []byte, limit int) (Page, error) {
 		return Page{}, errMembers
 	}
 	return Page{Epoch: *a.Epoch, HeadSeq: *a.HeadSeq, LastSeq: *a.LastSeq, More: *a.More, Items: a.Items.list,
-		InfoTag: jsonString(a.InfoTag), PeersTag: jsonTag(a.Peers)}, nil
+		InfoTag: JSONString(a.InfoTag), PeersTag: jsonTag(a.Peers)}, nil
 }
 
 // pageItems decodes at most limit items of a page.

@@ -24,7 +24,7 @@ func TestInfo(t *testing.T) {
 	testkit.Equal(t, "version", in.Version, "test")
 	testkit.Equal(t, "you of nobody", in.You, nil)
 	testkit.Equal(t, "limits", in.Limits, client.Limits{
-		MaxItemBytes: 1 << 20, MaxBatch: 200, MaxPull: 500, MaxPullBytes: 8 << 20, MaxTargets: 64, RetentionDays: 14, MaxWaitS: 25,
+		MaxItemBytes: 1 << 20, MaxBatch: 200, MaxPull: 500, MaxPullBytes: 8 << 20, RetentionDays: 14, MaxWaitS: 25,
 	})
 
 	stranger := caller(wiretest.NewHost("stranger"))

@@ -124,15 +124,15 @@ func (r *request) statusError(a response) error {
 		By    jsontext.Value `json:"denied_by"`
 	}
 	if wire.Decode(a.body, &m) == nil {
-		e.Reason = r.redactSecret(printable(jsonString(m.Error)))
-		e.ByIssuer = jsonString(m.By) == "issuer"
-		if s := jsonString(m.Code); validCode(s) && r.redactSecret(s) == s {
+		e.Reason = r.redactSecret(printable(JSONString(m.Error)))
+		e.ByIssuer = JSONString(m.By) == "issuer"
+		if s := JSONString(m.Code); validCode(s) && r.redactSecret(s) == s {
 			e.Code = s
 		}
-		if s := jsonString(m.Check); validCode(s) && r.redactSecret(s) == s {
+		if s := JSONString(m.Check); validCode(s) && r.redactSecret(s) == s {
 			e.ReasonCode = s
 		}
-		if s := jsonString(m.Epoch); isLabel(&s) && r.redactSecret(s) == s {
+		if s := JSONString(m.Epoch); isLabel(&s) && r.redactSecret(s) == s {
 			e.Epoch = s
 		}
 		if n, ok := jsonInteger(m.Head); ok && n > 0 {
@@ -161,8 +161,8 @@ func validCode(s string) bool {
 	return len(s) <= 64 && strings.Trim(s, "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_") == ""
 }
 
-// jsonString returns the value of a JSON string, or "" for any other type. v must be valid JSON.
-func jsonString(v jsontext.Value) string {
+// JSONString returns the value of a JSON string, or "" for any other type. v must be valid JSON.
+func JSONString(v jsontext.Value) string {
 	if v.Kind() != '"' {
 		return ""
 	}
@@ -172,7 +172,7 @@ func jsonString(v jsontext.Value) string {
 
 // jsonTag returns the value of a JSON string that is safe to store and to send back, or else "".
 func jsonTag(v jsontext.Value) string {
-	if s := jsonString(v); isLabel(&s) && !strings.Contains(s, " ") {
+	if s := JSONString(v); isLabel(&s) && !strings.Contains(s, " ") {
 		return s
 	}
 	return ""

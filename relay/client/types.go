@@ -56,7 +56,6 @@ type Limits struct {
 	MaxBatch      int
 	MaxPull       int
 	MaxPullBytes  int64
-	MaxTargets    int
 	RetentionDays int // as published; the caller clamps it
 	MaxWaitS      int
 }

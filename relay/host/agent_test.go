@@ -92,14 +92,14 @@ func TestRepeatedReplyOutlastsThePrunedReply(t *testing.T) {
 	testkit.Equal(t, "a first reply after an ack is repeated", first.Repeated, false)
 	testkit.Must(h.Ack(ctx, "lead", first.ID, "", ""))
 	h.w.clock.Advance(time.Second)
-	testkit.Equal(t, "pruned", testkit.Must(h.Prune(ctx, 0)).Removed, 2)
+	testkit.Equal(t, "pruned", testkit.Must(h.pruneMail(ctx, PruneOptions{})).Removed, 2)
 	first.Repeated = true
 	testkit.EqualPrinted(t, "second reply", testkit.Must(worker.Reply(ctx, task, Draft{}, true)), first)
 	testkit.Must(h.RemoveMailbox(ctx, "worker", "lead"))
 	testkit.EqualPrinted(t, "after a move", testkit.Must(h.Agent("lead").Reply(ctx, task, Draft{}, true)), first)
 
 	testkit.Must(h.Ack(ctx, "owner", task, "", ""))
-	testkit.Must(h.Prune(ctx, 0))
+	testkit.Must(h.pruneMail(ctx, PruneOptions{}))
 	testkit.Equal(t, "facts about pruned mail", h.queryValue[int]("SELECT count(*) FROM facts WHERE name GLOB 'mail *'"), 0)
 }
 

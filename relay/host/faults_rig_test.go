@@ -218,7 +218,7 @@ func (h *testHost) alertText(mailbox string) (text string) {
 // prune calls Prune and fails the test on an error.
 func (h *testHost) prune(age time.Duration) Pruned {
 	h.w.t.Helper()
-	p, err := h.Prune(context.Background(), age)
+	p, err := h.pruneMail(context.Background(), PruneOptions{Age: age})
 	testkit.NoError(h.w.t, err)
 	return p
 }

@@ -23,7 +23,7 @@ func TestRelativeHome(t *testing.T) {
 	sent := testkit.Must(h.Send(ctx, Draft{From: "owner", To: []string{"owner"}, Subject: "s"}))
 	testkit.Equal(t, "the next message", nextID(t, h.Agent("owner"), NextQuery{}), sent.ID)
 	testkit.Must(h.RotateKey(ctx))
-	testkit.Must(h.Prune(ctx, 0))
+	testkit.Must(h.pruneMail(ctx, PruneOptions{}))
 	testkit.NoError(t, h.Close())
 	testkit.Equal(t, "files in the new working directory", len(testkit.Must(os.ReadDir("."))), 0)
 }

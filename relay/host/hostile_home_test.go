@@ -65,7 +65,7 @@ func exerciseHome(o Options) error {
 	_, sentErr := h.SentMails(ctx, 1000)
 	_, peersErr := h.Peers(ctx)
 	_, listErr := h.Quarantine(ctx, 0, 100)
-	_, pruneErr := h.Prune(ctx, time.Hour)
+	_, pruneErr := h.pruneMail(ctx, PruneOptions{Age: time.Hour})
 	_, tokenErr := h.NewPairToken(ctx, time.Minute)
 	return errors.Join(sendErr, tickErr, onceErr, inboxErr, sentErr, peersErr, listErr, pruneErr, tokenErr, h.Close())
 }
@@ -469,7 +469,7 @@ func TestTwoProcessesOnOneHome(t *testing.T) {
 	})
 	loop("looking", func() error {
 		_, err := cli.SentMails(ctx, 100)
-		_, err2 := cli.Prune(ctx, 1000*time.Hour)
+		_, err2 := cli.pruneMail(ctx, PruneOptions{Age: 1000 * time.Hour})
 		return errors.Join(err, err2)
 	})
 	wg.Wait()

@@ -86,7 +86,7 @@ func TestIDsOfOthersMail(t *testing.T) {
 			// After pruning, each sender's message is still recognised as a duplicate.
 			w.clock.Advance(10 * 24 * time.Hour)
 			beta.sql("DELETE FROM outbox") // the replies are irrelevant here
-			testkit.Equal(t, "pruned", testkit.Must(beta.Prune(context.Background(), 24*time.Hour)).Kept.Open, int64(0))
+			testkit.Equal(t, "pruned", testkit.Must(beta.pruneMail(context.Background(), PruneOptions{Age: 24 * time.Hour})).Kept.Open, int64(0))
 			testkit.Equal(t, "mallory's own after that", mallory.sendEnvelopes(beta, squatted)[0], "duplicate")
 			again := alpha.queryValue[[]byte]("SELECT envelope FROM messages WHERE id = ?", s.ID)
 			resealed := testkit.Must(wire.Seal(testkit.Must(wire.ParseEnvelope(again)), wireHost(beta).Enc.Public(), wireHost(alpha).Key, "alpha"))

@@ -124,15 +124,8 @@ func isUnsupported(err error) bool {
 	return status == http.StatusNotFound || status == http.StatusMethodNotAllowed || status == http.StatusNotImplemented
 }
 
-// isRecent reports whether at is within the last minute. A time in the future is not
-// recent, because it means that the clock was set back.
-func (lt *lanTransport) isRecent(at int64) bool {
-	age := lt.now().UnixMilli() - at
-	return 0 <= age && age < time.Minute.Milliseconds()
-}
-
 func (lt *lanTransport) recordContact(ctx context.Context, p *hostdb.Peer) error {
-	if p.LANFailures == 0 && !p.LANFailed && lt.isRecent(p.SeenAt) {
+	if p.LANFailures == 0 && !p.LANFailed && lt.isRecent(time.UnixMilli(p.SeenAt), time.Minute) {
 		return nil
 	}
 	return lt.db.Write(ctx, func(t *hostdb.Tx) error {

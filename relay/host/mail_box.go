@@ -250,11 +250,7 @@ func (h *Host) storeMessage(t *hostdb.Tx, id string, e wire.Envelope, opened []b
 func (e *env) alertAddress() string { return "agentmbx@" + e.self.Name() }
 
 func (h *Host) storeAlert(t *hostdb.Tx, mailbox, subject, body string) error {
-	return h.storeAlertInThread(t, mailbox, "", subject, body)
-}
-
-func (h *Host) storeAlertInThread(t *hostdb.Tx, mailbox, thread, subject, body string) error {
-	_, err := h.storeAlertWithID(t, mailbox, thread, subject, body)
+	_, err := h.storeAlertWithID(t, mailbox, "", subject, body)
 	return err
 }
 
@@ -277,9 +273,7 @@ func emptyMeta() wire.Meta {
 
 // MailboxesWith returns the names of the local mailboxes that hold the message id.
 func (h *Host) MailboxesWith(ctx context.Context, id string) (boxes []string, err error) {
-	return h.db.ReadValue(ctx, func(t *hostdb.Tx) ([]string, error) {
-		return hostdb.MailboxesWith(t, id)
-	})
+	return h.db.Load(ctx, hostdb.MailboxesWith, id)
 }
 
 // MailboxesWithOpenMail returns the names of the mailboxes that hold a message that is neither acked nor withheld.

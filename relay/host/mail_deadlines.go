@@ -21,7 +21,7 @@ func (rt *relayTransport) receiptsThrough(t *hostdb.Tx) (int64, error) {
 	if url == "" || l.BehindSteps == maxBehindSteps {
 		return t.Now, err
 	}
-	return min(rt.drained.get().UnixMilli(), t.Now), err
+	return min(rt.drained.Load().UnixMilli(), t.Now), err
 }
 
 // enforceDeadlines resends or gives up on the mail and receipts whose time has come. In

@@ -96,8 +96,9 @@ func (h *Host) alertSender(t *hostdb.Tx, msg, to, what, reason string) error {
 	if err != nil {
 		return err
 	}
-	return h.storeAlertInThread(t, senderMailbox(sender), thread,
+	_, err = h.storeAlertWithID(t, senderMailbox(sender), thread,
 		fmt.Sprintf("%s to %s: %s", what, to, subject), fmt.Sprintf("Message %s to %s: %s.\n", msg, to, reason))
+	return err
 }
 
 // senderMailbox returns the local mailbox in a sender's address, or "owner" if the name is

@@ -36,8 +36,12 @@ type Pruned struct {
 // errNoSpaceToPrune replaces the error of a full disk, whose advice is to prune.
 var errNoSpaceToPrune = errors.New("the disk is too full even to remove mail: free up 8 MiB on it, and try again")
 
-// Prune is like [Host.Prune], but has options, and opens and closes the home. It also works if the disk is
-// too full for Open.
+// Prune opens the home, removes the messages older than p.Age that are finished, and returns their space
+// to the file system. [Pruned] lists the reasons to keep one. It keeps their IDs permanently to detect
+// duplicates, because a sender or relay can be restored from a backup of any age.
+//
+// A host reserves some disk space, so that Prune works even if the disk is too full for Open. After an
+// error, Removed counts the messages that are gone.
 func Prune(ctx context.Context, o Options, p PruneOptions) (Pruned, error) {
 	o, err := o.withAbsoluteHome()
 	if err != nil {
@@ -63,16 +67,6 @@ func Prune(ctx context.Context, o Options, p PruneOptions) (Pruned, error) {
 		}
 	}
 	return o.withReservedSpace(prune)
-}
-
-// Prune removes the messages older than age that are finished, and returns their space to the file
-// system. [Pruned] lists the reasons to keep one. It keeps their IDs permanently to detect duplicates,
-// because a sender or relay can be restored from a backup of any age.
-//
-// A host reserves some disk space, so that Prune works on a full disk. After an error, Removed
-// counts the messages that are gone.
-func (h *Host) Prune(ctx context.Context, age time.Duration) (Pruned, error) {
-	return h.pruneMail(ctx, PruneOptions{Age: age})
 }
 
 func (h *Host) pruneMail(ctx context.Context, p PruneOptions) (out Pruned, err error) {

@@ -20,7 +20,7 @@ func TestPrunedMailIsConfirmedButNotDeliveredAgain(t *testing.T) {
 			restore := alpha.snapshot()
 			runRounds(alpha, beta)
 			testkit.Must(beta.Ack(t.Context(), "reviewer", msg, "", ""))
-			testkit.Equal(t, "pruned", testkit.Must(beta.Prune(t.Context(), 0)).Removed, 1)
+			testkit.Equal(t, "pruned", testkit.Must(beta.pruneMail(t.Context(), PruneOptions{})).Removed, 1)
 			beta.tick()
 			w.clock.Advance(days * 24 * time.Hour)
 			beta.tick()
@@ -45,7 +45,7 @@ func TestPruneFreesDiskSpace(t *testing.T) {
 			testkit.Must(alpha.Ack(t.Context(), "owner", alpha.sendBytes(200_000, "owner").ID, "", ""))
 		}
 		w.clock.Advance(time.Second)
-		testkit.Must(alpha.Prune(t.Context(), 0))
+		testkit.Must(alpha.pruneMail(t.Context(), PruneOptions{}))
 		var size int64
 		for _, path := range testkit.Must(filepath.Glob(filepath.Join(alpha.opts.Home, hostdb.FileName+"*"))) {
 			size += testkit.Must(os.Stat(path)).Size()
@@ -73,7 +73,7 @@ func TestPruneThatFailsCountsWhatItRemoved(t *testing.T) {
 	}
 	w.clock.Advance(time.Second)
 	testkit.Must(alpha.db.File.Exec("CREATE TRIGGER keep BEFORE DELETE ON messages WHEN old.id = '" + last + "' BEGIN SELECT raise(FAIL, 'no'); END"))
-	pruned, err := alpha.Prune(t.Context(), 0)
+	pruned, err := alpha.pruneMail(t.Context(), PruneOptions{})
 	testkit.Contains(t, "error", fmt.Sprint(err), "removed 500 messages, then stopped")
 	testkit.Equal(t, "removed", pruned.Removed, 500)
 	testkit.Equal(t, "left", alpha.count("messages"), 10)
@@ -86,7 +86,7 @@ func TestPruneThatCannotCommitCountsNothing(t *testing.T) {
 	testkit.Must(alpha.Ack(t.Context(), "owner", id, "", ""))
 	w.clock.Advance(time.Second)
 	testkit.Must(alpha.db.File.Exec("CREATE TABLE keep (msg TEXT REFERENCES messages (id) DEFERRABLE INITIALLY DEFERRED); INSERT INTO keep VALUES ('" + id + "')"))
-	pruned, err := alpha.Prune(t.Context(), 0)
+	pruned, err := alpha.pruneMail(t.Context(), PruneOptions{})
 	testkit.Contains(t, "error", fmt.Sprint(err), "removed 0 messages, then stopped")
 	testkit.Equal(t, "removed", pruned.Removed, 0)
 }

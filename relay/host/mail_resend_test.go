@@ -72,7 +72,7 @@ func TestReceiptsLostAtTheRelayAreSentAgain(t *testing.T) {
 			restore := w.relay.snapshot()
 			testkit.Must(beta.Ack(t.Context(), "reviewer", msg, "", "merged"))
 			beta.tick()
-			testkit.Equal(t, "pruned", testkit.Must(beta.Prune(t.Context(), 0)).Removed, 1)
+			testkit.Equal(t, "pruned", testkit.Must(beta.pruneMail(t.Context(), PruneOptions{})).Removed, 1)
 			restore()
 			beta.overlookRestart()
 			sign(w, beta)

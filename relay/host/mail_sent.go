@@ -225,13 +225,6 @@ func (h *Host) WaitingMail(ctx context.Context) ([]Waiting, error) {
 	return h.View().WaitingMail(ctx)
 }
 
-// Cancel stops all attempts to send mail that [Host.WaitingMail] returned. For each task that may
-// have left this host, it queues a stop, as [View.QueueStop] does. It returns the mail that was still
-// waiting, with its stage at that moment, even after an error. progress receives the running count.
-func (h *Host) Cancel(ctx context.Context, mail []Waiting, progress func(done int)) (cancelled []Waiting, err error) {
-	return h.cancelAndStop(ctx, mail, progress)
-}
-
 // CancelWithoutStops is like [Host.Cancel], but the copies that have left this host stay open.
 func (h *Host) CancelWithoutStops(ctx context.Context, mail []Waiting, progress func(done int)) ([]Waiting, error) {
 	return h.changeMail(ctx, mail, progress, cancelBatch)

@@ -61,7 +61,7 @@ func TestMigrationFromSchema2KeepsMailMoving(t *testing.T) {
 	beta.receiveSilently()
 	testkit.Must(beta.Ack(t.Context(), "reviewer", pruned, "", ""))
 	w.clock.Advance(time.Second)
-	testkit.Equal(t, "pruned", testkit.Must(beta.Prune(t.Context(), 0)).Removed, 1)
+	testkit.Equal(t, "pruned", testkit.Must(beta.pruneMail(t.Context(), PruneOptions{})).Removed, 1)
 	beta.sql("DELETE FROM receipts_out")
 	accepted, queued := alpha.sendByRelay(beta, "accepted"), alpha.send(beta, "queued")
 	alpha.downgrade(2)

@@ -97,7 +97,7 @@ func (h *Host) Seen(ctx context.Context, from lan.Peer, addr string, at time.Tim
 	moved := addr != "" && addr != p.Addr
 	isSavedFallback := addr == p.SeenAddr && !p.LANFailed && p.Addr != ""
 	nothingNew := !moved || isSavedFallback
-	if nothingNew && h.lan.isRecent(p.SeenAt) {
+	if nothingNew && h.isRecent(time.UnixMilli(p.SeenAt), time.Minute) {
 		return
 	}
 	err = h.db.Write(ctx, func(t *hostdb.Tx) error {

@@ -38,7 +38,7 @@ func (s *session) markWithdrawn(ctx context.Context, decided []wire.LinkKey, slo
 // forgetWithdrawn removes the hosts of the offers that markWithdrawn has marked. It waits until the
 // relay's queue has been read, and keeps a host that has sent anything.
 func (h *Host) forgetWithdrawn(ctx context.Context) error {
-	drained := h.relay.drained.get().UnixMilli()
+	drained := h.relay.drained.Load().UnixMilli()
 	isDue := func(o hostdb.PairOffer) bool { return o.WithdrawnAt != 0 && o.WithdrawnAt < drained }
 	return h.db.WriteIf(ctx, func(t *hostdb.Tx) (bool, error) {
 		p, err := hostdb.LoadPairings(t)

@@ -144,7 +144,7 @@ func (rt *relayTransport) sessionForQueries() (s *session, problem string) {
 		return nil, "the relay cannot be used now: see agentmbx doctor"
 	}
 	own := *current
-	own.knownKeys = newEncKeyCache()
+	own.knownKeys = encKeyCache{}
 	return &own, ""
 }
 

@@ -42,9 +42,13 @@ func (h *Host) queueStopRequests(t *hostdb.Tx, p *hostdb.Peer, ids []string) (er
 	return nil
 }
 
-// cancelAndStop cancels mail, and queues the stops in the same transactions. It takes one host's mail
-// after another's, so that mail to many hosts still fills its requests.
-func (h *Host) cancelAndStop(ctx context.Context, mail []Waiting, progress func(int)) ([]Waiting, error) {
+// Cancel stops all attempts to send mail that [Host.WaitingMail] returned. For each task that may
+// have left this host, it queues a stop, as [View.QueueStop] does. It returns the mail that was still
+// waiting, with its stage at that moment, even after an error. progress receives the running count.
+//
+// It queues the stops in the same transactions, and takes one host's mail after another's, so that
+// mail to many hosts still fills its requests.
+func (h *Host) Cancel(ctx context.Context, mail []Waiting, progress func(done int)) ([]Waiting, error) {
 	defer h.requestTick()
 	byHost := slices.SortedStableFunc(slices.Values(mail), func(a, b Waiting) int { return cmp.Compare(a.hostID, b.hostID) })
 	cancelled, err := h.changeMail(ctx, byHost, progress, func(t *hostdb.Tx, batch []Waiting) ([]Waiting, error) {

@@ -201,7 +201,7 @@ func (s *session) enrolWithNewToken(ctx context.Context) (expired bool, cred *cr
 		// but their state stays pending.
 		failure.state = hostdb.RelayPending
 	}
-	stored.Source, stored.Reason, stored.RenewError = s.transport.tokens.kindFor(s.url), failure.reason, ""
+	stored.Source, stored.Reason, stored.RenewError = s.transport.tokens.For(s.url), failure.reason, ""
 	if saveErr := s.db.Write(ctx, func(t *hostdb.Tx) error { return s.saveSession(t, stored) }); saveErr != nil {
 		return expired, nil, saveErr
 	}
@@ -248,7 +248,7 @@ func noTokenError(cause error) error {
 // current token is still valid, so a failed renewal is recorded and retried but does not
 // fail the pass.
 func (s *session) renewToken(ctx context.Context) error {
-	if s.transport.tokens.kindFor(s.url) == account.ByNone {
+	if s.transport.tokens.For(s.url) == account.ByNone {
 		return nil
 	}
 	row, err := s.db.Load(ctx, hostdb.LoadSession, s.url)
@@ -304,7 +304,7 @@ func (h *Host) Login(ctx context.Context, base string, show func(account.Prompt)
 	if err != nil {
 		return account.Record{}, err
 	}
-	source := h.relay.tokens.kindFor(url)
+	source := h.relay.tokens.For(url)
 	r, err := account.Login(ctx, account.LoginOptions{
 		NewKey:  last.Reason == wire.ReasonSignInUsed,
 		KeepKey: source == account.ByCommand || source == account.ByFile, // their tokens are bound to the current key

@@ -25,18 +25,9 @@ type credential struct {
 // tokenFetcher gets this host's account tokens, and decides how long to wait for one. Passes and
 // commands use it. It needs no lock, because the source has its own.
 type tokenFetcher struct {
-	source      *account.Source
+	*account.Source
 	waitsLonger atomic.Bool // use onceTokenTimeout
 }
-
-func newTokenFetcher(opts account.SourceOptions) *tokenFetcher {
-	return &tokenFetcher{source: account.NewSource(opts)}
-}
-
-func (f *tokenFetcher) close() { f.source.Close() }
-
-// kindFor returns the kind of token source that is set up for the relay at url.
-func (f *tokenFetcher) kindFor(url string) account.Kind { return f.source.For(url) }
 
 // waitLonger makes all later fetches use onceTokenTimeout.
 func (f *tokenFetcher) waitLonger() { f.waitsLonger.Store(true) }
@@ -44,7 +35,7 @@ func (f *tokenFetcher) waitLonger() { f.waitsLonger.Store(true) }
 // fetch gets a token for the relay at url. It returns nil if that relay has no
 // token source.
 func (f *tokenFetcher) fetch(ctx context.Context, url string) (*credential, error) {
-	kind := f.kindFor(url)
+	kind := f.For(url)
 	if kind == account.ByNone {
 		return nil, nil
 	}
@@ -52,7 +43,7 @@ func (f *tokenFetcher) fetch(ctx context.Context, url string) (*credential, erro
 	if f.waitsLonger.Load() {
 		timeout = onceTokenTimeout
 	}
-	token, cloud, err := f.source.Token(ctx, url, timeouts.Of(timeout))
+	token, cloud, err := f.Token(ctx, url, timeouts.Of(timeout))
 	if err != nil {
 		return nil, err
 	}

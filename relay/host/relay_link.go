@@ -3,7 +3,6 @@ package host
 import (
 	"context"
 	"net/http"
-	"sync"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/client"
@@ -69,30 +68,10 @@ func (rt *relayTransport) recordBehind(ctx context.Context, url string, failed b
 	})
 }
 
-// drainTime is when this process last read the relay's queue to its end. Whichever goroutine reads
-// the queue sets it, any may read it, and mu guards it.
-type drainTime struct {
-	mu sync.Mutex
-	at time.Time
-}
-
-func (d *drainTime) set(at time.Time) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.at = at
-}
-
-// get returns the time that was set last, or zero.
-func (d *drainTime) get() time.Time {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.at
-}
-
 // recordDrained records that every item the relay held for this host at the given time has
 // been stored.
 func (rt *relayTransport) recordDrained(ctx context.Context, url string, at time.Time) error {
-	rt.drained.set(at)
+	rt.drained.Store(&at)
 	return rt.updateLink(ctx, url, func(l *hostdb.Link) { l.BehindSince, l.BehindSteps, l.Failures, l.PullError = 0, 0, 0, "" })
 }
 

@@ -121,7 +121,7 @@ func (s *session) enrolAndCheck(ctx context.Context, unsigned client.Info) error
 	if link.Enrolled || statusOf(refusal) != http.StatusUnauthorized {
 		return refusal
 	}
-	if s.transport.tokens.kindFor(s.url) != account.ByNone {
+	if s.transport.tokens.For(s.url) != account.ByNone {
 		current, err := s.transport.clientFor(s.url)
 		if err != nil {
 			return err

@@ -36,7 +36,7 @@ func (rt *relayTransport) lastContact(t *hostdb.Tx, url string) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return min(cmp.Or(max(r.OKAt, rt.drained.get().UnixMilli()), t.Now), t.Now), nil
+	return min(cmp.Or(max(r.OKAt, rt.drained.Load().UnixMilli()), t.Now), t.Now), nil
 }
 
 // resendAfterOutage schedules the resend that follows an outage or a new start ID. It must precede the

@@ -87,15 +87,11 @@ type knownEncKey struct {
 // encKeyCache holds the advertised keys that a session has looked up. Copies of the session share its
 // map, which has no lock, so only one goroutine may use them to seal: the pass, or the command that
 // opened the session. The job that sends queries beside a pass gives its copy a new cache.
-type encKeyCache struct {
-	byPeer map[wire.PublicKey]knownEncKey
-}
-
-func newEncKeyCache() encKeyCache { return encKeyCache{byPeer: map[wire.PublicKey]knownEncKey{}} }
+type encKeyCache map[wire.PublicKey]knownEncKey
 
 // get returns a peer's key if it was looked up within encKeyReuse, and otherwise the zero key.
 func (c encKeyCache) get(peer wire.PublicKey, now time.Time) wire.EncPublicKey {
-	known := c.byPeer[peer]
+	known := c[peer]
 	if age := now.Sub(known.at); age < 0 || age >= encKeyReuse {
 		return wire.EncPublicKey{}
 	}
@@ -103,7 +99,7 @@ func (c encKeyCache) get(peer wire.PublicKey, now time.Time) wire.EncPublicKey {
 }
 
 func (c encKeyCache) put(peer wire.PublicKey, enc wire.EncPublicKey, now time.Time) {
-	c.byPeer[peer] = knownEncKey{enc, now}
+	c[peer] = knownEncKey{enc, now}
 }
 
 type encKeyLookup struct {

@@ -80,7 +80,7 @@ func (rt *relayTransport) openSession(ctx context.Context, url string, urgent bo
 	}
 
 	s := &session{env: rt.env, transport: rt, url: url, client: c, hostKey: rt.self.Keyring().Key, opened: rt.now(),
-		continued: rt.now(), knownKeys: newEncKeyCache()}
+		continued: rt.now(), knownKeys: encKeyCache{}}
 	doubts := rt.sessions.doubtCount()
 	if err := s.checkKey(); err != nil {
 		return nil, err

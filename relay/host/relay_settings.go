@@ -133,7 +133,7 @@ func (h *Host) checkSignIn(t *hostdb.Tx, r *hostdb.Relay, issuer string) (warnin
 		return "", err
 	}
 	daemonHasSource := session.Source == account.ByCommand || session.Source == account.ByFile
-	if issuer != "" && !daemonHasSource && h.relay.tokens.kindFor(r.URL) == account.ByNone {
+	if issuer != "" && !daemonHasSource && h.relay.tokens.For(r.URL) == account.ByNone {
 		return h.accountWarning(t, r.URL, hostdb.CauseNoSignIn)
 	}
 	if warning, err = h.accountWarning(t, r.URL, r.Cause); warning != "" {

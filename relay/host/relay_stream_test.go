@@ -119,7 +119,7 @@ func TestStreamedPollKeepsTheHostCurrent(t *testing.T) {
 		p.settle()
 		for range 30 {
 			p.pass(10 * time.Second)
-			drained := p.alpha.relay.drained.get()
+			drained := *p.alpha.relay.drained.Load()
 			if age := p.clock.Now().Sub(drained); age < 0 || age > 2*maxPollWait+time.Second {
 				t.Fatalf("the queue counts as read %s ago", age)
 			}

@@ -2,7 +2,6 @@ package host
 
 import (
 	"context"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -32,9 +31,7 @@ type relayTransport struct {
 	peers       peerSchedule
 	streams     streamState
 	unacked     postponedAcks
-	drained     drainTime
 	republishes republishLimit
-	logged      loggedState
 
 	turnTimeout time.Duration // the constant of that name; tests change it
 
@@ -54,18 +51,22 @@ type relayTransport struct {
 	resentAt   atomic.Int64                   // when resendAfterOutage last resent in this process, or 0
 	offered    atomic.Pointer[string]         // what syncOffers last published
 	challenge  atomic.Pointer[enrolChallenge] // kept by sendEnrolment after a rate limit
+	drained    atomic.Pointer[time.Time]      // when this process last read the relay's queue to its end, or zero; never nil
+	logged     atomic.Pointer[string]         // the URL, state and cause that logState reported last
 }
 
 func newRelayTransport(h *Host) *relayTransport {
-	tokens := newTokenFetcher(account.SourceOptions{Home: h.opts.Home, Command: h.opts.TokenCommand, File: h.opts.TokenFile, Now: h.now})
-	return &relayTransport{
-		env: h.env, host: h, tokens: tokens, budget: pace.New(pace.DefaultRelayLimit),
+	source := account.NewSource(account.SourceOptions{Home: h.opts.Home, Command: h.opts.TokenCommand, File: h.opts.TokenFile, Now: h.now})
+	rt := &relayTransport{
+		env: h.env, host: h, tokens: &tokenFetcher{Source: source}, budget: pace.New(pace.DefaultRelayLimit),
 		sessions: newSessionHolder(), turnTimeout: turnTimeout, receiving: semaphore.NewWeighted(1),
 	}
+	rt.drained.Store(&time.Time{})
+	return rt
 }
 
 func (rt *relayTransport) close() {
-	rt.tokens.close()
+	rt.tokens.Close()
 	rt.clients.close()
 }
 
@@ -135,7 +136,8 @@ func (rt *relayTransport) isUsable(s *session) bool {
 	return s != nil && !s.v1 && s.url == rt.relayURL() && s.hostKey.Public() == rt.self.PublicKey() && !s.isRenewalDue()
 }
 
-// isRecent reports whether at is in the past, by less than limit.
+// isRecent reports whether at is in the past, by less than limit. A time in the future is not
+// recent, because it means that the clock was set back.
 func (e *env) isRecent(at time.Time, limit time.Duration) bool {
 	age := e.now().Sub(at)
 	return 0 <= age && age < limit
@@ -187,20 +189,6 @@ func (rt *relayTransport) recordState(ctx context.Context, url, state string, fa
 	})
 }
 
-// loggedState is the URL, state and cause that logState reported last. Passes, commands and the long
-// poll use it, and mu guards it.
-type loggedState struct {
-	mu   sync.Mutex
-	last string
-}
-
-func (l *loggedState) swap(current string) (previous string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	previous, l.last = l.last, current
-	return previous
-}
-
 // logState makes a daemon log each change of the relay's state. It does not compare with the
 // stored state, which commands change too.
 func (rt *relayTransport) logState(ctx context.Context, url, state string, failure *relayError) {
@@ -208,9 +196,9 @@ func (rt *relayTransport) logState(ctx context.Context, url, state string, failu
 		return
 	}
 	current := url + " " + state + " " + string(failure.cause)
-	previous := rt.logged.swap(current)
+	previous := rt.logged.Swap(&current)
 	switch {
-	case current == previous:
+	case previous != nil && *previous == current:
 	case hostdb.IsWorking(state):
 		rt.log.Info("connected to the relay", "relay", url, "state", state)
 	case state == hostdb.RelaySessionExpired:

@@ -188,8 +188,5 @@ func (s *session) pullV1(ctx context.Context, report *RelayReport) error {
 		return err
 	}
 	report.add(done)
-	if err := s.client.V1Ack(ctx, s.relayCaller(), cursor); err != nil {
-		return s.translateError(err)
-	}
-	return nil
+	return s.translateError(s.client.V1Ack(ctx, s.relayCaller(), cursor))
 }

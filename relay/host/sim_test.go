@@ -422,7 +422,7 @@ func (s *sim) ackAndPrune(h *simHost) {
 	}
 	s.clock.Advance(time.Second)
 	s.checkVerdicts(h)
-	testkit.Must(h.Prune(ctx, 0))
+	testkit.Must(h.pruneMail(ctx, PruneOptions{}))
 }
 
 func (h *simHost) save() {

@@ -234,11 +234,11 @@ func (c *issuerClient) responseError(r request, res *http.Response, body []byte)
 	if wire.Decode(body, &m) != nil {
 		return e
 	}
-	code := jsonString(m.Error)
+	code := client.JSONString(m.Error)
 	if validCode(code) {
 		e.Code, code = r.redactSecrets(code), ""
 	}
-	e.Text = r.redactSecrets(sanitise(cmp.Or(jsonString(m.Description), code, jsonString(m.Message))))
+	e.Text = r.redactSecrets(sanitise(cmp.Or(client.JSONString(m.Description), code, client.JSONString(m.Message))))
 	return e
 }
 
@@ -248,15 +248,6 @@ func validCode(s string) bool {
 }
 
 var errBadResponse = errors.New("the response is not in the expected format: check the issuer's URL")
-
-// jsonString returns the value of a JSON string, or "" for any other type.
-func jsonString(v jsontext.Value) string {
-	if v.Kind() != '"' {
-		return ""
-	}
-	b, _ := jsontext.AppendUnquote(nil, v) // fails only for a lone surrogate, which becomes U+FFFD
-	return string(b)
-}
 
 // jsonNumber returns a JSON number as an integer. It returns 0 for any other type and for a
 // magnitude above 2^53.
@@ -278,7 +269,7 @@ func parseAccessToken(what string, body []byte, types ...string) (string, error)
 	if err := wire.Decode(body, &a); err != nil {
 		return "", fmt.Errorf("%s: %w", what, errBadResponse)
 	}
-	token, kind := jsonString(a.Token), jsonString(a.Type)
+	token, kind := client.JSONString(a.Token), client.JSONString(a.Type)
 	if err := checkToken(token); err != nil {
 		return "", fmt.Errorf("%s: %w", what, err)
 	}

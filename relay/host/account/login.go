@@ -193,10 +193,10 @@ func runDeviceFlow(ctx context.Context, c *issuerClient, base string, o LoginOpt
 		Expires  jsontext.Value `json:"expires_in"`
 		Interval jsontext.Value `json:"interval"`
 	}
-	if wire.Decode(body, &a) != nil || jsonString(a.Device) == "" || jsonString(a.Code) == "" {
+	if wire.Decode(body, &a) != nil || client.JSONString(a.Device) == "" || client.JSONString(a.Code) == "" {
 		return nil, fmt.Errorf("%s: %w", what, errBadResponse)
 	}
-	p := Prompt{Page: jsonString(a.Page), Complete: jsonString(a.Complete), Code: sanitise(jsonString(a.Code))}
+	p := Prompt{Page: client.JSONString(a.Page), Complete: client.JSONString(a.Complete), Code: sanitise(client.JSONString(a.Code))}
 	if !validPageURL(p.Page) {
 		return nil, fmt.Errorf("%s: the issuer's verification_uri is not an http or https URL: ask its operator to fix it", what)
 	}
@@ -223,7 +223,7 @@ func runDeviceFlow(ctx context.Context, c *issuerClient, base string, o LoginOpt
 		}
 		body, err := post(pollCtx, "/device/token", url.Values{
 			"grant_type":  {"urn:ietf:params:oauth:grant-type:device_code"},
-			"device_code": {jsonString(a.Device)}, "client_id": {clientID},
+			"device_code": {client.JSONString(a.Device)}, "client_id": {clientID},
 		})
 		if expired = errExpired; netutil.IsCloudflare(err) {
 			expired = fmt.Errorf("%w; %w", err, errExpired)
@@ -283,10 +283,10 @@ func enrolCloudKey(ctx context.Context, c *issuerClient, base, bearer string, cl
 	var challenge struct {
 		Nonce jsontext.Value `json:"nonce"`
 	}
-	if wire.Decode(body, &challenge) != nil || !isLabel(jsonString(challenge.Nonce)) {
+	if wire.Decode(body, &challenge) != nil || !isLabel(client.JSONString(challenge.Nonce)) {
 		return Record{}, fmt.Errorf("%s: %w", what, errBadResponse)
 	}
-	nonce := jsonString(challenge.Nonce)
+	nonce := client.JSONString(challenge.Nonce)
 	payload, sig := wire.MakeCloudCertificate(o.Key, cloud.Public(), base, c.now())
 	body, err = c.postJSON(ctx, what, base+"/v1/host/enrolments", bearer, map[string]any{
 		"host_name": o.Host, "host_pub": host, "nonce": nonce,
@@ -310,8 +310,8 @@ func enrolCloudKey(ctx context.Context, c *issuerClient, base, bearer string, cl
 		return Record{}, fmt.Errorf("%s: %w", what, errBadResponse)
 	}
 	r := Record{
-		V: 1, Base: base, HostID: jsonString(a.HostID), ClientID: jsonString(a.ClientID), TokenEndpoint: jsonString(a.Token), JWKSURI: jsonString(a.JWKS),
-		Resources: Resources{API: jsonString(a.Resources.API), Relay: jsonString(a.Resources.Relay)},
+		V: 1, Base: base, HostID: client.JSONString(a.HostID), ClientID: client.JSONString(a.ClientID), TokenEndpoint: client.JSONString(a.Token), JWKSURI: client.JSONString(a.JWKS),
+		Resources: Resources{API: client.JSONString(a.Resources.API), Relay: client.JSONString(a.Resources.Relay)},
 	}
 	if url, err := client.ParseURL(r.Resources.Relay); err == nil {
 		r.Resources.Relay = url

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -112,7 +113,7 @@ func readToken(s string) (Token, error) {
 		JKT jsontext.Value `json:"jkt"`
 	}
 	if wire.Decode(claims.CNF, &cnf) == nil {
-		t.jkt = jsonString(cnf.JKT)
+		t.jkt = client.JSONString(cnf.JKT)
 	}
 	return t, nil
 }

@@ -73,7 +73,8 @@ func TestRecordSelectsTheLeftoversToStop(t *testing.T) {
 				testkit.Must(r.agent.Reply(t.Context(), id, host.Draft{Failed: c.stopped}, true))
 			}
 			if c.pruned {
-				testkit.Equal(t, "pruned", testkit.Must(r.host.Prune(t.Context(), -time.Hour)).Removed, 1)
+				options := host.Options{Home: r.Home, Now: r.clock.Now}
+				testkit.Equal(t, "pruned", testkit.Must(host.Prune(t.Context(), options, host.PruneOptions{Age: -time.Hour})).Removed, 1)
 			}
 			if c.change != nil {
 				c.change(&record)

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -125,6 +126,14 @@ func (l lockFile) write(data []byte) error {
 		return err
 	}
 	return l.Truncate(int64(len(data)))
+}
+
+func (l lockFile) writeJSON[T commandRecord | Status](v T) error {
+	data, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return l.write(data)
 }
 
 // release removes the file, if there is one, and unlocks it.

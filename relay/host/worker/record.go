@@ -39,7 +39,7 @@ func (t *task) recordCommand() (end func()) {
 	t.record, errLock = tryLock(lockName{commandLocks, t.Mailbox, t.ID}.pathIn(t.worker.Home))
 	err := errors.Join(errStart, errLock)
 	if err == nil {
-		err = r.writeTo(t.record)
+		err = t.record.writeJSON(r)
 	}
 	if err != nil {
 		t.log.Warn("cannot record the command's start, so its children may outlast this worker's death", "err", err)
@@ -47,20 +47,12 @@ func (t *task) recordCommand() (end func()) {
 	}
 	return func() {
 		if r.Ended, err = processClock(); err == nil {
-			err = r.writeTo(t.record)
+			err = t.record.writeJSON(r)
 		}
 		if err != nil {
 			t.log.Warn("cannot record the command's end", "err", err)
 		}
 	}
-}
-
-func (r commandRecord) writeTo(file lockFile) error {
-	data, err := json.Marshal(r)
-	if err != nil {
-		return err
-	}
-	return file.write(data)
 }
 
 // parseRecord reports false for a malformed record, as a full disk or a power cut may leave.

@@ -155,11 +155,7 @@ func (f *statusFile) store() (err error) {
 			return err
 		}
 	}
-	data, err := json.Marshal(f.status)
-	if err != nil {
-		return err
-	}
-	return f.lock.write(data)
+	return f.lock.writeJSON(f.status)
 }
 
 func (f *statusFile) close() error {

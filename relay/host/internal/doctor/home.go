@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/host/internal/sandbox"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
@@ -77,10 +78,7 @@ func (c *checker) checkWritable(name, path string) bool {
 }
 
 // isPathError reports whether err comes from the file system, in which case it includes no advice.
-func isPathError(err error) bool {
-	var p *fs.PathError
-	return errors.As(err, &p)
-}
+func isPathError(err error) bool { return errkind.HasType[*fs.PathError](err) }
 
 func (c *checker) failWithFileError(name string, err error) {
 	if isPathError(err) {
