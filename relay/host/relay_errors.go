@@ -1,15 +1,18 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net/http"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/client"
+	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/util/netutil"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -147,4 +150,59 @@ func causeOf(err error) hostdb.Cause {
 		return hostdb.CauseInvalidCert
 	}
 	return ""
+}
+
+const (
+	rateLimitWindow = time.Minute      // assumed if a 429 has no Retry-After
+	rateLimitJitter = 15 * time.Second // keeps the hosts of one address from returning together
+)
+
+// rateLimitDelay returns how long to wait after a 429. It does not grow with further refusals:
+// hosts that share an address would then leave most of its limit unused.
+func rateLimitDelay(status *client.StatusError) time.Duration {
+	return min(cmp.Or(status.RetryAfter, rateLimitWindow), client.MaxRetryAfter) + rand.N(rateLimitJitter)
+}
+
+// translateSetupError is translateError for a request without which no session opens. After a 429,
+// the host waits until the limit allows another.
+func (s *session) translateSetupError(err error) error {
+	translated := s.translateError(err)
+	status, responded := errors.AsType[*client.StatusError](err)
+	if failure, ok := errors.AsType[*relayError](translated); ok && responded && failure.rateLimited {
+		failure.wait = rateLimitDelay(status)
+	}
+	return translated
+}
+
+// describeAccount is doctor.DescribeAccount for this host.
+func (e *env) describeAccount(t *hostdb.Tx, url string, cause hostdb.Cause) (problem, fix string, err error) {
+	self := doctor.Self{
+		Home: e.opts.Home, Name: e.self.Name(), Fingerprint: e.self.PublicKey().Fingerprint(),
+		Rotated: len(e.self.Keyring().Rotations) > 0,
+	}
+	return doctor.DescribeAccount(t, self, url, cause)
+}
+
+// accountWarning is describeAccount in one line, which is empty if there is no such problem.
+func (e *env) accountWarning(t *hostdb.Tx, url string, cause hostdb.Cause) (string, error) {
+	problem, fix, err := e.describeAccount(t, url, cause)
+	if problem == "" {
+		return "", err
+	}
+	return problem + ": " + fix, err
+}
+
+// explainFailure returns a failure's detail, and the next step if the host's owner can take one.
+func (e *env) explainFailure(ctx context.Context, url string, failure *relayError) string {
+	if !failure.cause.IsAboutAccount() {
+		return failure.detail
+	}
+	fix, err := e.db.ReadValue(ctx, func(t *hostdb.Tx) (string, error) {
+		_, fix, err := e.describeAccount(t, url, failure.cause)
+		return fix, err
+	})
+	if err != nil {
+		fix = "run agentmbx doctor, because the next step cannot be read: " + err.Error()
+	}
+	return failure.detail + "; " + fix
 }

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -319,4 +320,26 @@ var ConnectionFixes = map[hostdb.Cause]string{
 	hostdb.CauseInvalidCert:   "the relay's certificate is not valid for this name or date: check the URL and this host's clock, or contact the relay's operator",
 	hostdb.CauseCloudflare:    "ask the relay's operator to turn off Cloudflare's bot challenges and blocks for hosts (docs/deploy/proxy.md#cloudflare); mail stays queued until then",
 	hostdb.CauseProxy:         "check the address and password in HTTPS_PROXY or HTTP_PROXY, or add the relay to NO_PROXY; restart the daemon after a change",
+}
+
+// checkMove reports a relay that announces a URL to which this host has not switched.
+func (c *checker) checkMove(t *hostdb.Tx) error {
+	m, err := hostdb.LoadMove(t)
+	if problem, fix := DescribeMove(m, c.relayURL(), c.daemonRunning); problem != "" {
+		c.warn("relay-move", problem, fix)
+	}
+	return err
+}
+
+// DescribeMove explains why a host that uses url has not made the move m. It returns "" if m is
+// not a move from there.
+func DescribeMove(m hostdb.Move, url string, daemonRunning bool) (problem, fix string) {
+	if m.From == "" || m.From != url {
+		return "", ""
+	}
+	text := "the relay is moving to " + cmp.Or(m.To, "another URL") + ", but this host still uses " + m.From + ": "
+	if m.Problem != "" {
+		return text + m.Problem, "the host tries again every minute; if this lasts, report it to the relay's operator"
+	}
+	return text + "the relay has proved its key there", "if MBX_RELAY_URL is set for the daemon, change it to " + m.To + "; otherwise " + nextSyncFix(daemonRunning)
 }
