@@ -101,11 +101,10 @@ var accountTests = []subtest{
 			h.clock.Advance(time.Second)
 			h.rotateLabels(labels[i], labels[i+1], "alpha")
 		}
-		to := func(label string, limit int) (got []string) {
-			for _, k := range h.get(func(r store.Reader) ([]wire.PublicKey, error) { return r.RotatedTo(Key(label), limit) }) {
-				got = append(got, labels[slices.IndexFunc(labels, func(l string) bool { return Key(l) == k })])
-			}
-			return got
+		to := func(label string, limit int) []string {
+			return column(h.get(func(r store.Reader) ([]wire.PublicKey, error) { return r.RotatedTo(Key(label), limit) }), func(k wire.PublicKey) string {
+				return labels[slices.IndexFunc(labels, func(l string) bool { return Key(l) == k })]
+			})
 		}
 		want(h, "all", to("k0", 10), []string{"k1", "k2", "k3", "k4"})
 		want(h, "limit", to("k0", 2), []string{"k1", "k2"})
@@ -163,11 +162,8 @@ var accountTests = []subtest{
 					h.addDenials(store.Denial{HostFP: "fp", Until: over}, store.Denial{ClientID: "client", Until: over}, store.Denial{HostFP: "fp", ClientID: "client", Until: over},
 						store.Denial{HostFP: "fp", ClientID: "client-2"}, store.Denial{HostFP: "fp-2", ClientID: "client"}, store.Denial{HostFP: "fp-3"})
 				}
-				h.Read(func(r store.Reader) error {
-					_, err := r.Denied("fp", "client", epoch0)
-					wantErr(h, "before", err, store.ErrNotFound)
-					return nil
-				})
+				_, err := h.tryGet(func(r store.Reader) (store.Denial, error) { return r.Denied("fp", "client", epoch0) })
+				wantErr(h, "before", err, store.ErrNotFound)
 				force.Until, force.Reason = until, "in force"
 				h.addDenials(force)
 				d := h.get(func(r store.Reader) (store.Denial, error) { return r.Denied("fp", "client", epoch0) })
@@ -177,22 +173,14 @@ var accountTests = []subtest{
 		}
 	}},
 	{"denials are pruned in the order in which they ended", func(h *Harness) {
-		at := func(m int) time.Time { return epoch0.Add(time.Duration(m) * time.Minute) }
 		add := func(name string, added int, until time.Time) store.Denial {
-			return store.Denial{HostFP: name, AddedAt: at(added), Until: until}
+			return store.Denial{HostFP: name, AddedAt: minute(added), Until: until}
 		}
-		h.addDenials(add("b", 0, at(20)), add("for ever", 0, time.Time{}), add("a", 0, at(10)), add("late", 30, at(10)), add("d", 0, at(40)), add("c", 1, at(30)))
-		left := func() (names []string) {
-			h.Read(func(r store.Reader) error {
-				names = nil
-				return r.Denials("", 0, func(d store.Denial) bool { names = append(names, d.HostFP); return true })
-			})
+		h.addDenials(add("b", 0, minute(20)), add("for ever", 0, time.Time{}), add("a", 0, minute(10)), add("late", 30, minute(10)), add("d", 0, minute(40)), add("c", 1, minute(30)))
+		left := func() []string {
+			names := column(h.listDenials(""), func(d store.Denial) string { return d.HostFP })
 			slices.Sort(names)
 			return names
-		}
-		prune := func(ended, added, limit int) (n int64) {
-			h.Write(func(tx store.Tx) (err error) { n, err = tx.PruneDenials(at(ended), at(added), limit); return err })
-			return n
 		}
 		for _, tt := range []struct {
 			name                string
@@ -209,19 +197,15 @@ var accountTests = []subtest{
 			{"all that are over", 9999, 9999, 9, 1, []string{"for ever"}},
 			{"again", 9999, 9999, 9, 0, []string{"for ever"}},
 		} {
-			want(h, tt.name+": pruned", prune(tt.ended, tt.added, tt.limit), tt.pruned)
+			pruned := h.apply(func(tx store.Tx) (int64, error) { return tx.PruneDenials(minute(tt.ended), minute(tt.added), tt.limit) })
+			want(h, tt.name+": pruned", pruned, tt.pruned)
 			want(h, tt.name+": left", left(), tt.left)
 		}
 		h.Reopen()
 		h.addDenials(store.Denial{HostFP: "new"})
-		h.Read(func(r store.Reader) error {
-			return r.Denials("", 0, func(d store.Denial) bool {
-				if d.ID <= 6 {
-					h.Errorf("a new denial has the id %d; want one that none had before it", d.ID)
-				}
-				return false
-			})
-		})
+		if id := h.listDenials("")[0].ID; id <= 6 {
+			h.Errorf("a new denial has the id %d; want one that none had before it", id)
+		}
 	}},
 	{"deny lists are remembered by their jti, and forgotten but for the newest", testDenyLists},
 	{"a closure sees its own denials and lists, a view those that stood before it", func(h *Harness) {
@@ -256,9 +240,8 @@ var accountTests = []subtest{
 }
 
 func testDenyLists(h *Harness) {
-	at := func(m int) time.Time { return epoch0.Add(time.Duration(m) * time.Minute) }
 	put := func(id, source string, iat, expires int) store.DenyList {
-		l := store.DenyList{ID: id, Source: source, IAT: at(iat), Expires: at(expires).Add(time.Millisecond)}
+		l := store.DenyList{ID: id, Source: source, IAT: minute(iat), Expires: minute(expires).Add(time.Millisecond)}
 		h.Write(func(tx store.Tx) error { return tx.PutDenyList(l) })
 		return l
 	}
@@ -286,9 +269,8 @@ func testDenyLists(h *Harness) {
 		})
 		return s
 	}
-	forget := func(before int) (n int64) {
-		h.Write(func(tx store.Tx) (err error) { n, err = tx.ForgetDenyLists(at(before)); return err })
-		return n
+	forget := func(before int) int64 {
+		return h.apply(func(tx store.Tx) (int64, error) { return tx.ForgetDenyLists(minute(before)) })
 	}
 	want(h, "none", state(), "")
 	want(h, "forgotten of none", forget(99), 0)
@@ -299,7 +281,7 @@ func testDenyLists(h *Harness) {
 	want(h, "whole", h.get(func(r store.Reader) (store.DenyList, error) { return r.DenyList("a") }), first)
 	put("x", "pull", 2, 11)
 	want(h, "replaced", h.get(func(r store.Reader) (store.DenyList, error) { return r.DenyList("x") }),
-		store.DenyList{ID: "x", Source: "pull", IAT: at(2), Expires: at(11).Add(time.Millisecond)})
+		store.DenyList{ID: "x", Source: "pull", IAT: minute(2), Expires: minute(11).Add(time.Millisecond)})
 	want(h, "forgotten before any is over", forget(11), 0)
 	put("c", "push", 7, 8)
 	put("d", "push", 6, 40)
@@ -329,4 +311,9 @@ func (h *Harness) addDenials(list ...store.Denial) {
 		}
 		h.Write(func(tx store.Tx) error { return tx.AddDenial(d) })
 	}
+}
+
+func (h *Harness) listDenials(fp string) []store.Denial {
+	h.Helper()
+	return h.collect(func(r store.Reader, each func(store.Denial) bool) error { return r.Denials(fp, 0, each) })
 }

@@ -2,6 +2,7 @@ package storetest
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -9,12 +10,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func (m *model) ByClientID(clientID string, limit int) (list []store.Enrolment, _ error) {
-	for _, e := range m.enrol {
-		if clientID != "" && e.ClientID == clientID {
-			list = append(list, e)
-		}
-	}
+func (m *model) ByClientID(clientID string, limit int) ([]store.Enrolment, error) {
+	list := filterRows(maps.Values(m.enrol), func(e store.Enrolment) bool { return clientID != "" && e.ClientID == clientID })
 	slices.SortFunc(list, func(a, b store.Enrolment) int { return slices.Compare(a.Key[:], b.Key[:]) })
 	return list[:min(limit, len(list))], nil
 }
@@ -41,13 +38,7 @@ func (m *model) PruneDenials(ended, added time.Time, limit int) (pruned int64, _
 	return pruned, nil
 }
 
-func (m *model) DenyList(id string) (store.DenyList, error) {
-	l, ok := m.denyLists[id]
-	if !ok {
-		return l, store.ErrNotFound
-	}
-	return l, nil
-}
+func (m *model) DenyList(id string) (store.DenyList, error) { return lookUp(m.denyLists, id) }
 
 func (m *model) NewestDenyList(source string) (newest store.DenyList, err error) {
 	err = store.ErrNotFound

@@ -12,11 +12,8 @@ import (
 
 var alertTests = []subtest{
 	{"alerts are listed oldest first, under ids that grow, until they are dropped", func(h *Harness) {
-		texts := func(limit int) (list []string) {
-			for _, a := range h.get(func(r store.Reader) ([]store.Alert, error) { return r.Alerts(limit) }) {
-				list = append(list, a.Text)
-			}
-			return list
+		texts := func(limit int) []string {
+			return column(h.get(func(r store.Reader) ([]store.Alert, error) { return r.Alerts(limit) }), func(a store.Alert) string { return a.Text })
 		}
 		want(h, "none", texts(9), []string(nil))
 		for i, text := range []string{"1", "2", "3", "4"} { // times decrease, so the order must come from the IDs
@@ -64,11 +61,8 @@ var alertTests = []subtest{
 		}
 		h.Reopen()
 		want(h, "reopened", h.get(func(r store.Reader) (store.Delivery, error) { return r.Delivery("01") }), d)
-		h.Read(func(r store.Reader) error {
-			_, err := r.Delivery("02")
-			wantErr(h, "another", err, store.ErrNotFound)
-			return nil
-		})
+		_, err := h.tryGet(func(r store.Reader) (store.Delivery, error) { return r.Delivery("02") })
+		wantErr(h, "another", err, store.ErrNotFound)
 	}},
 	{"what no delivery can be is refused", func(h *Harness) {
 		for _, tt := range []struct {
@@ -95,9 +89,7 @@ var alertTests = []subtest{
 		} {
 			d := endedDelivery("01", store.DeliveryFailed, 0)
 			tt.change(&d)
-			if err := h.Update(h.Context(), func(tx store.Tx) error { return tx.PutDelivery(d) }); err == nil {
-				h.Errorf("%s: got nil; want an error", tt.name)
-			}
+			h.wantRefused(tt.name, func(tx store.Tx) error { return tx.PutDelivery(d) })
 		}
 		h.wantCounts("after refusals", map[string]int64{})
 	}},
@@ -150,17 +142,7 @@ var alertTests = []subtest{
 		want(h, "after no time", idsOf(list), "b")
 	}},
 	{"what has waited longest for a person is what ended first, whenever it was made", func(h *Harness) {
-		waits := func(what, id string) {
-			h.Read(func(r store.Reader) error {
-				d, err := r.WaitingDelivery()
-				want(h, what, d.ID, id)
-				if id == "" {
-					wantErr(h, what, err, store.ErrNotFound)
-					return nil
-				}
-				return err
-			})
-		}
+		waits := func(what, id string) { h.wantDelivery(what, id, store.Reader.WaitingDelivery) }
 		waits("none", "")
 		h.putDeliveries(pendingDelivery("a", "ops", 0), endedDelivery("b", store.DeliveryDelivered, 1), endedDelivery("c", store.DeliveryDiscarded, 1))
 		waits("none for a person", "")
@@ -193,15 +175,7 @@ var alertTests = []subtest{
 		for _, tt := range []struct{ channel, kind, subject, want string }{
 			{"ops", "kind", "s", "b"}, {"ops", "kind", "other", "c"}, {"ops", "kind", "", "d"}, {"ops", "other", "s", "e"}, {"mail", "kind", "s", ""}, {"ops", "kind", "S", ""},
 		} {
-			h.Read(func(r store.Reader) error {
-				d, err := r.LastDelivery(tt.channel, tt.kind, tt.subject)
-				want(h, fmt.Sprint(tt), d.ID, tt.want)
-				if tt.want == "" {
-					wantErr(h, fmt.Sprint(tt), err, store.ErrNotFound)
-					return nil
-				}
-				return err
-			})
+			h.wantDelivery(fmt.Sprint(tt), tt.want, func(r store.Reader) (store.Delivery, error) { return r.LastDelivery(tt.channel, tt.kind, tt.subject) })
 		}
 	}},
 	{"deliveries are listed by state, the newest first", func(h *Harness) {
@@ -213,14 +187,9 @@ var alertTests = []subtest{
 		list := func(page int, state string, after *store.Delivery) (all []store.Delivery) {
 			h.Read(func(r store.Reader) error {
 				all = nil
-				from := store.Delivery{}
-				if after != nil {
-					from = *after
-				}
-				return readAllPages(page, from, withPointerCursor(func(after *store.Delivery, each func(store.Delivery) bool) error {
+				return readAllPages(page, after, func(after *store.Delivery, each func(store.Delivery) bool) error {
 					return r.Deliveries(state, after, each)
-				},
-					func(d store.Delivery) bool { return d.ID == "" }), func(d store.Delivery) { all = append(all, d) })
+				}, func(d store.Delivery) { all = append(all, d) })
 			})
 			return all
 		}
@@ -249,11 +218,7 @@ var alertTests = []subtest{
 			{"the others", 99, 9, 1, "c d g"},
 			{"again", 99, 9, 0, "c d g"},
 		} {
-			var pruned int64
-			h.Write(func(tx store.Tx) (err error) {
-				pruned, err = tx.PruneDeliveries(minute(tt.before), tt.limit)
-				return err
-			})
+			pruned := h.apply(func(tx store.Tx) (int64, error) { return tx.PruneDeliveries(minute(tt.before), tt.limit) })
 			want(h, tt.name, pruned, tt.pruned)
 			left := h.collect(func(r store.Reader, each func(store.Delivery) bool) error { return r.Deliveries("", nil, each) })
 			slices.Reverse(left)
@@ -298,11 +263,7 @@ func endedDelivery(id, state string, at int) store.Delivery {
 }
 
 func idsOf(list []store.Delivery) string {
-	var ids []string
-	for _, d := range list {
-		ids = append(ids, d.ID)
-	}
-	return strings.Join(ids, " ")
+	return strings.Join(column(list, func(d store.Delivery) string { return d.ID }), " ")
 }
 
 // putDeliveries stores each delivery in a separate transaction.
@@ -310,6 +271,18 @@ func (h *Harness) putDeliveries(list ...store.Delivery) {
 	h.Helper()
 	for _, d := range list {
 		h.Write(func(tx store.Tx) error { return tx.PutDelivery(d) })
+	}
+}
+
+// wantDelivery checks the ID of the delivery that read finds. An empty id requires ErrNotFound.
+func (h *Harness) wantDelivery(what, id string, read func(store.Reader) (store.Delivery, error)) {
+	h.Helper()
+	d, err := h.tryGet(read)
+	want(h, what, d.ID, id)
+	if id == "" {
+		wantErr(h, what, err, store.ErrNotFound)
+	} else {
+		wantErr(h, what, err, nil)
 	}
 }
 

@@ -34,7 +34,7 @@ func (f *factWriter) writeAlerts(sc Scope) {
 		list := func(after *store.Delivery, each func(store.Delivery) bool) error {
 			return f.r.Deliveries(state, after, each)
 		}
-		f.errs = append(f.errs, readAllPages(sc.Page, store.Delivery{}, withPointerCursor(list, func(d store.Delivery) bool { return d.ID == "" }), func(d store.Delivery) {
+		f.errs = append(f.errs, readAllPages(sc.Page, nil, list, func(d store.Delivery) {
 			if slices.Contains(sc.Channels, d.Channel) {
 				one, err := f.r.Delivery(d.ID)
 				f.writeLine(err, "delivery in %q: %s, alone the same %v", state, formatDelivery(d), one == d)

@@ -30,7 +30,7 @@ func (m *model) DropAlerts(ids []int64) error {
 
 // deliveriesBy returns the deliveries that match the filter of, sorted by at and then by ID.
 func (m *model) deliveriesBy(of func(store.Delivery) bool, at func(store.Delivery) time.Time) []store.Delivery {
-	list := slices.DeleteFunc(slices.Collect(maps.Values(m.deliveries)), func(d store.Delivery) bool { return !of(d) })
+	list := filterRows(maps.Values(m.deliveries), of)
 	slices.SortFunc(list, func(a, b store.Delivery) int { return cmp.Or(at(a).Compare(at(b)), strings.Compare(a.ID, b.ID)) })
 	return list
 }
@@ -125,19 +125,15 @@ func (m *model) PruneDeliveries(ended time.Time, limit int) (int64, error) {
 // alertStep returns a random operation on alerts or deliveries.
 func (w *generator) alertStep(now time.Time) step {
 	channel, n := w.pick(w.scope.Channels), w.rnd.IntN(4)
-	ok := func(err error) (string, error) { return "", err }
 	switch w.rnd.IntN(7) {
 	case 0, 1:
 		return step{"alert", func(tx store.Tx) (string, error) {
-			return ok(tx.AddAlert(store.Alert{At: now, Kind: "kind", Subject: channel, Text: strings.Repeat("alert ", 1+n*n*n*20)}))
+			return "", tx.AddAlert(store.Alert{At: now, Kind: "kind", Subject: channel, Text: strings.Repeat("alert ", 1+n*n*n*20)})
 		}}
 	case 2:
 		return step{"drop alerts", func(tx store.Tx) (string, error) {
 			list, err := tx.Alerts(n)
-			var ids []int64
-			for _, a := range list {
-				ids = append(ids, a.ID)
-			}
+			ids := column(list, func(a store.Alert) int64 { return a.ID })
 			return fmt.Sprint(len(ids)), errors.Join(err, tx.DropAlerts(ids))
 		}}
 	case 3:
@@ -158,5 +154,5 @@ func (w *generator) alertStep(now time.Time) step {
 	case store.DeliverySending:
 		d.EndedAt = time.Time{}
 	}
-	return step{d.ID + " is " + d.State, func(tx store.Tx) (string, error) { return ok(tx.PutDelivery(d)) }}
+	return step{d.ID + " is " + d.State, func(tx store.Tx) (string, error) { return "", tx.PutDelivery(d) }}
 }

@@ -96,15 +96,9 @@ var counterTests = []subtest{
 		}
 		h.Write(func(tx store.Tx) error { _, err := tx.Revoke(Key("a"), epoch0); return err })
 		want(h, "one revoked", h.readTotals().Enrolments, 2)
-		h.Write(func(tx store.Tx) error {
-			_, err := tx.Rotate(store.Rotation{Old: Key("b"), New: Key("d"), Name: "b", Record: []byte("{}"), At: epoch0})
-			return err
-		})
+		h.rotateLabels("b", "d", "b")
 		want(h, "one rotated", h.readTotals().Enrolments, 2)
-		h.Write(func(tx store.Tx) error {
-			_, err := tx.Rotate(store.Rotation{Old: Key("d"), New: Key("c"), Name: "b", Record: []byte("{}"), At: epoch0})
-			return err
-		})
+		h.rotateLabels("d", "c", "b")
 		want(h, "two become one", h.readTotals().Enrolments, 1)
 	}},
 }

@@ -52,11 +52,7 @@ func (h *Harness) dueEvents(at, limit int) string {
 }
 
 func eventSubjects(list []store.Evidence) string {
-	var about []string
-	for _, e := range list {
-		about = append(about, e.Aggregate)
-	}
-	return strings.Join(about, " ")
+	return strings.Join(column(list, func(e store.Evidence) string { return e.Aggregate }), " ")
 }
 
 // moveEvent moves the event whose Aggregate is about to a new state at the given minute.
@@ -122,11 +118,8 @@ var evidenceTests = []subtest{
 		h.addEvents(newEvent("c", minute(1)))
 		h.floor.Store(1000)
 		h.addEvents(newEvent("d", minute(1)), newEvent("e", minute(1)))
-		var ids []int64
-		for _, e := range h.get(func(r store.Reader) ([]store.Evidence, error) { return r.DueEvidence(minute(1), 9) }) {
-			ids = append(ids, e.ID)
-		}
-		want(h, "numbers", ids, []int64{3, 1000, 1001})
+		due := h.get(func(r store.Reader) ([]store.Evidence, error) { return r.DueEvidence(minute(1), 9) })
+		want(h, "numbers", column(due, func(e store.Evidence) int64 { return e.ID }), []int64{3, 1000, 1001})
 		h.wantEvents("counts", map[string]int64{store.EvidencePending: 3})
 	}},
 	{"what no event can be is refused", func(h *Harness) {
@@ -162,9 +155,7 @@ var evidenceTests = []subtest{
 			"delivered and pending":     move(2, func(e *store.Evidence) { e.DeliveredAt = minute(1) }),
 			"one that is not there":     move(1, func(e *store.Evidence) { e.ID = 99 }),
 		} {
-			if err := h.Update(h.Context(), fn); err == nil {
-				h.Errorf("%s: got nil; want an error", name)
-			}
+			h.wantRefused(name, fn)
 		}
 		h.wantEvents("after refusals", map[string]int64{store.EvidencePending: 2})
 	}},
@@ -263,11 +254,7 @@ var evidenceTests = []subtest{
 			before, limit int
 			pruned, left  int64
 		}{{"none before", 2, 9, 0, 4}, {"a limit of none", 99, 0, 0, 4}, {"the first two", 9, 2, 2, 2}, {"up to a time", 9, 9, 1, 1}, {"the last", 99, 9, 1, 0}, {"again", 99, 9, 0, 0}} {
-			var pruned int64
-			h.Write(func(tx store.Tx) (err error) {
-				pruned, err = tx.PruneEvidence(minute(tt.before), tt.limit)
-				return err
-			})
+			pruned := h.apply(func(tx store.Tx) (int64, error) { return tx.PruneEvidence(minute(tt.before), tt.limit) })
 			want(h, tt.name, pruned, tt.pruned)
 			h.wantEvents(tt.name, map[string]int64{store.EvidenceDelivered: tt.left, store.EvidencePending: 1, store.EvidencePoison: 1})
 		}

@@ -18,38 +18,18 @@ type modelEvent struct {
 	isNew bool
 }
 
-func (m *model) findEvents(of func(modelEvent) bool) (list []modelEvent) {
-	for _, e := range m.evidence {
-		if of(e) {
-			list = append(list, e)
-		}
-	}
-	return list
-}
-
-func plainEvents(list []modelEvent, limit int) (events []store.Evidence) {
-	for _, e := range list[:min(limit, len(list))] {
-		events = append(events, e.Evidence)
-	}
-	return events
+func plainEvents(list []modelEvent, limit int) []store.Evidence {
+	return column(list[:min(limit, len(list))], func(e modelEvent) store.Evidence { return e.Evidence })
 }
 
 func (m *model) Evidence(id int64) (store.Evidence, error) {
-	for _, e := range m.evidence {
-		if e.ID == id {
-			return e.Evidence, nil
-		}
-	}
-	return store.Evidence{}, store.ErrNotFound
+	e, err := findRow(slices.Values(m.evidence), func(e modelEvent) bool { return e.ID == id })
+	return e.Evidence, err
 }
 
 func (m *model) EvidenceOf(event [16]byte) (store.Evidence, error) {
-	for _, e := range m.evidence {
-		if e.EventID == event && !e.isNew {
-			return e.Evidence, nil
-		}
-	}
-	return store.Evidence{}, store.ErrNotFound
+	e, err := findRow(slices.Values(m.evidence), func(e modelEvent) bool { return e.EventID == event && !e.isNew })
+	return e.Evidence, err
 }
 
 func isWaiting(e modelEvent) bool {
@@ -57,7 +37,7 @@ func isWaiting(e modelEvent) bool {
 }
 
 func (m *model) DueEvidence(at time.Time, limit int) ([]store.Evidence, error) {
-	list := m.findEvents(func(e modelEvent) bool {
+	list := filterRows(slices.Values(m.evidence), func(e modelEvent) bool {
 		available := e.isNew || !e.AvailableAt.After(at)
 		return isWaiting(e) && available
 	})
@@ -66,21 +46,21 @@ func (m *model) DueEvidence(at time.Time, limit int) ([]store.Evidence, error) {
 }
 
 func (m *model) StaleEvidence(claimed time.Time, limit int) ([]store.Evidence, error) {
-	list := m.findEvents(func(e modelEvent) bool { return e.State == store.EvidenceInFlight && e.ClaimedAt.Before(claimed) })
+	list := filterRows(slices.Values(m.evidence), func(e modelEvent) bool { return e.State == store.EvidenceInFlight && e.ClaimedAt.Before(claimed) })
 	slices.SortStableFunc(list, func(a, b modelEvent) int { return a.ClaimedAt.Compare(b.ClaimedAt) })
 	return plainEvents(list, limit), nil
 }
 
 func (m *model) AheadEvidence(at time.Time, limit int) ([]store.Evidence, error) {
-	claimed := m.findEvents(func(e modelEvent) bool { return e.State == store.EvidenceInFlight && e.ClaimedAt.After(at) })
+	claimed := filterRows(slices.Values(m.evidence), func(e modelEvent) bool { return e.State == store.EvidenceInFlight && e.ClaimedAt.After(at) })
 	slices.SortStableFunc(claimed, func(a, b modelEvent) int { return a.ClaimedAt.Compare(b.ClaimedAt) })
-	waiting := m.findEvents(func(e modelEvent) bool { return isWaiting(e) && !e.isNew && e.AvailableAt.After(at) })
+	waiting := filterRows(slices.Values(m.evidence), func(e modelEvent) bool { return isWaiting(e) && !e.isNew && e.AvailableAt.After(at) })
 	slices.SortStableFunc(waiting, func(a, b modelEvent) int { return a.AvailableAt.Compare(b.AvailableAt) })
 	return plainEvents(append(claimed, waiting...), limit), nil
 }
 
 func (m *model) PoisonEvidence(before int64, limit int) ([]store.Evidence, error) {
-	list := m.findEvents(func(e modelEvent) bool {
+	list := filterRows(slices.Values(m.evidence), func(e modelEvent) bool {
 		return e.State == store.EvidencePoison && isBeforeCursor(e.ID, before)
 	})
 	slices.Reverse(list)
@@ -134,16 +114,11 @@ func (m *model) MoveEvidence(e store.Evidence) error {
 }
 
 func (m *model) DropEvidence(id int64) error {
-	n := len(m.evidence)
-	m.evidence = slices.DeleteFunc(m.evidence, func(e modelEvent) bool { return e.ID == id })
-	if len(m.evidence) == n {
-		return store.ErrNotFound
-	}
-	return nil
+	return removeRow(&m.evidence, func(e modelEvent) bool { return e.ID == id })
 }
 
 func (m *model) PruneEvidence(delivered time.Time, limit int) (int64, error) {
-	list := m.findEvents(func(e modelEvent) bool { return e.State == store.EvidenceDelivered && e.DeliveredAt.Before(delivered) })
+	list := filterRows(slices.Values(m.evidence), func(e modelEvent) bool { return e.State == store.EvidenceDelivered && e.DeliveredAt.Before(delivered) })
 	slices.SortFunc(list, func(a, b modelEvent) int {
 		return cmp.Or(a.DeliveredAt.Compare(b.DeliveredAt), cmp.Compare(a.ID, b.ID))
 	})

@@ -75,10 +75,7 @@ func Facts(r store.Reader, sc Scope) (string, error) {
 	}
 	for _, n := range sc.Names {
 		list, err := r.LiveByName(n, 1000)
-		var keys []string
-		for _, e := range list {
-			keys = append(keys, f.keyLabel(e.Key))
-		}
+		keys := column(list, func(e store.Enrolment) string { return f.keyLabel(e.Key) })
 		slices.Sort(keys)
 		f.writeLine(err, "name %s %v", n, keys)
 	}
@@ -214,10 +211,8 @@ func (f *factWriter) writeHost(l string, k wire.PublicKey, labels []string, sc S
 	}
 }
 
-func (f *factWriter) keyLabels(keys []wire.PublicKey, sorted bool) (list []string) {
-	for _, k := range keys {
-		list = append(list, f.keyLabel(k))
-	}
+func (f *factWriter) keyLabels(keys []wire.PublicKey, sorted bool) []string {
+	list := column(keys, f.keyLabel)
 	if sorted {
 		slices.Sort(list)
 	}

@@ -1,13 +1,13 @@
 package storetest
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -103,8 +103,7 @@ var heldTests = []subtest{
 		want(h, "held", len(h.heldItems()), 0)
 	}},
 	{"held items are listed by target and seq, until told to stop", func(h *Harness) {
-		targets := []wire.PublicKey{Key("a"), Key("b"), Key("c"), Key("d")}
-		slices.SortFunc(targets, func(x, y wire.PublicKey) int { return bytes.Compare(x[:], y[:]) })
+		targets := sortedKeys("a", "b", "c", "d")
 		var all []string
 		for i, t := range targets {
 			for seq := range 3 {
@@ -145,10 +144,7 @@ var heldTests = []subtest{
 		want(h, "held", len(h.heldItems()), 0)
 		want(h, "queue", h.queuedIDs(a), []string{"queued"})
 		h.wantUsage("dropped", []usageCase{{"queue a", 1, 100}, {"share a s", 1, 100}, {"account acme", 1, 100}, {"total", 1, 100}})
-		d, err := h.readDedup(s, "held", a)
-		if err != nil || d.Seq != 1 {
-			h.Errorf("dedup: got %+v, %v; want the row of seq 1", d, err)
-		}
+		h.wantDedupSeq("dedup", s, "held", a, 1)
 		h.Write(func(tx store.Tx) error { return tx.Drop(store.Item{Target: a, Seq: 2}) })
 		h.wantUsage("all dropped", []usageCase{{"queue a", 0, 0}, {"share a s", 0, 0}, {"account acme", 0, 0}, {"total", 0, 0}})
 	}},
@@ -159,28 +155,17 @@ var heldTests = []subtest{
 		h.holdItem(a, 1, epoch0, "op", "")
 		h.ackThrough(a, 2)
 		before := epoch0.Add(1000 * day)
-		rows := func() []store.DedupKey {
-			return h.get(func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(before, 10) })
-		}
-		forget := func() (n int64) {
-			h.Write(func(tx store.Tx) (err error) {
-				n, err = tx.Forget([]store.DedupKey{{Sender: s, ItemID: "held", Target: a}, {Sender: s, ItemID: "acked", Target: a}}, before)
-				return err
-			})
-			return n
-		}
-		want(h, "prunable", keyNames(rows()), []string{"acked"})
-		want(h, "forgotten", forget(), 1)
+		rows := []store.DedupKey{{Sender: s, ItemID: "held", Target: a}, {Sender: s, ItemID: "acked", Target: a}}
+		want(h, "prunable", h.prunableIDs(before, 10), []string{"acked"})
+		want(h, "forgotten", h.forget(rows, before), 1)
 		h.rotateLabels("s", "s2", "sender")
 		for _, sender := range []string{"s", "s2"} {
-			d, err := h.readDedup(Key(sender), "held", a)
-			if err != nil || d.Seq != 1 || d.Hash != Mail(a, s, "held", 100).Hash {
-				h.Errorf("a retry of %s: got %+v, %v; want the row of seq 1", sender, d, err)
-			}
+			d := h.wantDedupSeq("a retry of "+sender, Key(sender), "held", a, 1)
+			want(h, "hash for a retry of "+sender, d.Hash, Mail(a, s, "held", 100).Hash)
 		}
 		h.Write(func(tx store.Tx) error { return tx.Drop(store.Item{Target: a, Seq: 1, Held: true}) })
-		want(h, "prunable once dropped", keyNames(rows()), []string{"held"})
-		want(h, "forgotten once dropped", forget(), 1)
+		want(h, "prunable once dropped", h.prunableIDs(before, 10), []string{"held"})
+		want(h, "forgotten once dropped", h.forget(rows, before), 1)
 	}},
 	{"held items follow a rotation of their target, in order, and stay held", func(h *Harness) {
 		old, s := Key("old"), Key("s")
@@ -210,15 +195,12 @@ var heldTests = []subtest{
 			want(h, label+": held", h.heldItems(), held)
 			want(h, label+": head", h.readHead(label), first+3)
 			for i, id := range []string{"2", "3", "4", "5"} {
-				d, err := h.readDedup(s, id, k)
-				if err != nil || d.Seq != first+int64(i) || d.Hash != Mail(old, s, id, 100).Hash {
-					h.Errorf("%s: dedup of %s: got %+v, %v; want its new seq %d and its hash", label, id, d, err, first+int64(i))
-				}
+				d := h.wantDedupSeq(label+": dedup of "+id, s, id, k, first+int64(i))
+				want(h, label+": hash of "+id, d.Hash, Mail(old, s, id, 100).Hash)
 			}
 			h.wantUsage(label, []usageCase{{"queue old", 0, 0}, {"share old s", 0, 0}, {"queue " + label, 4, 400}, {"share " + label + " s", 4, 400},
 				{"account acme", 4, 400}, {"total", 4, 400}})
-			rows := h.get(func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(epoch0.Add(1000*day), 10) })
-			want(h, label+": prunable", keyNames(rows), []string{"1"})
+			want(h, label+": prunable", h.prunableIDs(epoch0.Add(1000*day), 10), []string{"1"})
 		}
 		want(h, "acked", h.ackThrough(Key("newer"), 4), 2)
 		want(h, "held after the ack", len(h.heldItems()), 2)
@@ -273,28 +255,20 @@ var heldTests = []subtest{
 			})
 			want(h, tt.name+": queue", queue, tt.queue)
 			want(h, tt.name+": held", held, tt.held)
-			d, err := h.readDedup(s, "both", to)
-			if err != nil || d.Seq != 1 {
-				h.Errorf("%s: dedup: got %+v, %v; want the new key's own row, seq 1", tt.name, d, err)
-			}
+			h.wantDedupSeq(tt.name+": the new key's own row", s, "both", to, 1)
 			n := int64(len(tt.queue) + len(tt.held))
 			u := h.get(func(r store.Reader) (store.Usage, error) { return r.ShareUsage(to, s) })
 			want(h, tt.name+": share", u, store.Usage{Items: n, Bytes: 3 * n})
 			q := h.get(func(r store.Reader) (store.Queue, error) { return r.Queue(to) })
 			want(h, tt.name+": charged as held", q.Held, store.Usage{Items: int64(len(tt.held)), Bytes: 3 * int64(len(tt.held))})
 			want(h, tt.name+": oldest queued", q.Oldest.IsZero(), len(tt.queue) == 0)
-			prunable := func() []string {
-				return keyNames(h.get(func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(epoch0.Add(1000*day), 10) }))
-			}
-			want(h, tt.name+": prunable", prunable(), []string(nil))
+			before := epoch0.Add(1000 * day)
+			want(h, tt.name+": prunable", h.prunableIDs(before, 10), []string(nil))
 			inheritsHold := tt.oldHeld && tt.oldText == "new"
 			rowHeld := tt.newHeld || inheritsHold
 			h.Write(func(tx store.Tx) error { return tx.Drop(store.Item{Target: to, Seq: 1, Held: rowHeld}) })
-			want(h, tt.name+": prunable without the row's item", prunable(), []string{"both"})
-			h.Write(func(tx store.Tx) error {
-				_, err := tx.Forget([]store.DedupKey{{Sender: s, ItemID: "both", Target: to}}, epoch0.Add(1000*day))
-				return err
-			})
+			want(h, tt.name+": prunable without the row's item", h.prunableIDs(before, 10), []string{"both"})
+			h.forget([]store.DedupKey{{Sender: s, ItemID: "both", Target: to}}, before)
 		}
 	}},
 	{"what only the new key holds stays held by whom it was, through rotations of both ends", func(h *Harness) {
@@ -416,9 +390,7 @@ func (h *Harness) tryHold(target wire.PublicKey, seq int64, at time.Time, actor,
 
 func (h *Harness) holdItem(target wire.PublicKey, seq int64, at time.Time, actor, reason string) {
 	h.Helper()
-	if err := h.tryHold(target, seq, at, actor, reason); err != nil {
-		h.Fatalf("hold %d: %v", seq, err)
-	}
+	testkit.Succeeds(h, fmt.Sprint("hold ", seq), h.tryHold(target, seq, at, actor, reason))
 }
 
 func heldIn(r store.Reader) (list []store.HeldItem, err error) {

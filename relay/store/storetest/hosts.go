@@ -63,9 +63,8 @@ var hostTests = []subtest{
 	{"a revoked enrolment stays revoked", func(h *Harness) {
 		a, at := Key("a"), epoch0.Add(time.Minute)
 		h.putEnrolment(liveEnrolment(a, "alpha", "acme"))
-		revoke := func(key wire.PublicKey, at time.Time) (was bool) {
-			h.Write(func(tx store.Tx) (err error) { was, err = tx.Revoke(key, at); return err })
-			return was
+		revoke := func(key wire.PublicKey, at time.Time) bool {
+			return h.apply(func(tx store.Tx) (bool, error) { return tx.Revoke(key, at) })
 		}
 		want(h, "revoked a stranger", revoke(Key("nobody"), at), false)
 		want(h, "revoked", revoke(a, at), true)
@@ -159,7 +158,7 @@ func (h *Harness) readTotals() store.Totals {
 
 func testDenials(h *Harness) {
 	soon := epoch0.Add(time.Hour)
-	for _, d := range []store.Denial{
+	h.addDenials([]store.Denial{
 		{HostFP: "fp-for-ever", Reason: "host", Source: "operator"},
 		{ClientID: "client-for-ever", Reason: "client", Source: "issuer"},
 		{HostFP: "fp-both", ClientID: "client-both", Reason: "both", Source: "issuer"},
@@ -167,10 +166,7 @@ func testDenials(h *Harness) {
 		{ClientID: "client-soon", Reason: "client soon", Source: "issuer", Until: soon},
 		{HostFP: "fp-twice", Reason: "over", Source: "operator", Until: epoch0.Add(time.Minute)},
 		{HostFP: "fp-twice", Reason: "still", Source: "operator", Until: soon},
-	} {
-		d.AddedAt = epoch0
-		h.Write(func(tx store.Tx) error { return tx.AddDenial(d) })
-	}
+	}...)
 	tests := []struct {
 		name, fp, client string
 		at               time.Time
@@ -195,8 +191,7 @@ func testDenials(h *Harness) {
 	}
 	for _, tt := range tests {
 		h.T.Run(tt.name, func(t *testing.T) {
-			var d store.Denial
-			err := h.View(t.Context(), func(r store.Reader) (err error) { d, err = r.Denied(tt.fp, tt.client, tt.at); return err })
+			d, err := store.View(t.Context(), h.Store, func(r store.Reader) (store.Denial, error) { return r.Denied(tt.fp, tt.client, tt.at) })
 			if tt.want == "" {
 				wantErr(t, "denied", err, store.ErrNotFound)
 			} else if err != nil || d.Reason != tt.want || d.Source == "" || !d.AddedAt.Equal(epoch0) {
@@ -222,9 +217,8 @@ func testSenderLists(h *Harness) {
 	compare := func(l store.SenderList) {
 		h.Helper()
 		got := h.get(func(r store.Reader) (store.SenderList, error) { return r.SenderList(target) })
-		order := func(a, b wire.PublicKey) int { return slices.Compare(a[:], b[:]) }
-		slices.SortFunc(got.Senders, order)
-		slices.SortFunc(l.Senders, order)
+		slices.SortFunc(got.Senders, compareKeys)
+		slices.SortFunc(l.Senders, compareKeys)
 		want(h, "sender list", got, l)
 	}
 	want(h, "without a list", accepts(target, Key("s")), result{})

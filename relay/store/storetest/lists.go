@@ -35,7 +35,7 @@ var listTests = []subtest{
 				h.Read(func(r store.Reader) error {
 					got = nil
 					list := func(after *store.Queue, each func(store.Queue) bool) error { return r.Queues(by, after, each) }
-					return readAllPages(page, store.Queue{}, withPointerCursor(list, func(q store.Queue) bool { return q.Items == 0 }), func(q store.Queue) {
+					return readAllPages(page, nil, list, func(q store.Queue) {
 						got = append(got, slices.Index(keys, q.Target))
 						whole, err := r.Queue(q.Target)
 						if err != nil || whole != q {
@@ -84,12 +84,8 @@ var listTests = []subtest{
 				h.putEnrolment(liveEnrolment(a, "a", ""))
 			}
 			h.Write(step.do)
-			var got []wire.PublicKey
-			h.Read(func(r store.Reader) error {
-				got = nil
-				return r.Queues(store.ByBytes, nil, func(q store.Queue) bool { got = append(got, q.Target); return true })
-			})
-			want(h, step.name, got, step.want)
+			queues := h.collect(func(r store.Reader, each func(store.Queue) bool) error { return r.Queues(store.ByBytes, nil, each) })
+			want(h, step.name, column(queues, func(q store.Queue) wire.PublicKey { return q.Target }), step.want)
 		}
 	}},
 	{"a list goes on from a row that is gone meanwhile", func(h *Harness) {
@@ -181,7 +177,7 @@ var listTests = []subtest{
 			var got []string
 			h.Read(func(r store.Reader) error {
 				got = nil
-				return readAllPages(page, store.Enrolment{}, withPointerCursor(r.Enrolments, func(e store.Enrolment) bool { return e.Key.IsZero() }), func(e store.Enrolment) {
+				return readAllPages(page, nil, r.Enrolments, func(e store.Enrolment) {
 					got = append(got, fmt.Sprint(slices.Index(keys, e.Key), " ", e.Name, " ", e.Live()))
 				})
 			})
@@ -206,9 +202,6 @@ var listTests = []subtest{
 				return tx.AddDenial(store.Denial{HostFP: fp, ClientID: client, Reason: "of " + fp + client, Source: "operator", AddedAt: epoch0, Until: epoch0.Add(time.Second)})
 			})
 		}
-		list := func(fp string) []store.Denial {
-			return h.collect(func(r store.Reader, each func(store.Denial) bool) error { return r.Denials(fp, 0, each) })
-		}
 		remove := func(id int64) error {
 			return h.Update(h.Context(), func(tx store.Tx) error { return tx.RemoveDenial(id) })
 		}
@@ -216,14 +209,11 @@ var listTests = []subtest{
 		add("fp-2", "client")
 		add("", "client")
 		add("fp-1", "")
-		all := list("")
-		var got []string
-		for _, d := range all {
-			got = append(got, d.HostFP+"/"+d.ClientID)
-		}
+		all := h.listDenials("")
+		got := column(all, func(d store.Denial) string { return d.HostFP + "/" + d.ClientID })
 		want(h, "the last first", got, []string{"fp-1/", "/client", "fp-2/client", "fp-1/"})
-		want(h, "of a host", len(list("fp-1")), 2)
-		want(h, "of nobody", len(list("fp-9")), 0)
+		want(h, "of a host", len(h.listDenials("fp-1")), 2)
+		want(h, "of nobody", len(h.listDenials("fp-9")), 0)
 		d := h.get(func(r store.Reader) (store.Denial, error) { return r.Denied("fp-2", "client", epoch0) })
 		if !slices.Contains(all, d) {
 			h.Errorf("in force: got %+v; want one of the list, with its id", d)
@@ -234,10 +224,10 @@ var listTests = []subtest{
 		wantErr(h, "no id", remove(0), store.ErrNotFound)
 		h.Reopen()
 		add("fp-3", "")
-		if id := list("")[0].ID; id <= last {
+		if id := h.listDenials("")[0].ID; id <= last {
 			h.Errorf("a new one: got id %d; want one above %d, which somebody may still mean", id, last)
 		}
-		want(h, "left", len(list("")), 4)
+		want(h, "left", len(h.listDenials("")), 4)
 	}},
 	{"when a host was seen never goes back", func(h *Harness) {
 		a := Key("a")

@@ -9,13 +9,13 @@ import (
 )
 
 // readAllPages passes every row of a listing to give, in pages of size rows. A size of 0
-// reads a single page.
-func readAllPages[T any](size int, from T, list func(after T, each func(T) bool) error, give func(T)) error {
-	for after := from; ; {
+// reads a single page. after is the cursor of the first page.
+func readAllPages[T any](size int, after *T, list func(after *T, each func(T) bool) error, give func(T)) error {
+	for {
 		n := 0
 		if err := list(after, func(v T) bool {
 			give(v)
-			after = v
+			after = &v
 			n++
 			return n != size
 		}); err != nil || n != size || size == 0 {
@@ -24,42 +24,31 @@ func readAllPages[T any](size int, from T, list func(after T, each func(T) bool)
 	}
 }
 
-// withPointerCursor adapts a listing with a pointer cursor for readAllPages. It passes nil
-// for a cursor if none returns true for it.
-func withPointerCursor[T any](list func(after *T, each func(T) bool) error, none func(T) bool) func(T, func(T) bool) error {
-	return func(after T, each func(T) bool) error {
-		if none(after) {
-			return list(nil, each)
-		}
-		return list(&after, each)
-	}
-}
-
 // writeLists writes the store-wide listings.
 func (f *factWriter) writeLists(page int) {
 	fail := func(err error) { f.writeLine(err, "end of a list") }
 	for _, by := range []store.QueueOrder{store.ByDepth, store.ByBytes, store.ByOldest} {
 		list := func(after *store.Queue, each func(store.Queue) bool) error { return f.r.Queues(by, after, each) }
-		fail(readAllPages(page, store.Queue{}, withPointerCursor(list, func(q store.Queue) bool { return q.Items == 0 }), func(q store.Queue) {
+		fail(readAllPages(page, nil, list, func(q store.Queue) {
 			f.writeLine(nil, "by %s: %s", by, f.formatQueue(q))
 		}))
 	}
-	fail(readAllPages(page, store.Item{}, func(after store.Item, each func(store.Item) bool) error {
+	fail(readAllPages(page, &store.Item{}, func(after *store.Item, each func(store.Item) bool) error {
 		return f.r.Items(store.ItemMark{Target: after.Target, Seq: after.Seq}, each)
 	}, func(it store.Item) {
 		f.writeItem(f.keyLabel(it.Target), "listed", it)
 	}))
-	fail(readAllPages(page, store.HeldItem{}, withPointerCursor(f.r.Quarantine, func(h store.HeldItem) bool { return h.Seq == 0 }), func(h store.HeldItem) {
+	fail(readAllPages(page, nil, f.r.Quarantine, func(h store.HeldItem) {
 		f.writeItem(f.keyLabel(h.Target), "in quarantine", h.Item)
 		f.writeLine(nil, "held %v since %s by %q for %q", h.Held, formatTime(h.HeldAt), h.Actor, h.Reason)
 	}))
-	fail(readAllPages(page, store.Enrolment{}, withPointerCursor(f.r.Enrolments, func(e store.Enrolment) bool { return e.Key.IsZero() }), func(e store.Enrolment) {
+	fail(readAllPages(page, nil, f.r.Enrolments, func(e store.Enrolment) {
 		f.writeLine(nil, "host %q %s account %q revoked %s", e.Name, f.keyLabel(e.Key), e.Account, formatTime(e.RevokedAt))
 	}))
 	f.writeDenials("", page)
 	denials, err := f.r.DenialCount()
 	f.writeLine(err, "%d denials", denials)
-	fail(readAllPages(page, store.SenderList{}, func(after store.SenderList, each func(store.SenderList) bool) error {
+	fail(readAllPages(page, &store.SenderList{}, func(after *store.SenderList, each func(store.SenderList) bool) error {
 		return f.r.SenderLists(after.Target, each)
 	}, func(l store.SenderList) {
 		f.writeLine(nil, "list of %s: %v iat %s record %q sig %q", f.keyLabel(l.Target), f.keyLabels(l.Senders, true), formatTime(l.IAT), l.Record, l.Sig)
@@ -70,7 +59,7 @@ func (f *factWriter) writeLists(page int) {
 // records only whether they are in order.
 func (f *factWriter) writeDenials(fp string, page int) {
 	last := int64(0)
-	f.writeLine(readAllPages(page, store.Denial{}, func(after store.Denial, each func(store.Denial) bool) error {
+	f.writeLine(readAllPages(page, &store.Denial{}, func(after *store.Denial, each func(store.Denial) bool) error {
 		return f.r.Denials(fp, after.ID, each)
 	}, func(d store.Denial) {
 		f.writeLine(nil, "denial %q: %q %q for %q by %q at %s until %s, in order %v", fp, d.HostFP, d.ClientID, d.Reason, d.Source,
@@ -107,7 +96,7 @@ func (f *factWriter) writeShares(what string, k wire.PublicKey, sc Scope, list s
 		store.Usage
 	}
 	var all []string
-	err := readAllPages(sc.Page, share{}, func(after share, each func(share) bool) error {
+	err := readAllPages(sc.Page, &share{}, func(after *share, each func(share) bool) error {
 		return list(k, after.key, func(k wire.PublicKey, u store.Usage) bool { return each(share{k, u}) })
 	}, func(s share) { all = append(all, fmt.Sprintf("%s %+v", f.keyLabel(s.key), s.Usage)) })
 	if !sc.Global {

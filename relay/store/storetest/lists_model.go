@@ -95,14 +95,12 @@ func (m *model) SharesOf(sender, after wire.PublicKey, each func(wire.PublicKey,
 
 // findItem returns a queued or held item, without Wire.
 func (m *model) findItem(target wire.PublicKey, seq int64, held bool) (h store.HeldItem, err error) {
-	for _, it := range m.items {
-		if it.Target == target && it.Seq == seq && it.Held == held {
-			h = store.HeldItem{Item: it.Item, HeldAt: it.heldAt, Actor: it.actor, Reason: it.reason}
-			h.Wire = nil
-			return h, nil
-		}
+	it, err := m.itemAt(target, seq, held)
+	if err == nil {
+		h = it.withHold()
+		h.Wire = nil
 	}
-	return h, store.ErrNotFound
+	return h, err
 }
 
 func (m *model) allItems(held bool) (list []store.HeldItem) {
@@ -143,13 +141,9 @@ func (m *model) Enrolments(after *store.Enrolment, each func(store.Enrolment) bo
 	}, after, each)
 }
 
-func (m *model) ByFingerprint(fp string, limit int) (list []store.Enrolment, _ error) {
-	for _, e := range m.enrol {
-		if e.Key.Fingerprint() == fp && len(list) < limit {
-			list = append(list, e)
-		}
-	}
-	return list, nil
+func (m *model) ByFingerprint(fp string, limit int) ([]store.Enrolment, error) {
+	list := filterRows(maps.Values(m.enrol), func(e store.Enrolment) bool { return e.Key.Fingerprint() == fp })
+	return list[:min(limit, len(list))], nil
 }
 
 func (m *model) Seen(host wire.PublicKey) (time.Time, error) { return m.seen[host], nil }
@@ -178,12 +172,7 @@ func (m *model) AddDenial(d store.Denial) error {
 }
 
 func (m *model) RemoveDenial(id int64) error {
-	n := len(m.denials)
-	m.denials = slices.DeleteFunc(m.denials, func(d store.Denial) bool { return d.ID == id })
-	if len(m.denials) == n {
-		return store.ErrNotFound
-	}
-	return nil
+	return removeRow(&m.denials, func(d store.Denial) bool { return d.ID == id })
 }
 
 func (m *model) SenderLists(after wire.PublicKey, each func(store.SenderList) bool) error {
@@ -195,11 +184,10 @@ func (m *model) SenderLists(after wire.PublicKey, each func(store.SenderList) bo
 }
 
 func (m *model) Release(target wire.PublicKey, seq int64) (int64, error) {
-	i := slices.IndexFunc(m.items, func(it *modelItem) bool { return it.Target == target && it.Seq == seq && it.Held })
-	if i < 0 {
-		return 0, store.ErrNotFound
+	it, err := m.itemAt(target, seq, true)
+	if err != nil {
+		return 0, err
 	}
-	it := m.items[i]
 	it.Held, it.Seq = false, m.takeSeq(target)
 	it.heldAt, it.actor, it.reason = time.Time{}, "", ""
 	for k, d := range m.dedups {

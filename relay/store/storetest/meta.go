@@ -94,9 +94,7 @@ var metaTests = []subtest{
 		}
 	}},
 	{"a log line that is no JSON is refused", func(h *Harness) {
-		if err := h.Update(h.Context(), func(tx store.Tx) error { return tx.AppendLog(epoch0, "sweep", []byte("{")) }); err == nil {
-			h.Error("got nil; want an error")
-		}
+		h.wantRefused("append", func(tx store.Tx) error { return tx.AppendLog(epoch0, "sweep", []byte("{")) })
 	}},
 }
 

@@ -1,10 +1,10 @@
 package storetest
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -52,6 +52,10 @@ type modelItem struct {
 	actor, reason string
 }
 
+func (it *modelItem) withHold() store.HeldItem {
+	return store.HeldItem{Item: it.Item, HeldAt: it.heldAt, Actor: it.actor, Reason: it.reason}
+}
+
 // modelDedup is a dedup row and its item, which may have left the queue.
 type modelDedup struct {
 	store.Dedup
@@ -93,16 +97,36 @@ func (m *model) clone() *model {
 	return &c
 }
 
-func valueOrNotFound[T any](v T, ok bool) (T, error) {
+func lookUp[K comparable, T any](m map[K]T, k K) (T, error) {
+	v, ok := m[k]
 	if !ok {
 		return v, store.ErrNotFound
 	}
 	return v, nil
 }
 
-func lookUp[K comparable, T any](m map[K]T, k K) (T, error) {
-	v, ok := m[k]
-	return valueOrNotFound(v, ok)
+// filterRows returns the rows that match, in a new slice.
+func filterRows[T any](rows iter.Seq[T], match func(T) bool) []T {
+	return slices.DeleteFunc(slices.Collect(rows), func(row T) bool { return !match(row) })
+}
+
+// findRow returns the first row that matches, or ErrNotFound.
+func findRow[T any](rows iter.Seq[T], match func(T) bool) (T, error) {
+	for row := range rows {
+		if match(row) {
+			return row, nil
+		}
+	}
+	return *new(T), store.ErrNotFound
+}
+
+// removeRow removes the row that matches, or returns ErrNotFound.
+func removeRow[T any](rows *[]T, match func(T) bool) error {
+	n := len(*rows)
+	if *rows = slices.DeleteFunc(*rows, match); len(*rows) == n {
+		return store.ErrNotFound
+	}
+	return nil
 }
 
 func (m *model) Info() (store.Info, error) { return m.info, nil }
@@ -159,32 +183,22 @@ func (m *model) PutEncKey(k wire.PublicKey, _ string, e store.EncKey) error {
 	return nil
 }
 
-func (m *model) LiveByName(name string, limit int) (list []store.Enrolment, _ error) {
-	for _, e := range m.enrol {
-		if e.Live() && strings.EqualFold(e.Name, name) && len(list) < limit {
-			list = append(list, e)
-		}
-	}
-	return list, nil
+func (m *model) LiveByName(name string, limit int) ([]store.Enrolment, error) {
+	list := filterRows(maps.Values(m.enrol), func(e store.Enrolment) bool { return e.Live() && strings.EqualFold(e.Name, name) })
+	return list[:min(limit, len(list))], nil
 }
 
 func (m *model) LiveInAccount(account, name string) (store.Enrolment, error) {
-	for _, e := range m.enrol {
-		if e.Live() && account != "" && e.Account == account && strings.EqualFold(e.Name, name) {
-			return e, nil
-		}
-	}
-	return store.Enrolment{}, store.ErrNotFound
+	return findRow(maps.Values(m.enrol), func(e store.Enrolment) bool {
+		return e.Live() && account != "" && e.Account == account && strings.EqualFold(e.Name, name)
+	})
 }
 
 func (m *model) Denied(fp, client string, at time.Time) (store.Denial, error) {
-	for _, d := range m.denials {
+	return findRow(slices.Values(m.denials), func(d store.Denial) bool {
 		inForce := d.Until.IsZero() || d.Until.After(at)
-		if matchesFilter(fp, d.HostFP) && matchesFilter(client, d.ClientID) && inForce {
-			return d, nil
-		}
-	}
-	return store.Denial{}, store.ErrNotFound
+		return matchesFilter(fp, d.HostFP) && matchesFilter(client, d.ClientID) && inForce
+	})
 }
 
 func (m *model) Accepts(t, s wire.PublicKey) (listed, named bool, _ error) {
@@ -207,12 +221,8 @@ func (m *model) Dedup(s wire.PublicKey, id string, t wire.PublicKey) (store.Dedu
 }
 
 // queueOf returns a target's queued and held items, ordered by seq.
-func (m *model) queueOf(t wire.PublicKey) (q []*modelItem) {
-	for _, it := range m.items {
-		if it.Target == t {
-			q = append(q, it)
-		}
-	}
+func (m *model) queueOf(t wire.PublicKey) []*modelItem {
+	q := filterRows(slices.Values(m.items), func(it *modelItem) bool { return it.Target == t })
 	slices.SortFunc(q, func(a, b *modelItem) int { return cmp.Compare(a.Seq, b.Seq) })
 	return q
 }
@@ -246,21 +256,8 @@ func (m *model) CountExpired(from, now time.Time) (int64, error) {
 }
 
 func (m *model) Held(each func(store.HeldItem) bool) error {
-	var list []*modelItem
-	for _, it := range m.items {
-		if it.Held {
-			list = append(list, it)
-		}
-	}
-	slices.SortFunc(list, func(a, b *modelItem) int {
-		return cmp.Or(bytes.Compare(a.Target[:], b.Target[:]), cmp.Compare(a.Seq, b.Seq))
-	})
-	for _, it := range list {
-		if !each(store.HeldItem{Item: it.Item, HeldAt: it.heldAt, Actor: it.actor, Reason: it.reason}) {
-			break
-		}
-	}
-	return nil
+	held := filterRows(slices.Values(m.items), func(it *modelItem) bool { return it.Held })
+	return listAfter(column(held, (*modelItem).withHold), compareItemPositions, nil, each)
 }
 
 func (m *model) isPrunable(d modelDedup, before time.Time) bool {
@@ -335,15 +332,10 @@ func (m *model) Insert(it store.Item) (int64, error) {
 	return it.Seq, nil
 }
 
-func (m *model) removeItems(gone func(*modelItem) bool) (n int64) {
-	m.items = slices.DeleteFunc(m.items, func(it *modelItem) bool {
-		g := gone(it)
-		if g {
-			n++
-		}
-		return g
-	})
-	return n
+func (m *model) removeItems(gone func(*modelItem) bool) int64 {
+	n := len(m.items)
+	m.items = slices.DeleteFunc(m.items, gone)
+	return int64(n - len(m.items))
 }
 
 func (m *model) AckThrough(t wire.PublicKey, seq int64) (int64, error) {
@@ -352,20 +344,20 @@ func (m *model) AckThrough(t wire.PublicKey, seq int64) (int64, error) {
 }
 
 func (m *model) Drop(d store.Item) error {
-	if m.removeItems(func(it *modelItem) bool { return it.Target == d.Target && it.Seq == d.Seq && it.Held == d.Held }) == 0 {
-		return store.ErrNotFound
-	}
-	return nil
+	return removeRow(&m.items, func(it *modelItem) bool { return it.Target == d.Target && it.Seq == d.Seq && it.Held == d.Held })
+}
+
+// itemAt returns a queued or held item.
+func (m *model) itemAt(target wire.PublicKey, seq int64, held bool) (*modelItem, error) {
+	return findRow(slices.Values(m.items), func(it *modelItem) bool { return it.Target == target && it.Seq == seq && it.Held == held })
 }
 
 func (m *model) Hold(t wire.PublicKey, seq int64, at time.Time, actor, reason string) error {
-	for _, it := range m.items {
-		if it.Target == t && it.Seq == seq && !it.Held {
-			it.Held, it.heldAt, it.actor, it.reason = true, at, actor, reason
-			return nil
-		}
+	it, err := m.itemAt(t, seq, false)
+	if err == nil {
+		it.Held, it.heldAt, it.actor, it.reason = true, at, actor, reason
 	}
-	return store.ErrNotFound
+	return err
 }
 
 func (m *model) Forget(rows []store.DedupKey, before time.Time) (n int64, _ error) {
@@ -404,12 +396,7 @@ func (m *model) LastRun(job, outcome string) (store.Run, error) {
 }
 
 func (m *model) Run(id int64) (store.Run, error) {
-	for _, r := range m.runs {
-		if r.ID == id {
-			return r, nil
-		}
-	}
-	return store.Run{}, store.ErrNotFound
+	return findRow(slices.Values(m.runs), func(r store.Run) bool { return r.ID == id })
 }
 
 func (m *model) StartRun(r store.Run) (int64, error) {

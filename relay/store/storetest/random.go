@@ -180,7 +180,6 @@ func (w *generator) nextStep(m *model) step {
 		}
 		return fmt.Sprintf(format, args...)
 	}
-	ok := func(err error) (string, error) { return "", err }
 	switch n := w.rnd.IntN(172); {
 	case n < 40: // a push, which skips duplicates as the relay does
 		size := 1 + w.rnd.IntN(3) // few sizes, so contents often match
@@ -227,7 +226,7 @@ func (w *generator) nextStep(m *model) step {
 			if errors.Is(err, store.ErrNotFound) { // an earlier step removed it
 				return "gone", nil
 			}
-			return ok(err)
+			return "", err
 		}}
 	case n < 70:
 		e := liveEnrolment(a, name, account)
@@ -240,7 +239,7 @@ func (w *generator) nextStep(m *model) step {
 			if errors.Is(err, store.ErrNameTaken) {
 				return "taken", nil
 			}
-			return ok(err)
+			return "", err
 		}}
 	case n < 72:
 		return step{say("revoke %v", a), func(tx store.Tx) (string, error) {
@@ -266,10 +265,10 @@ func (w *generator) nextStep(m *model) step {
 				l.Senders = append(l.Senders, k)
 			}
 		}
-		return step{say("list of %v: %d", a, len(l.Senders)), func(tx store.Tx) (string, error) { return ok(tx.PutSenderList(l)) }}
+		return step{say("list of %v: %d", a, len(l.Senders)), func(tx store.Tx) (string, error) { return "", tx.PutSenderList(l) }}
 	case n < 84:
 		return step{say("enc of %v", a), func(tx store.Tx) (string, error) {
-			return ok(errors.Join(tx.PutEncKey(a, name, store.EncKey{EncPub: id, Sig: name, At: now}), tx.PutEncAd(a, store.EncAd{Record: []byte(id), Sig: id, At: now})))
+			return "", errors.Join(tx.PutEncKey(a, name, store.EncKey{EncPub: id, Sig: name, At: now}), tx.PutEncAd(a, store.EncAd{Record: []byte(id), Sig: id, At: now}))
 		}}
 	case n < 88:
 		before := now.Add(-time.Duration(w.rnd.IntN(300)) * time.Second)
@@ -284,11 +283,11 @@ func (w *generator) nextStep(m *model) step {
 		}}
 	case n < 91:
 		return step{say("log"), func(tx store.Tx) (string, error) {
-			return ok(tx.AppendLog(now, "restore", fmt.Appendf(nil, `{"at":%d}`, now.UnixMilli())))
+			return "", tx.AppendLog(now, "restore", fmt.Appendf(nil, `{"at":%d}`, now.UnixMilli()))
 		}}
 	case n < 93:
 		return step{say("epoch"), func(tx store.Tx) (string, error) {
-			return ok(errors.Join(tx.SetEpoch("e-"+id), tx.SetHeartbeat(now)))
+			return "", errors.Join(tx.SetEpoch("e-"+id), tx.SetHeartbeat(now))
 		}}
 	case n >= 160:
 		return w.evidenceStep(now)
@@ -305,7 +304,7 @@ func (w *generator) nextStep(m *model) step {
 		if w.rnd.IntN(8) > 0 {
 			d.Until = now.Add(time.Duration(w.rnd.IntN(60)) * time.Second)
 		}
-		return step{say("deny %s %s", d.HostFP, d.ClientID), func(tx store.Tx) (string, error) { return ok(tx.AddDenial(d)) }}
+		return step{say("deny %s %s", d.HostFP, d.ClientID), func(tx store.Tx) (string, error) { return "", tx.AddDenial(d) }}
 	case n < 102:
 		q := m.queueOf(a)
 		if len(q) == 0 {
@@ -317,7 +316,7 @@ func (w *generator) nextStep(m *model) step {
 			if errors.Is(err, store.ErrNotFound) {
 				return "gone", nil
 			}
-			return ok(err)
+			return "", err
 		}}
 	case n < 105:
 		r := store.Run{Job: w.pick([]string{"sweep", "backup"}), AskedBy: name, Holder: w.pick([]string{"p1", "p2"}), StartedAt: now, Detail: id}
@@ -326,7 +325,7 @@ func (w *generator) nextStep(m *model) step {
 			if errors.Is(err, store.ErrRunning) {
 				return "running", nil
 			}
-			return ok(err)
+			return "", err
 		}}
 	case n < 108:
 		job, outcome := w.pick([]string{"sweep", "backup"}), w.pick([]string{store.OutcomeOK, store.OutcomeFailed})
@@ -340,7 +339,7 @@ func (w *generator) nextStep(m *model) step {
 				return "", err
 			}
 			r.FinishedAt, r.Outcome, r.Detail = now, outcome, "done "+id
-			return ok(tx.FinishRun(r, keep))
+			return "", tx.FinishRun(r, keep)
 		}}
 	case n < 111:
 		var value []byte
@@ -348,7 +347,7 @@ func (w *generator) nextStep(m *model) step {
 			value = fmt.Appendf(nil, `{"at": %d}`, now.UnixMilli())
 		}
 		which := w.pick(w.scope.States)
-		return step{say("state %s %s", which, value), func(tx store.Tx) (string, error) { return ok(tx.SetState(which, value)) }}
+		return step{say("state %s %s", which, value), func(tx store.Tx) (string, error) { return "", tx.SetState(which, value) }}
 	case n < 118:
 		q := slices.DeleteFunc(m.queueOf(a), func(it *modelItem) bool { return !it.Held })
 		if len(q) == 0 {
@@ -373,16 +372,16 @@ func (w *generator) nextStep(m *model) step {
 			if len(list) <= which {
 				return "none", nil
 			}
-			return ok(tx.RemoveDenial(list[which].ID))
+			return "", tx.RemoveDenial(list[which].ID)
 		}}
 	case n < 122:
 		at := epoch0.Add(time.Duration(w.rnd.IntN(1000)) * time.Second) // may go backwards
-		return step{say("see %v", a), func(tx store.Tx) (string, error) { return ok(tx.SetSeen(a, at)) }}
+		return step{say("see %v", a), func(tx store.Tx) (string, error) { return "", tx.SetSeen(a, at) }}
 	case n < 127: // listings in the middle of a transaction
 		by, size := w.pick([]store.QueueOrder{store.ByDepth, store.ByBytes, store.ByOldest}), w.rnd.IntN(3)
 		return step{say("queues by %s", by), func(tx store.Tx) (result string, err error) {
 			list := func(after *store.Queue, each func(store.Queue) bool) error { return tx.Queues(by, after, each) }
-			err = readAllPages(size, store.Queue{}, withPointerCursor(list, func(q store.Queue) bool { return q.Items == 0 }), func(q store.Queue) {
+			err = readAllPages(size, nil, list, func(q store.Queue) {
 				result += fmt.Sprint(q, " ")
 			})
 			q, err2 := tx.Queue(a)
@@ -401,7 +400,7 @@ func (w *generator) nextStep(m *model) step {
 		if w.rnd.IntN(2) == 0 {
 			l.IAT = now.Add(-time.Hour) // older, but still unique
 		}
-		return step{say("deny list %s of %s", l.ID, l.Source), func(tx store.Tx) (string, error) { return ok(tx.PutDenyList(l)) }}
+		return step{say("deny list %s of %s", l.ID, l.Source), func(tx store.Tx) (string, error) { return "", tx.PutDenyList(l) }}
 	case n < 136:
 		return step{say("forget deny lists"), func(tx store.Tx) (string, error) {
 			n, err := tx.ForgetDenyLists(now)

@@ -75,10 +75,7 @@ var releaseTests = []subtest{
 		}), errBoom)
 		want(h, "queue", h.queuedIDs(a), []string{"2"})
 		want(h, "held", len(h.heldItems()), 1)
-		d, err := h.readDedup(s, "1", a)
-		if err != nil || d.Seq != 1 {
-			h.Errorf("dedup: got %+v, %v; want seq 1", d, err)
-		}
+		h.wantDedupSeq("dedup", s, "1", a, 1)
 		want(h, "next", h.queueItems(a, s, "3"), []int64{3})
 	}},
 	{"hold and release to and fro", func(h *Harness) {
@@ -107,27 +104,16 @@ var releaseTests = []subtest{
 		h.holdItem(a, 1, epoch0, "op", "")
 		h.releaseItem(a, 1)
 		before := epoch0.Add(1000 * day)
-		prunable := func() []string {
-			return keyNames(h.get(func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(before, 10) }))
-		}
-		forget := func() (n int64) {
-			h.Write(func(tx store.Tx) (err error) {
-				n, err = tx.Forget([]store.DedupKey{{Sender: s, ItemID: "1", Target: a}}, before)
-				return err
-			})
-			return n
-		}
-		want(h, "prunable", prunable(), []string(nil))
-		want(h, "forgotten", forget(), 0)
+		rows := []store.DedupKey{{Sender: s, ItemID: "1", Target: a}}
+		want(h, "prunable", h.prunableIDs(before, 10), []string(nil))
+		want(h, "forgotten", h.forget(rows, before), 0)
 		h.rotateLabels("s", "s2", "sender")
 		for _, sender := range []string{"s", "s2"} {
-			if d, err := h.readDedup(Key(sender), "1", a); err != nil || d.Seq != 2 {
-				h.Errorf("a retry of %s: got %+v, %v; want seq 2", sender, d, err)
-			}
+			h.wantDedupSeq("a retry of "+sender, Key(sender), "1", a, 2)
 		}
 		h.ackThrough(a, 2)
-		want(h, "prunable once acked", prunable(), []string{"1"})
-		want(h, "forgotten once acked", forget(), 1)
+		want(h, "prunable once acked", h.prunableIDs(before, 10), []string{"1"})
+		want(h, "forgotten once acked", h.forget(rows, before), 1)
 	}},
 	{"a released item expires at its time", func(h *Harness) {
 		a := Key("a")
@@ -155,9 +141,7 @@ var releaseTests = []subtest{
 		want(h, "released", h.releaseItem(now, 2), 4)
 		want(h, "queue", h.queuedIDs(now), []string{"1", "3", "2"})
 		for _, sender := range []string{"s", "s2"} {
-			if d, err := h.readDedup(Key(sender), "2", now); err != nil || d.Seq != 4 {
-				h.Errorf("a retry of %s: got %+v, %v; want seq 4", sender, d, err)
-			}
+			h.wantDedupSeq("a retry of "+sender, Key(sender), "2", now, 4)
 		}
 		h.wantUsage("after", []usageCase{{"queue old", 0, 0}, {"queue new", 3, 300}, {"account acme", 3, 300}})
 		h.rotateLabels("new", "newer", "alpha") // a released item moves with its queue
@@ -171,9 +155,7 @@ var releaseTests = []subtest{
 		h.holdItem(old, 1, epoch0, "op", "")
 		h.rotateLabels("old", "new", "alpha")
 		want(h, "released", h.releaseItem(now, 2), 3)
-		if d, err := h.readDedup(s, "both", now); err != nil || d.Seq != 1 {
-			h.Errorf("dedup: got %+v, %v; want the new key's own row, seq 1", d, err)
-		}
+		h.wantDedupSeq("the new key's own row", s, "both", now, 1)
 		want(h, "queue", h.queuedIDs(now), []string{"both", "both"})
 	}},
 	{"items of a queue whose host is gone can be released", func(h *Harness) {
@@ -186,10 +168,9 @@ var releaseTests = []subtest{
 	}},
 	{"oldest is when the first of the queued items was accepted", func(h *Harness) {
 		a, s := Key("a"), Key("s")
-		at := func(n int) time.Time { return epoch0.Add(time.Duration(n) * time.Minute) }
-		for i, minute := range []int{5, 3, 9, 1} { // the clock jumps back and forth
+		for i, n := range []int{5, 3, 9, 1} { // the clock jumps back and forth
 			it := Mail(a, s, string(rune('1'+i)), 100)
-			it.AcceptedAt = at(minute)
+			it.AcceptedAt = minute(n)
 			h.Write(func(tx store.Tx) error { _, err := tx.Insert(it); return err })
 		}
 		oldest := func(what string, want time.Time) {
@@ -198,28 +179,29 @@ var releaseTests = []subtest{
 				h.Errorf("%s: got %s; want %s", what, q.Oldest, want)
 			}
 		}
-		oldest("queued", at(5))
+		oldest("queued", minute(5))
 		h.holdItem(a, 1, epoch0, "op", "")
-		oldest("the first is held", at(3))
+		oldest("the first is held", minute(3))
 		h.holdItem(a, 3, epoch0, "op", "")
-		oldest("one in the middle is held", at(3))
+		oldest("one in the middle is held", minute(3))
 		h.ackThrough(a, 2)
-		oldest("acked", at(1))
+		oldest("acked", minute(1))
 		h.releaseItem(a, 1) // becomes seq 5
-		oldest("released behind", at(1))
+		oldest("released behind", minute(1))
 		h.Write(func(tx store.Tx) error { return tx.Drop(store.Item{Target: a, Seq: 4}) })
-		oldest("dropped", at(5))
+		oldest("dropped", minute(5))
 		h.holdItem(a, 5, epoch0, "op", "")
 		oldest("only held ones", time.Time{})
 		h.releaseItem(a, 3)
-		oldest("one of them released", at(9))
-		h.enrolAndRotate(a, Key("b"))
+		oldest("one of them released", minute(9))
+		h.putEnrolment(liveEnrolment(a, "rotated", ""))
+		h.rotateKeys(a, Key("b"), "rotated")
 		oldest("rotated away", time.Time{})
-		if q := h.queueOf(Key("b")); !q.Oldest.Equal(at(9)) || q.Held.Items != 1 || q.Items != 2 {
+		if q := h.queueOf(Key("b")); !q.Oldest.Equal(minute(9)) || q.Held.Items != 1 || q.Items != 2 {
 			h.Errorf("the new key: got %+v; want what the old one had", q)
 		}
 		h.Reopen()
-		if q := h.queueOf(Key("b")); !q.Oldest.Equal(at(9)) {
+		if q := h.queueOf(Key("b")); !q.Oldest.Equal(minute(9)) {
 			h.Errorf("reopened: got %+v", q)
 		}
 	}},
@@ -227,23 +209,12 @@ var releaseTests = []subtest{
 
 func (h *Harness) tryRelease(target wire.PublicKey, seq int64) (newSeq int64, err error) {
 	h.Helper()
-	err = h.Update(h.Context(), func(tx store.Tx) (err error) { newSeq, err = tx.Release(target, seq); return err })
-	return newSeq, err
+	return store.Update(h.Context(), h.Store, func(tx store.Tx) (int64, error) { return tx.Release(target, seq) })
 }
 
 func (h *Harness) releaseItem(target wire.PublicKey, seq int64) (newSeq int64) {
 	h.Helper()
-	newSeq, err := h.tryRelease(target, seq)
-	if err != nil {
-		h.Fatalf("release %d: %v", seq, err)
-	}
-	return newSeq
-}
-
-func (h *Harness) enrolAndRotate(from, to wire.PublicKey) {
-	h.Helper()
-	h.putEnrolment(liveEnrolment(from, "rotated", ""))
-	h.rotateKeys(from, to, "rotated")
+	return h.apply(func(tx store.Tx) (int64, error) { return tx.Release(target, seq) })
 }
 
 func (h *Harness) queueOf(target wire.PublicKey) store.Queue {
@@ -263,10 +234,8 @@ func (h *Harness) wantQueue(what string, q store.Queue) {
 }
 
 // sortedKeys returns the keys for labels, sorted by key.
-func sortedKeys(labels ...string) (keys []wire.PublicKey) {
-	for _, l := range labels {
-		keys = append(keys, Key(l))
-	}
+func sortedKeys(labels ...string) []wire.PublicKey {
+	keys := column(labels, Key)
 	slices.SortFunc(keys, compareKeys)
 	return keys
 }

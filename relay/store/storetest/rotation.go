@@ -31,7 +31,7 @@ var rotationTests = []subtest{
 		in := h.get(func(r store.Reader) (store.Enrolment, error) { return r.LiveInAccount("acme", "alpha") })
 		want(h, "live in account", in.Key, Key("new"))
 		for _, label := range []string{"old", "new"} {
-			_, err := readEncKey(h, Key(label))
+			_, err := h.tryGet(func(r store.Reader) (store.EncKey, error) { return r.EncKey(Key(label)) })
 			wantErr(h, "enc key of "+label, err, store.ErrNotFound)
 		}
 		want(h, "live", h.readTotals().Enrolments, 1)
@@ -67,11 +67,9 @@ var rotationTests = []subtest{
 		want(h, "head", h.readHead("new"), 2)
 		h.wantUsage("after", []usageCase{{"queue old", 0, 0}, {"share old s", 0, 0}, {"queue new", 2, 200}, {"share new s", 2, 200}, {"account acme", 2, 200}})
 		for i, id := range []string{"2", "3"} {
-			d, err := h.readDedup(Key("s"), id, Key("new"))
-			if err != nil || d.Seq != int64(i+1) || d.Hash != Mail(Key("old"), Key("s"), id, 100).Hash {
-				h.Errorf("dedup of %s: got %+v, %v; want its new seq %d and its hash", id, d, err, i+1)
-			}
-			_, err = h.readDedup(Key("s"), id, Key("old"))
+			d := h.wantDedupSeq("dedup of "+id, Key("s"), id, Key("new"), int64(i+1))
+			want(h, "hash of "+id, d.Hash, Mail(Key("old"), Key("s"), id, 100).Hash)
+			_, err := h.readDedup(Key("s"), id, Key("old"))
 			wantErr(h, "dedup under the old key", err, store.ErrNotFound)
 		}
 		d, err := h.readDedup(Key("s"), "1", Key("new"))
@@ -123,8 +121,7 @@ var rotationTests = []subtest{
 		h.queueBytes(Key("old"), Key("other"), "both", "bytes") // a different sender makes it a different item
 		want(h, "moved", h.rotateLabels("old", "new", "alpha"), 2)
 		want(h, "queue", h.queuedIDs(Key("new")), []string{"theirs", "both", "mine", "both"})
-		d, _ := h.readDedup(Key("s"), "both", Key("new"))
-		want(h, "dedup seq", d.Seq, 2)
+		h.wantDedupSeq("dedup", Key("s"), "both", Key("new"), 2)
 		h.wantUsage("after", []usageCase{{"queue new", 4, 210}, {"queue old", 0, 0}, {"share old s", 0, 0}, {"account acme", 4, 210}, {"total", 4, 210}})
 	}},
 	{"an item that the new key has had already does not come again", func(h *Harness) {
@@ -134,10 +131,7 @@ var rotationTests = []subtest{
 		h.ackThrough(Key("new"), 1)
 		want(h, "moved", h.rotateLabels("old", "new", "alpha"), 0)
 		want(h, "queue", h.queuedIDs(Key("new")), []string(nil))
-		d, err := h.readDedup(Key("s"), "both", Key("new"))
-		if err != nil || d.Seq != 1 {
-			h.Errorf("dedup: got %+v, %v; want the new key's row, seq 1", d, err)
-		}
+		h.wantDedupSeq("the new key's row", Key("s"), "both", Key("new"), 1)
 	}},
 	{"an item that both keys hold with two hashes stays twice, and the new key's dedup row stands", func(h *Harness) {
 		h.putEnrolment(liveEnrolment(Key("old"), "alpha", ""))
@@ -145,8 +139,7 @@ var rotationTests = []subtest{
 		h.queueBytes(Key("new"), Key("s"), "both", "new bytes")
 		want(h, "moved", h.rotateLabels("old", "new", "alpha"), 1)
 		want(h, "queue", h.queuedIDs(Key("new")), []string{"both", "both"})
-		d, _ := h.readDedup(Key("s"), "both", Key("new"))
-		want(h, "dedup seq", d.Seq, 1)
+		h.wantDedupSeq("dedup", Key("s"), "both", Key("new"), 1)
 		h.wantUsage("after", []usageCase{{"queue new", 2, 18}, {"share new s", 2, 18}})
 		h.ackThrough(Key("new"), 2)
 	}},
@@ -157,10 +150,7 @@ var rotationTests = []subtest{
 		h.ackThrough(Key("t"), 1)
 		h.rotateLabels("old", "new", "alpha")
 		for id, seq := range map[string]int64{"1": 1, "2": 3} {
-			d, err := h.readDedup(Key("new"), id, Key("t"))
-			if err != nil || d.Seq != seq {
-				h.Errorf("dedup of %s: got %+v, %v; want seq %d", id, d, err, seq)
-			}
+			h.wantDedupSeq("dedup of "+id, Key("new"), id, Key("t"), seq)
 		}
 		want(h, "queue", h.queuedIDs(Key("t")), []string{"2", "2"})
 	}},
@@ -175,21 +165,14 @@ var rotationTests = []subtest{
 		h.queueBytes(Key("t2"), Key("s2"), "both", "bytes") // a retry that reached the target's new key
 		want(h, "moved", h.rotateLabels("t1", "t2", "target"), 1)
 		want(h, "queue", h.queuedIDs(Key("t2")), []string{"both", "queued"})
-		d, err := h.readDedup(Key("s2"), "queued", Key("t2"))
-		if err != nil || d.Seq != 501 {
-			h.Errorf("dedup: got %+v, %v; want the new seq 501", d, err)
-		}
-		rows := h.get(func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(epoch0.Add(100*day), 10) })
-		want(h, "prunable", keyNames(rows), []string{"acked"})
+		h.wantDedupSeq("dedup", Key("s2"), "queued", Key("t2"), 501)
+		want(h, "prunable", h.prunableIDs(epoch0.Add(100*day), 10), []string{"acked"})
 	}},
 	{"mail of a host to itself follows both ways", func(h *Harness) {
 		h.putEnrolment(liveEnrolment(Key("old"), "alpha", ""))
 		h.queueItems(Key("old"), Key("old"), "1")
 		want(h, "moved", h.rotateLabels("old", "new", "alpha"), 1)
-		d, err := h.readDedup(Key("new"), "1", Key("new"))
-		if err != nil || d.Seq != 1 {
-			h.Errorf("dedup: got %+v, %v; want seq 1 under the new key both ways", d, err)
-		}
+		h.wantDedupSeq("under the new key both ways", Key("new"), "1", Key("new"), 1)
 		h.ackThrough(Key("new"), 1)
 	}},
 	{"of two sender lists the newer stays", func(h *Harness) {
@@ -234,10 +217,7 @@ var rotationTests = []subtest{
 	{"others' lists name the new key", func(h *Harness) {
 		h.putEnrolment(liveEnrolment(Key("old"), "alpha", ""))
 		put := func(target string, senders ...string) {
-			l := store.SenderList{Target: Key(target), IAT: epoch0, Record: []byte("{}"), Sig: "sig"}
-			for _, s := range senders {
-				l.Senders = append(l.Senders, Key(s))
-			}
+			l := store.SenderList{Target: Key(target), Senders: column(senders, Key), IAT: epoch0, Record: []byte("{}"), Sig: "sig"}
 			h.Write(func(tx store.Tx) error { return tx.PutSenderList(l) })
 		}
 		put("t1", "x", "old", "y")
@@ -309,9 +289,7 @@ var rotationTests = []subtest{
 			}
 			return errBoom
 		}), errBoom)
-		if d := FirstDifference(h.Facts(sc), before); d != "" {
-			h.Errorf("after: %s", d)
-		}
+		want(h, "difference after", FirstDifference(h.Facts(sc), before), "")
 	}},
 }
 
@@ -322,16 +300,9 @@ func (h *Harness) queueBytes(target, sender wire.PublicKey, id, text string) {
 	h.Write(func(tx store.Tx) error { _, err := tx.Insert(mailOf(target, sender, id, text)); return err })
 }
 
-func readEncKey(h *Harness, k wire.PublicKey) (e store.EncKey, miss error) {
+func readSenderList(h *Harness, target wire.PublicKey) (store.SenderList, error) {
 	h.Helper()
-	h.Read(func(r store.Reader) error { e, miss = r.EncKey(k); return nil })
-	return e, miss
-}
-
-func readSenderList(h *Harness, target wire.PublicKey) (l store.SenderList, miss error) {
-	h.Helper()
-	h.Read(func(r store.Reader) error { l, miss = r.SenderList(target); return nil })
-	return l, miss
+	return h.tryGet(func(r store.Reader) (store.SenderList, error) { return r.SenderList(target) })
 }
 
 func acceptsSender(h *Harness, target, sender wire.PublicKey) (named bool) {

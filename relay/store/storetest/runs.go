@@ -100,8 +100,7 @@ var runTests = []subtest{
 		r.FinishedAt, r.Outcome = epoch0.Add(time.Hour), store.OutcomeFailed
 		wantErr(h, "a finished run", h.tryFinish(r, 0), store.ErrNotFound)
 		want(h, "the run", h.readRun(r.ID), was)
-		var err error
-		h.Read(func(rd store.Reader) error { _, err = rd.Run(r.ID + 1); return nil })
+		_, err := h.tryGet(func(rd store.Reader) (store.Run, error) { return rd.Run(r.ID + 1) })
 		wantErr(h, "an unknown id", err, store.ErrNotFound)
 	}},
 	{"runs are listed the newest first, of one job or all, up to a limit", func(h *Harness) {
@@ -129,12 +128,6 @@ var runTests = []subtest{
 			h.finishRunWith(r, outcome, keep)
 			return r.ID
 		}
-		outcomes := func(job string) (list []string) {
-			for _, r := range h.listRuns(job, 100) {
-				list = append(list, r.Outcome)
-			}
-			return list
-		}
 		const ok, failed = store.OutcomeOK, store.OutcomeFailed
 		for range 3 {
 			do("other", failed, 10)
@@ -143,28 +136,28 @@ var runTests = []subtest{
 		do("sweep", ok, 3)
 		good := do("sweep", ok, 3)
 		do("sweep", failed, 3)
-		want(h, "as many as may stay", outcomes("sweep"), []string{failed, ok, ok})
+		want(h, "as many as may stay", h.listOutcomes("sweep"), []string{failed, ok, ok})
 		do("sweep", failed, 3)
-		want(h, "one more", outcomes("sweep"), []string{failed, failed, ok})
+		want(h, "one more", h.listOutcomes("sweep"), []string{failed, failed, ok})
 		do("other", ok, 10)
 		do("sweep", failed, 3)
-		want(h, "one more, after another job's", outcomes("sweep"), []string{failed, failed, failed, ok})
+		want(h, "one more, after another job's", h.listOutcomes("sweep"), []string{failed, failed, failed, ok})
 		for range 5 {
 			do("sweep", failed, 3)
 		}
-		want(h, "long since one went well", outcomes("sweep"), []string{failed, failed, failed, ok})
+		want(h, "long since one went well", h.listOutcomes("sweep"), []string{failed, failed, failed, ok})
 		want(h, "the last that went well", h.lastRun("sweep", ok).ID, good)
 		h.Reopen()
 		good = do("sweep", ok, 3)
-		want(h, "one went well again", outcomes("sweep"), []string{ok, failed, failed})
+		want(h, "one went well again", h.listOutcomes("sweep"), []string{ok, failed, failed})
 		want(h, "the last that went well now", h.lastRun("sweep", ok).ID, good)
 		bad := do("sweep", failed, 0)
-		want(h, "none to stay", outcomes("sweep"), []string{ok})
+		want(h, "none to stay", h.listOutcomes("sweep"), []string{ok})
 		if next := do("sweep", failed, 1); next <= bad {
 			h.Errorf("id after one that did not stay: got %d; want above %d", next, bad)
 		}
-		want(h, "one to stay", outcomes("sweep"), []string{failed, ok})
-		want(h, "another job", outcomes("other"), []string{ok, failed, failed, failed})
+		want(h, "one to stay", h.listOutcomes("sweep"), []string{failed, ok})
+		want(h, "another job", h.listOutcomes("other"), []string{ok, failed, failed, failed})
 		want(h, "a job that runs", h.listRuns("third", 10), []store.Run{running})
 	}},
 	{"crashed runs count among those that stay", func(h *Harness) {
@@ -173,11 +166,7 @@ var runTests = []subtest{
 		}
 		want(h, "runs", len(h.listRuns("sweep", 100)), 5)
 		h.finishRunWith(h.lastRun("sweep", ""), store.OutcomeFailed, 2)
-		var list []string
-		for _, r := range h.listRuns("sweep", 100) {
-			list = append(list, r.Outcome)
-		}
-		want(h, "after an end", list, []string{store.OutcomeFailed, store.OutcomeCrashed})
+		want(h, "after an end", h.listOutcomes("sweep"), []string{store.OutcomeFailed, store.OutcomeCrashed})
 	}},
 	{"a failing update leaves no run", func(h *Harness) {
 		left := h.startRunAfter("sweep", "p1", 0)
@@ -207,9 +196,7 @@ var runTests = []subtest{
 		for _, outcome := range []string{"", "fine"} {
 			end := r
 			end.FinishedAt, end.Outcome = epoch0, outcome
-			if err := h.tryFinish(end, 10); err == nil {
-				h.Errorf("outcome %q: got nil; want an error", outcome)
-			}
+			h.wantRefused(fmt.Sprintf("outcome %q", outcome), func(tx store.Tx) error { return tx.FinishRun(end, 10) })
 		}
 		want(h, "the one that runs", h.lastRun("sweep", ""), r)
 	}},
@@ -267,9 +254,7 @@ var runTests = []subtest{
 	{"state that is no JSON is refused, and what was there stays", func(h *Harness) {
 		h.Write(func(tx store.Tx) error { return tx.SetState("a", []byte("1")) })
 		for _, bad := range []string{"", "{", "nul", `{"a": 1} x`, "{'a': 1}", "{a: 1}", "[1,]", "{}\x00x"} {
-			if err := h.Update(h.Context(), func(tx store.Tx) error { return tx.SetState("a", []byte(bad)) }); err == nil {
-				h.Errorf("%q: got nil; want an error", bad)
-			}
+			h.wantRefused(fmt.Sprintf("%q", bad), func(tx store.Tx) error { return tx.SetState("a", []byte(bad)) })
 		}
 		got, err := h.readState("a")
 		want(h, "state", string(got), "1")
@@ -293,17 +278,12 @@ var runTests = []subtest{
 
 func (h *Harness) tryStart(r store.Run) (id int64, err error) {
 	h.Helper()
-	err = h.Update(h.Context(), func(tx store.Tx) (err error) { id, err = tx.StartRun(r); return err })
-	return id, err
+	return store.Update(h.Context(), h.Store, func(tx store.Tx) (int64, error) { return tx.StartRun(r) })
 }
 
 func (h *Harness) startRun(r store.Run) int64 {
 	h.Helper()
-	id, err := h.tryStart(r)
-	if err != nil {
-		h.Fatalf("start %s: %v", r.Job, err)
-	}
-	return id
+	return h.apply(func(tx store.Tx) (int64, error) { return tx.StartRun(r) })
 }
 
 // startRunAfter starts a run at the given number of seconds after epoch0.
@@ -321,9 +301,7 @@ func (h *Harness) tryFinish(r store.Run, keep int) error {
 
 func (h *Harness) finishRun(r store.Run, keep int) {
 	h.Helper()
-	if err := h.tryFinish(r, keep); err != nil {
-		h.Fatalf("finish %s: %v", r.Job, err)
-	}
+	h.Write(func(tx store.Tx) error { return tx.FinishRun(r, keep) })
 }
 
 // finishRunWith finishes a run a second after it began.
@@ -343,10 +321,14 @@ func (h *Harness) listRuns(job string, limit int) []store.Run {
 	return h.get(func(r store.Reader) ([]store.Run, error) { return r.Runs(job, 0, limit) })
 }
 
-func (h *Harness) tryLastRun(job, outcome string) (last store.Run, miss error) {
+func (h *Harness) listOutcomes(job string) []string {
 	h.Helper()
-	h.Read(func(r store.Reader) error { last, miss = r.LastRun(job, outcome); return nil })
-	return last, miss
+	return column(h.listRuns(job, 100), func(r store.Run) string { return r.Outcome })
+}
+
+func (h *Harness) tryLastRun(job, outcome string) (store.Run, error) {
+	h.Helper()
+	return h.tryGet(func(r store.Reader) (store.Run, error) { return r.LastRun(job, outcome) })
 }
 
 func (h *Harness) lastRun(job, outcome string) store.Run {
@@ -354,8 +336,7 @@ func (h *Harness) lastRun(job, outcome string) store.Run {
 	return h.get(func(r store.Reader) (store.Run, error) { return r.LastRun(job, outcome) })
 }
 
-func (h *Harness) readState(name string) (value []byte, miss error) {
+func (h *Harness) readState(name string) ([]byte, error) {
 	h.Helper()
-	h.Read(func(r store.Reader) error { value, miss = r.State(name); return nil })
-	return value, miss
+	return h.tryGet(func(r store.Reader) ([]byte, error) { return r.State(name) })
 }

@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
-	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -110,9 +109,7 @@ func (h *Harness) Now() time.Time { return h.clock.Now() }
 func (h *Harness) mustOpen() {
 	h.Helper()
 	s, err := h.open()
-	if err != nil {
-		h.Fatalf("open: %v", err)
-	}
+	testkit.Succeeds(h, "open", err)
 	h.Store, h.closed = s, false
 }
 
@@ -139,27 +136,35 @@ func (h *Harness) Reopen() {
 // Write runs fn in an Update that must succeed.
 func (h *Harness) Write(fn func(tx store.Tx) error) {
 	h.Helper()
-	if err := h.Update(h.Context(), fn); err != nil {
-		h.Fatalf("update: %v", err)
-	}
+	testkit.Succeeds(h, "update", h.Update(h.Context(), fn))
 }
 
 // Read runs fn in a View that must succeed.
 func (h *Harness) Read(fn func(r store.Reader) error) {
 	h.Helper()
-	if err := h.View(h.Context(), fn); err != nil {
-		h.Fatalf("view: %v", err)
-	}
+	testkit.Succeeds(h, "view", h.View(h.Context(), fn))
 }
 
 // get runs read in a View that must succeed, and returns its result.
 func (h *Harness) get[T any](read func(r store.Reader) (T, error)) T {
 	h.Helper()
-	var v T
-	h.Read(func(r store.Reader) (err error) {
-		v, err = read(r)
-		return err
-	})
+	v, err := store.View(h.Context(), h.Store, read)
+	testkit.Succeeds(h, "view", err)
+	return v
+}
+
+// tryGet is like get, but returns the error of read.
+func (h *Harness) tryGet[T any](read func(r store.Reader) (T, error)) (v T, err error) {
+	h.Helper()
+	h.Read(func(r store.Reader) error { v, err = read(r); return nil })
+	return v, err
+}
+
+// apply runs write in an Update that must succeed, and returns its result.
+func (h *Harness) apply[T any](write func(tx store.Tx) (T, error)) T {
+	h.Helper()
+	v, err := store.Update(h.Context(), h.Store, write)
+	testkit.Succeeds(h, "update", err)
 	return v
 }
 
@@ -173,18 +178,27 @@ func (h *Harness) collect[T any](list func(r store.Reader, each func(T) bool) er
 	return rows
 }
 
+// column returns one value for each row.
+func column[T, V any](rows []T, value func(T) V) (values []V) {
+	for _, row := range rows {
+		values = append(values, value(row))
+	}
+	return values
+}
+
 // want fails the test unless got and want print the same with %+v.
 func want[T any](t testing.TB, what string, got, want T) {
 	t.Helper()
-	if g, w := fmt.Sprintf("%+v", got), fmt.Sprintf("%+v", want); g != w {
-		t.Errorf("%s: got %s; want %s", what, g, w)
-	}
+	testkit.EqualPrinted(t, what, got, want)
 }
 
-func wantErr(t testing.TB, what string, got, want error) {
-	t.Helper()
-	if !errors.Is(got, want) {
-		t.Errorf("%s: got %v; want %v", what, got, want)
+var wantErr = testkit.ErrorIs
+
+// wantRefused fails the test unless an Update that runs fn returns an error.
+func (h *Harness) wantRefused(what string, fn func(tx store.Tx) error) {
+	h.Helper()
+	if h.Update(h.Context(), fn) == nil {
+		h.Errorf("%s: got nil; want an error", what)
 	}
 }
 
@@ -229,11 +243,7 @@ func (h *Harness) queueItems(target, sender wire.PublicKey, ids ...string) (seqs
 
 func (h *Harness) ackThrough(target wire.PublicKey, through int64) (deleted int64) {
 	h.Helper()
-	h.Write(func(tx store.Tx) (err error) {
-		deleted, err = tx.AckThrough(target, through)
-		return err
-	})
-	return deleted
+	return h.apply(func(tx store.Tx) (int64, error) { return tx.AckThrough(target, through) })
 }
 
 func liveEnrolment(key wire.PublicKey, name, account string) store.Enrolment {
@@ -265,14 +275,19 @@ func (h *Harness) queuedIDs(target wire.PublicKey) []string {
 
 func (h *Harness) readDedup(sender wire.PublicKey, id string, target wire.PublicKey) (store.Dedup, error) {
 	h.Helper()
-	var d store.Dedup
-	var miss error
-	h.Read(func(r store.Reader) (err error) {
-		d, err = r.Dedup(sender, id, target)
-		if errors.Is(err, store.ErrNotFound) {
-			miss, err = err, nil
-		}
-		return err
-	})
-	return d, miss
+	d, err := h.tryGet(func(r store.Reader) (store.Dedup, error) { return r.Dedup(sender, id, target) })
+	if !errors.Is(err, store.ErrNotFound) {
+		testkit.Succeeds(h, "view", err)
+	}
+	return d, err
+}
+
+// wantDedupSeq fails the test unless an item has a dedup row with seq. It returns the row.
+func (h *Harness) wantDedupSeq(what string, sender wire.PublicKey, id string, target wire.PublicKey, seq int64) store.Dedup {
+	h.Helper()
+	d, err := h.readDedup(sender, id, target)
+	if err != nil || d.Seq != seq {
+		h.Errorf("%s: got %+v, %v; want the dedup row of seq %d", what, d, err, seq)
+	}
+	return d
 }

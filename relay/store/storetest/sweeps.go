@@ -124,28 +124,19 @@ var sweepTests = []subtest{
 			return tx.Drop(store.Item{Target: a, Seq: 2, Sender: s, ID: "dropped", Size: 50})
 		})
 		before := epoch0.Add(21 * day)
-		prunable := func(before time.Time, limit int) []string {
-			list := h.get(func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(before, limit) })
-			return keyNames(list)
-		}
-		want(h, "nothing is old enough", prunable(epoch0, 10), []string(nil))
-		want(h, "the first alone", prunable(epoch0.Add(1), 10), []string(nil))
-		want(h, "up to a time", prunable(epoch0.Add(time.Second), 10), []string{"acked"})
-		want(h, "all", prunable(before, 10), []string{"acked", "dropped"})
-		want(h, "limit", len(prunable(before, 1)), 1)
+		want(h, "nothing is old enough", h.prunableIDs(epoch0, 10), []string(nil))
+		want(h, "the first alone", h.prunableIDs(epoch0.Add(1), 10), []string(nil))
+		want(h, "up to a time", h.prunableIDs(epoch0.Add(time.Second), 10), []string{"acked"})
+		want(h, "all", h.prunableIDs(before, 10), []string{"acked", "dropped"})
+		want(h, "limit", len(h.prunableIDs(before, 1)), 1)
 
 		rows := []store.DedupKey{}
 		for _, id := range []string{"acked", "dropped", "queued", "young", "unknown"} {
 			rows = append(rows, store.DedupKey{Sender: s, ItemID: id, Target: a})
 		}
-		var n int64
-		forget := func(before time.Time) int64 {
-			h.Write(func(tx store.Tx) (err error) { n, err = tx.Forget(rows, before); return err })
-			return n
-		}
-		want(h, "forgotten too early", forget(epoch0), 0)
-		want(h, "forgotten", forget(before), 2)
-		want(h, "forgotten again", forget(before), 0)
+		want(h, "forgotten too early", h.forget(rows, epoch0), 0)
+		want(h, "forgotten", h.forget(rows, before), 2)
+		want(h, "forgotten again", h.forget(rows, before), 0)
 		for id, there := range map[string]bool{"acked": false, "dropped": false, "queued": true, "young": true} {
 			_, err := h.readDedup(s, id, a)
 			want(h, "dedup row of "+id+" is kept", err == nil, there)
@@ -160,11 +151,9 @@ var sweepTests = []subtest{
 		before := epoch0.Add(21 * day)
 		rows := h.get(func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(before, 10) })
 		want(h, "prunable", keyNames(rows), []string{"1"})
-		h.Write(func(tx store.Tx) error { _, err := tx.Forget(rows, before); return err })
+		h.forget(rows, before)
 		h.queueItems(a, s, "1")
-		var n int64
-		h.Write(func(tx store.Tx) (err error) { n, err = tx.Forget(rows, before); return err })
-		want(h, "forgotten", n, 0)
+		want(h, "forgotten", h.forget(rows, before), 0)
 	}},
 	{"a row that moved in is judged by its own item", func(h *Harness) {
 		// A dedup row from before a rotation has a seq from the old key's queue. An unrelated
@@ -175,8 +164,7 @@ var sweepTests = []subtest{
 		h.ackThrough(old, 1)
 		h.queueItems(a, s, "other")
 		h.rotateLabels("old", "a", "alpha")
-		rows := h.get(func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(epoch0.Add(21*day), 10) })
-		want(h, "prunable", keyNames(rows), []string{"gone"})
+		want(h, "prunable", h.prunableIDs(epoch0.Add(21*day), 10), []string{"gone"})
 	}},
 	{"a sweep of many rows goes on in batches", func(h *Harness) {
 		a, s := Key("a"), Key("s")
@@ -194,23 +182,27 @@ var sweepTests = []subtest{
 			if len(rows) == 0 {
 				break
 			}
-			h.Write(func(tx store.Tx) error {
-				k, err := tx.Forget(rows, before)
-				pruned += k
-				return err
-			})
+			pruned += h.forget(rows, before)
 		}
 		want(h, "rounds", rounds, 3)
 		want(h, "pruned", pruned, n)
 	}},
 }
 
-func keyNames(rows []store.DedupKey) (list []string) {
+func keyNames(rows []store.DedupKey) []string {
 	slices.SortFunc(rows, func(a, b store.DedupKey) int { return cmp.Compare(a.ItemID, b.ItemID) })
-	for _, r := range rows {
-		list = append(list, r.ItemID)
-	}
-	return list
+	return column(rows, func(r store.DedupKey) string { return r.ItemID })
+}
+
+// prunableIDs returns the sorted item IDs of the dedup rows that Prunable lists.
+func (h *Harness) prunableIDs(before time.Time, limit int) []string {
+	h.Helper()
+	return keyNames(h.get(func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(before, limit) }))
+}
+
+func (h *Harness) forget(rows []store.DedupKey, before time.Time) (forgotten int64) {
+	h.Helper()
+	return h.apply(func(tx store.Tx) (int64, error) { return tx.Forget(rows, before) })
 }
 
 // rotateLabels rotates Key(from) to Key(to).
@@ -221,9 +213,7 @@ func (h *Harness) rotateLabels(from, to, name string) (moved int64) {
 
 func (h *Harness) rotateKeys(from, to wire.PublicKey, name string) (moved int64) {
 	h.Helper()
-	h.Write(func(tx store.Tx) (err error) {
-		moved, err = tx.Rotate(store.Rotation{Old: from, New: to, Name: name, Record: []byte(`{"rec":{}}`), At: h.Now()})
-		return err
+	return h.apply(func(tx store.Tx) (int64, error) {
+		return tx.Rotate(store.Rotation{Old: from, New: to, Name: name, Record: []byte(`{"rec":{}}`), At: h.Now()})
 	})
-	return moved
 }

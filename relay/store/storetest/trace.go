@@ -77,10 +77,8 @@ var traceTests = []subtest{
 	}},
 }
 
-func copyStates(copies []store.Copy) (list []string) {
-	for _, c := range copies {
-		list = append(list, fmt.Sprint(c.ItemID, " ", c.Seq, " ", c.State))
-	}
+func copyStates(copies []store.Copy) []string {
+	list := column(copies, func(c store.Copy) string { return fmt.Sprint(c.ItemID, " ", c.Seq, " ", c.State) })
 	slices.Sort(list)
 	return list
 }

@@ -23,9 +23,7 @@ var updateTests = []subtest{
 		want(h, "queue", h.queuedIDs(a), []string{"one", "two"})
 		before := h.Facts(sc)
 		h.Reopen()
-		if d := FirstDifference(h.Facts(sc), before); d != "" {
-			h.Errorf("after a reopen: %s", d)
-		}
+		want(h, "difference after a reopen", FirstDifference(h.Facts(sc), before), "")
 	}},
 	{"a transaction sees its own writes", func(h *Harness) {
 		a, b := Key("a"), Key("b")
@@ -69,37 +67,27 @@ var updateTests = []subtest{
 			return errBoom
 		})
 		wantErr(h, "update", err, errBoom)
-		if d := FirstDifference(h.Facts(sc), before); d != "" {
-			h.Errorf("after a failed update: %s", d)
-		}
+		want(h, "difference after a failed update", FirstDifference(h.Facts(sc), before), "")
 	}},
 	{"a panicking closure is an error and stores nothing", func(h *Harness) {
 		sc, before := writeAndDescribeAll(h)
-		err := h.Update(h.Context(), func(tx store.Tx) error {
+		h.wantRefused("update", func(tx store.Tx) error {
 			if err := writeEverything(tx, "2"); err != nil {
 				return err
 			}
 			panic("boom")
 		})
-		if err == nil {
-			h.Error("update: got nil; want an error")
-		}
-		if d := FirstDifference(h.Facts(sc), before); d != "" {
-			h.Errorf("after a panic: %s", d)
-		}
+		want(h, "difference after a panic", FirstDifference(h.Facts(sc), before), "")
 		h.queueItems(Key("a"), Key("b"), "next") // the store still works
 	}},
 	{"a write that the store refuses fails its closure, looked at or not", func(h *Harness) {
 		a, b := Key("a"), Key("b")
 		h.queueItems(a, b, "one")
-		err := h.Update(h.Context(), func(tx store.Tx) error {
+		h.wantRefused("an item inserted twice", func(tx store.Tx) error {
 			_, _ = insert(tx, a, b, "two")
 			_, _ = insert(tx, a, b, "one") // a duplicate, so the insert fails
 			return nil
 		})
-		if err == nil {
-			h.Error("an item inserted twice: got nil; want an error")
-		}
 		want(h, "queue", h.queuedIDs(a), []string{"one"})
 	}},
 	{"failing closures undo only their own work", testConcurrentFailures},

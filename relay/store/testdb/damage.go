@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // FlipBit flips one bit in every copy of part in the file of an open store.
@@ -27,18 +28,12 @@ func FlipBit(t testing.TB, s *sqlite.Store, part []byte) {
 // Damage lets change edit the file of an open, idle store in place, as a failing disk would.
 func Damage(t testing.TB, s *sqlite.Store, change func(file []byte)) {
 	t.Helper()
-	check := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	check(s.Maintain(t.Context())) // empties the WAL
+	testkit.NoError(t, s.Maintain(t.Context())) // empties the WAL
 	path := filepath.Join(s.Dir(), sqlite.FileName)
 	file, err := os.ReadFile(path)
-	check(err)
+	testkit.NoError(t, err)
 	change(file)
-	check(os.WriteFile(path, file, 0o600))
+	testkit.NoError(t, os.WriteFile(path, file, 0o600))
 	// A commit makes the readers drop their caches.
-	check(s.Update(t.Context(), func(tx store.Tx) error { return tx.AppendLog(time.Unix(1, 0), "test-damage", []byte("{}")) }))
+	testkit.NoError(t, s.Update(t.Context(), func(tx store.Tx) error { return tx.AppendLog(time.Unix(1, 0), "test-damage", []byte("{}")) }))
 }

@@ -7,6 +7,8 @@ import (
 	"net/url"
 	"slices"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // Rows returns the sorted rows of every table in a closed SQLite file, by table name. It
@@ -15,9 +17,7 @@ import (
 func Rows(t testing.TB, path string) map[string][]string {
 	t.Helper()
 	db, err := sql.Open("sqlite", (&url.URL{Scheme: "file", Path: path, RawQuery: "mode=ro&immutable=1"}).String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	defer db.Close()
 	tables := map[string][]string{}
 	for _, row := range query(t, db, "SELECT name FROM sqlite_schema WHERE type = 'table' AND name <> 'dedup_prefixes'") {
@@ -62,9 +62,7 @@ func WantRows(t testing.TB, path string, want map[string][]string) {
 func query(t testing.TB, db *sql.DB, text string) (list [][]any) {
 	t.Helper()
 	rows, err := db.Query(text)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	defer rows.Close()
 	columns, err := rows.Columns()
 	for err == nil && rows.Next() {
