@@ -125,7 +125,7 @@ func Rebuild(ctx context.Context, st store.Store, now time.Time, dryRun bool, do
 		c, err := New(st).Counts(ctx)
 		return c.ByState[evidence.Delivered], err
 	}
-	if replayed, err = replayEvents(ctx, st, now, deliveredEvents, func(store.Evidence) bool { return true }); err != nil {
+	if replayed, err = replayEvents(ctx, st, now, store.Reader.DeliveredEvidence, func(store.Evidence) bool { return true }); err != nil {
 		return replayed, fmt.Errorf("queue the delivered events again: %w", err)
 	}
 	return replayed, st.Update(ctx, func(tx store.Tx) error { return errors.Join(marker{}.save(tx), done(tx, replayed)) })

@@ -18,10 +18,6 @@ const replayBatchSize = 1000
 // eventLister lists events in the manner of store.Reader.PoisonEvidence.
 type eventLister func(r store.Reader, before int64, limit int) ([]store.Evidence, error)
 
-func deliveredEvents(r store.Reader, before int64, limit int) ([]store.Evidence, error) {
-	return r.DeliveredEvidence(before, limit)
-}
-
 // replayEvents makes the listed events that match pending again. They are due from the time they
 // happened, so that they reach the sink in their original order.
 func replayEvents(ctx context.Context, st store.Store, now time.Time, list eventLister, match func(store.Evidence) bool) (replayed int64, err error) {
@@ -71,7 +67,7 @@ func (p *Projector) restoreRevoked(ctx context.Context, file fileSink) error {
 		return err
 	}
 	var events int64
-	for _, list := range []eventLister{deliveredEvents, store.Reader.PoisonEvidence} {
+	for _, list := range []eventLister{store.Reader.DeliveredEvidence, store.Reader.PoisonEvidence} {
 		n, err := replayEvents(ctx, p.options.Store, p.options.Now(), list, func(e store.Evidence) bool { return revoked[e.ResourceID] })
 		events += n
 		if err != nil {

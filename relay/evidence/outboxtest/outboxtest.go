@@ -112,9 +112,8 @@ func (h *harness) skipAsNotApplicable(reason string) {
 func (h *harness) mustOpen() {
 	h.Helper()
 	var err error
-	if h.Outbox, h.Producers, err = h.subject.Open(); err != nil {
-		h.Fatalf("open: %v", err)
-	}
+	h.Outbox, h.Producers, err = h.subject.Open()
+	testkit.Succeeds(h, "open", err)
 }
 
 // checkedClose closes the outbox, and fails the test unless its counts are right.
@@ -226,9 +225,7 @@ func (h *harness) nonZeroCounts() map[evidence.State]int64 {
 func must[T any](v T, err error) func(h *harness, what string) T {
 	return func(h *harness, what string) T {
 		h.Helper()
-		if err != nil {
-			h.Fatalf("%s: %v", what, err)
-		}
+		testkit.Succeeds(h, what, err)
 		return v
 	}
 }
@@ -236,17 +233,10 @@ func must[T any](v T, err error) func(h *harness, what string) T {
 // want compares two values by their formatted text.
 func (h *harness) want[T any](what string, got, want T) {
 	h.Helper()
-	if g, w := fmt.Sprintf("%+v", got), fmt.Sprintf("%+v", want); g != w {
-		h.Errorf("%s: got %s; want %s", what, g, w)
-	}
+	testkit.EqualPrinted(h, what, got, want)
 }
 
-func wantErr(h *harness, what string, got, want error) {
-	h.Helper()
-	if !errors.Is(got, want) {
-		h.Errorf("%s: got %v; want %v", what, got, want)
-	}
-}
+var wantErr = testkit.ErrorIs
 
 // wantRefused expects a RefusedError with the given code.
 func wantRefused(h *harness, what string, got error, code string) {

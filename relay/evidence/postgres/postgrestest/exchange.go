@@ -8,17 +8,12 @@ import (
 // readyForQuery starts the last message of a response. One status byte follows.
 var readyForQuery = []byte("Z\x00\x00\x00\x05")
 
-// noTransaction is the status of a connection outside a transaction.
-const noTransaction = 'I'
-
 // exchange follows the requests and responses of one connection, for its forwarder's counts.
 type exchange struct {
 	forwarder *Forwarder
 
 	mu      sync.Mutex
-	pending bool // a request has no complete response yet
-	busy    bool // the connection counts in Forwarder.busy
-	closed  bool
+	pending bool   // a request has no complete response yet
 	tail    []byte // the server's last bytes, because a message can span packets
 }
 
@@ -30,7 +25,6 @@ func (e *exchange) requestSent() {
 		e.forwarder.roundTrips.Add(1)
 	}
 	e.pending = true
-	e.setBusy(!e.closed)
 }
 
 // responseReceived records a packet from the server, and reports whether it ends a response.
@@ -44,25 +38,5 @@ func (e *exchange) responseReceived(packet []byte) (complete bool) {
 		return false
 	}
 	e.pending = false
-	if e.tail[size-1] == noTransaction {
-		e.setBusy(false)
-	}
 	return true
-}
-
-func (e *exchange) close() {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.closed = true
-	e.setBusy(false)
-}
-
-func (e *exchange) setBusy(busy bool) {
-	switch {
-	case busy && !e.busy:
-		e.forwarder.busy.Add(1)
-	case !busy && e.busy:
-		e.forwarder.busy.Add(-1)
-	}
-	e.busy = busy
 }

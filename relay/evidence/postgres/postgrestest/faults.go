@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // eventually fails the test unless try succeeds within serverTimeout.
@@ -16,9 +18,7 @@ func eventually(t testing.TB, try func(context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), serverTimeout)
 	defer cancel()
-	if err := retry(ctx, try); err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, retry(ctx, try))
 }
 
 // awaitCondition returns when a condition in SQL is true.
@@ -42,9 +42,7 @@ func (s *Server) signal(t testing.TB, signal syscall.Signal) {
 // Stop shuts the server down cleanly and keeps it down until [Server.Resume].
 func (s *Server) Stop(t testing.TB) {
 	t.Helper()
-	if err := os.WriteFile(filepath.Join(s.process.dir, "stopped"), nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, os.WriteFile(filepath.Join(s.process.dir, "stopped"), nil, 0o600))
 	s.signal(t, syscall.SIGINT)
 	eventually(t, func(context.Context) error {
 		if _, err := s.process.pid(); !errors.Is(err, fs.ErrNotExist) {
@@ -57,9 +55,7 @@ func (s *Server) Stop(t testing.TB) {
 // Resume starts a stopped server and waits until it accepts queries.
 func (s *Server) Resume(t testing.TB) {
 	t.Helper()
-	if err := os.Remove(filepath.Join(s.process.dir, "stopped")); err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, os.Remove(filepath.Join(s.process.dir, "stopped")))
 	s.awaitCondition(t, "true")
 }
 
@@ -89,17 +85,13 @@ type Standby struct {
 func (s *Server) StartStandby(t testing.TB) *Standby {
 	t.Helper()
 	p, err := newProcess("", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	backup := p.newCommand(filepath.Join(s.bin, "pg_basebackup"), "--pgdata=data", "--write-recovery-conf", "--checkpoint=fast", "--no-sync", "--dbname="+s.AdminDSN("postgres"))
 	if out, err := backup.CombinedOutput(); err != nil {
 		t.Fatalf("pg_basebackup: %v\n%s", errors.Join(err, os.RemoveAll(p.dir)), out)
 	}
 	standby, err := serve(p, s.bin, s.port, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	t.Cleanup(func() { p.input.Close() })
 	standby.serial.Store(s.serial.Load())
 	return &Standby{standby, s}
@@ -110,9 +102,7 @@ func (s *Server) StartStandby(t testing.TB) *Standby {
 func (s *Standby) Lag(t testing.TB) {
 	t.Helper()
 	var flushed string
-	if err := s.primary.queryValue(t.Context(), "SELECT pg_current_wal_flush_lsn()::text", &flushed); err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, s.primary.queryValue(t.Context(), "SELECT pg_current_wal_flush_lsn()::text", &flushed))
 	s.awaitCondition(t, fmt.Sprintf("pg_last_wal_receive_lsn() >= '%s'", flushed))
 	s.Set(t, "primary_conninfo", "")
 	s.awaitCondition(t, "NOT EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'walreceiver')")

@@ -21,7 +21,6 @@ type Forwarder struct {
 	listener   net.Listener
 	delay      atomic.Int64
 	roundTrips atomic.Int64
-	busy       atomic.Int64 // connections with a request or a transaction in progress
 	received   atomic.Int64
 	sent       atomic.Int64
 	ownIDs     atomic.Bool
@@ -158,9 +157,6 @@ func (f *Forwarder) Begun() int64 { return f.begun.Load() }
 // the server is ready for the next, however many packets it takes.
 func (f *Forwarder) RoundTrips() int64 { return f.roundTrips.Load() }
 
-// Idle reports whether no connection has a request or a transaction in progress.
-func (f *Forwarder) Idle() bool { return f.busy.Load() == 0 }
-
 // Received returns how many bytes servers have sent, in total.
 func (f *Forwarder) Received() int64 { return f.received.Load() }
 
@@ -201,7 +197,6 @@ func (f *Forwarder) forwardConn(client net.Conn) {
 			cancel()
 		}
 	}
-	defer progress.close()
 	go func() {
 		defer close(requests)
 		countBegun := sync.OnceFunc(func() { f.begun.Add(1) })

@@ -8,6 +8,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // Pooler is a PgBouncer in front of a [Server]. It serves one database to all of the
@@ -23,9 +25,7 @@ type Pooler struct {
 func (s *Server) StartPooler(t testing.TB, database string, settings ...string) *Pooler {
 	t.Helper()
 	program, err := exec.LookPath("pgbouncer")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	p, err := newProcess("", map[string]string{
 		"users": fmt.Sprintf("%q %q\n", "postgres", adminPassword),
 		"pgbouncer.ini": fmt.Sprintf(`[databases]
@@ -40,9 +40,7 @@ pool_mode = transaction
 %s
 `, database, s.process.dir, s.port, strings.Join(settings, "\n")),
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, err)
 	listening := func(ctx context.Context) error {
 		conn, err := new(net.Dialer).DialContext(ctx, "unix", p.socketPath(s.port))
 		if err != nil {
@@ -50,9 +48,7 @@ pool_mode = transaction
 		}
 		return conn.Close()
 	}
-	if err := p.startServer(listening, "TERM", program, "pgbouncer.ini"); err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, p.startServer(listening, "TERM", program, "pgbouncer.ini"))
 	t.Cleanup(func() { p.input.Close() })
 	return &Pooler{s, p}
 }

@@ -252,9 +252,7 @@ func (s *Server) Login(t testing.TB, database, password, attributes string) (nam
 // Exec runs statements in a connection of their own.
 func (s *Server) Exec(t testing.TB, dsn, statements string) {
 	t.Helper()
-	if err := execStatements(context.Background(), dsn, statements); err != nil {
-		t.Fatal(err)
-	}
+	testkit.NoError(t, execStatements(context.Background(), dsn, statements))
 }
 
 func execStatements(ctx context.Context, dsn, statements string) error {

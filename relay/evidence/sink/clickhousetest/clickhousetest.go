@@ -95,9 +95,7 @@ func start(t testing.TB, script string, profiles map[string]string) *Server {
 
 func (s *Server) writeFile(name, text string) {
 	s.t.Helper()
-	if err := os.WriteFile(filepath.Join(s.dir, name), []byte(text), 0o600); err != nil {
-		s.t.Fatal(err)
-	}
+	testkit.NoError(s.t, os.WriteFile(filepath.Join(s.dir, name), []byte(text), 0o600))
 }
 
 // Start restarts the server after Stop and waits until it is ready.
@@ -111,17 +109,11 @@ func (s *Server) Start() {
 	cmd.Dir, cmd.Env = s.dir, []string{"PATH=" + os.Getenv("PATH"), "TZ=UTC"}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C must reach only the test
 	in, err := cmd.StdinPipe()
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	testkit.NoError(s.t, err)
 	out, err := cmd.StdoutPipe()
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	testkit.NoError(s.t, err)
 	cmd.Stderr = cmd.Stdout
-	if err := cmd.Start(); err != nil {
-		s.t.Fatal(err)
-	}
+	testkit.NoError(s.t, cmd.Start())
 	s.cmd, s.input, s.ended = cmd, in, make(chan struct{})
 	ready, output := make(chan struct{}), new(bytes.Buffer)
 	go func() {
@@ -163,16 +155,12 @@ func (s *Server) DSN(database string) string {
 func (s *Server) Query(statement string) string {
 	s.t.Helper()
 	req, err := http.NewRequest(http.MethodPost, "http://"+s.address+"/", strings.NewReader(statement))
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	testkit.NoError(s.t, err)
 	req.Close = true // an open connection would delay Stop
 	req.Header.Set("X-ClickHouse-User", User)
 	req.Header.Set("X-ClickHouse-Key", Password)
 	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	testkit.NoError(s.t, err)
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode != http.StatusOK {
