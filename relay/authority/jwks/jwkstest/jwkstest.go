@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -37,18 +38,17 @@ type Key struct {
 // NewKey generates a key for EdDSA, ES256, RS256 or PS256.
 func NewKey(alg, kid string) Key {
 	k := Key{Kid: kid, Alg: alg}
-	var err error
 	switch alg {
 	case "EdDSA":
-		_, k.ed, err = ed25519.GenerateKey(rand.Reader)
+		_, private, err := ed25519.GenerateKey(rand.Reader)
+		k.ed = testkit.Must(private, err)
 	case "ES256":
-		k.ec, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+		k.ec = testkit.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 	case "RS256", "PS256":
-		k.rsa, err = rsa.GenerateKey(rand.Reader, 2048)
+		k.rsa = testkit.Must(rsa.GenerateKey(rand.Reader, 2048))
 	default:
 		panic("no key for " + alg)
 	}
-	check(err)
 	return k
 }
 
@@ -58,8 +58,7 @@ func (k Key) JWK() JSON {
 	if k.rsa != nil {
 		j["kty"], j["n"], j["e"] = "RSA", B64(k.rsa.N.Bytes()), "AQAB"
 	} else if k.ec != nil {
-		point, err := k.ec.PublicKey.Bytes()
-		check(err)
+		point := testkit.Must(k.ec.PublicKey.Bytes())
 		j["kty"], j["crv"], j["x"], j["y"] = "EC", "P-256", B64(point[1:33]), B64(point[33:])
 	} else {
 		j["kty"], j["crv"], j["x"] = "OKP", "Ed25519", B64(k.ed.Public().(ed25519.PublicKey))
@@ -89,12 +88,12 @@ func (k Key) SignBytes(b []byte) []byte {
 		if k.Alg == "PS256" {
 			opts = &rsa.PSSOptions{Hash: crypto.SHA256, SaltLength: rsa.PSSSaltLengthEqualsHash}
 		}
-		sig, err := k.rsa.Sign(rand.Reader, sum[:], opts)
-		check(err)
-		return sig
+		return testkit.Must(k.rsa.Sign(rand.Reader, sum[:], opts))
 	}
 	r, s, err := ecdsa.Sign(rand.Reader, k.ec, sum[:])
-	check(err)
+	if err != nil {
+		panic(err)
+	}
 	return append(r.FillBytes(make([]byte, 32)), s.FillBytes(make([]byte, 32))...)
 }
 
@@ -126,11 +125,7 @@ func Set(keys ...Key) []byte {
 func B64(b []byte) string { return base64.RawURLEncoding.EncodeToString(b) }
 
 // Marshal returns v as JSON.
-func Marshal(v any) []byte {
-	b, err := json.Marshal(v)
-	check(err)
-	return b
-}
+func Marshal(v any) []byte { return testkit.Must(json.Marshal(v)) }
 
 // Host is a host with an account.
 type Host struct {
@@ -139,13 +134,7 @@ type Host struct {
 }
 
 // NewHost returns a host with new keys.
-func NewHost() Host {
-	key, err := wire.GenerateKey()
-	check(err)
-	cloud, err := wire.GenerateKey()
-	check(err)
-	return Host{key, cloud}
-}
+func NewHost() Host { return Host{testkit.Must(wire.GenerateKey()), testkit.Must(wire.GenerateKey())} }
 
 // Claims returns the claims of a valid token for h that expires ten minutes after now.
 func (h Host) Claims(iss, aud string, now time.Time) JSON {
@@ -276,10 +265,4 @@ func Text(contentType string, body []byte) http.Handler {
 // Status returns a handler that always responds with code and no body.
 func Status(code int) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(code) })
-}
-
-func check(err error) {
-	if err != nil {
-		panic(err)
-	}
 }
