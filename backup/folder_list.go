@@ -37,13 +37,8 @@ func (e Entry) isFailed() bool { return e.Ours && e.Receipt.N > 0 && !e.FailedAt
 func (e Entry) isCounted() bool { return e.Ours && e.Verified && e.Receipt.N > 0 }
 
 // countedBackups returns the entries that count for retention, in the order of list.
-func countedBackups(list []Entry) (kept []Entry) {
-	for _, e := range list {
-		if e.isCounted() {
-			kept = append(kept, e)
-		}
-	}
-	return kept
+func countedBackups(list []Entry) []Entry {
+	return slices.DeleteFunc(slices.Clone(list), func(e Entry) bool { return !e.isCounted() })
 }
 
 // List returns the backups that have manifests, newest first by Receipt.N. It reads

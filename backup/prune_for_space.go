@@ -69,12 +69,7 @@ func (f *Folder) evictBackups(ctx context.Context, d spaceDeficit, why string) (
 	if list, err = f.checkNewest(ctx, list, true); err != nil {
 		return nil, err
 	}
-	err = f.checkDays(ctx, list, true, func() (paths []string) {
-		for _, e := range f.pickForEviction(list, d) {
-			paths = append(paths, e.Path)
-		}
-		return paths
-	})
+	err = f.checkDays(ctx, list, true, func() []string { return pathsOf(f.pickForEviction(list, d)) })
 	if err != nil {
 		return nil, err
 	}

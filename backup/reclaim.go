@@ -55,8 +55,10 @@ const folderTimeout = 5 * time.Second
 const reasonInBucket = "its space is needed, and the bucket has the same backup"
 
 // Dropped returns the paths of the copies that were dropped or, in a dry run, would be.
-func (r *Reclaimer) Dropped() (paths []string) {
-	for _, e := range r.dropped {
+func (r *Reclaimer) Dropped() []string { return pathsOf(r.dropped) }
+
+func pathsOf(list []Entry) (paths []string) {
+	for _, e := range list {
 		paths = append(paths, e.Path)
 	}
 	return paths

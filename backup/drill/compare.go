@@ -68,13 +68,8 @@ func samePart(want, got sqlite.Part) (same bool, text string) {
 
 // readContents returns the restored store's contents, excluding the test hosts.
 func (d *drill) readContents(ctx context.Context, o sqlite.ContentsOptions) (sqlite.Contents, error) {
-	o.Except, o.Progress = d.testHostKeys(), d.rowProgress("compare")
+	o.Except, o.Progress = d.testHostKeys(), func(rows int64) { d.Progress("compare", rows, 0) }
 	return d.st.Contents(ctx, o)
-}
-
-// rowProgress returns a callback that reports a row count as progress with an unknown total.
-func (d *drill) rowProgress(stage string) func(int64) {
-	return func(n int64) { d.Progress(stage, n, 0) }
 }
 
 // checkUntouched checks that the test mail did not change the data of real hosts.

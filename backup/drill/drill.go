@@ -128,9 +128,7 @@ func Run(ctx context.Context, o Options) (Receipt, error) {
 func (o Options) withDefaults() Options {
 	o.Name = cmp.Or(o.Name, o.File)
 	o.Source = cmp.Or(o.Source, FromFile)
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	if o.Now == nil {
 		o.Now = time.Now
 	}

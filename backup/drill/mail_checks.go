@@ -90,7 +90,7 @@ func (d *drill) checkPull(ctx context.Context) error {
 
 func (d *drill) pullAll(ctx context.Context) error {
 	for _, h := range d.hosts {
-		items, err := d.pullQueue(ctx, h, 0)
+		items, err := d.pullQueue(ctx, h)
 		if err != nil {
 			return err
 		}
@@ -171,7 +171,7 @@ func (d *drill) checkAck(ctx context.Context) error {
 
 func (d *drill) checkQueuesEmpty(ctx context.Context) error {
 	for _, h := range d.hosts {
-		items, err := d.pullQueue(ctx, h, 0)
+		items, err := d.pullQueue(ctx, h)
 		if err != nil {
 			return err
 		}

@@ -156,10 +156,9 @@ func (d *drill) verifyAccept(m *testMessage, res client.PushResult) (seq int64, 
 	return acc.Targets[0].Seq, nil
 }
 
-// pullQueue pulls all of a host's items after the given sequence number, and checks that
-// their numbers increase.
-func (d *drill) pullQueue(ctx context.Context, h *testHost, after int64) (items []client.PulledItem, err error) {
-	for {
+// pullQueue pulls all of a host's items, and checks that their sequence numbers increase.
+func (d *drill) pullQueue(ctx context.Context, h *testHost) (items []client.PulledItem, err error) {
+	for after := int64(0); ; {
 		p, err := d.client.Pull(ctx, h.caller, client.PageQuery{After: after, Limit: pageSize, Epoch: d.restored.To})
 		if err != nil {
 			return nil, err

@@ -58,7 +58,7 @@ func (b *beatIndex) mergeInto(ctx context.Context, f *Folder, objects []object) 
 	b.mu.Lock()
 	began, after := time.Now().UTC(), b.listedAt.Add(-beatOverlap).Format(beatTime)
 	b.mu.Unlock()
-	recent, err := f.client.listAfter(ctx, f.at.join(beatFolder), after)
+	recent, err := f.client.list(ctx, f.at.join(beatFolder), after, false)
 	if err != nil {
 		return nil, err
 	}

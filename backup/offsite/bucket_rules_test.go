@@ -96,7 +96,7 @@ func TestGeneratedBucketRules(t *testing.T) {
 					r.wantDownload(p.upload(100))
 				}
 			}
-			_, notes, err := replicas[0].PruneWithNotes(t.Context(), Retention{Keep: 2, StoreCreated: created})
+			_, notes, err := replicas[0].Prune(t.Context(), Retention{Keep: 2, StoreCreated: created})
 			if refused := b.noDelete && !b.appendOnly; (err != nil) != refused || refused && !strings.Contains(err.Error(), "MBX_BACKUP_APPEND_ONLY") {
 				t.Errorf("got %v; want an error that names the setting: %t", err, refused)
 			}
@@ -128,7 +128,7 @@ func TestRefusedAbortIsANote(t *testing.T) {
 	r.imitate(bucketRules{noAbort: true})
 	b, _ := r.upload(1)
 	testkit.Must(r.server.S3.NewMultipartUpload(t.Context(), s3test.Bucket, r.keyOf(b), minio.PutObjectOptions{}))
-	if _, notes, err := r.PruneWithNotes(t.Context(), Retention{StoreCreated: created}); err != nil || len(notes) != 1 {
+	if _, notes, err := r.Prune(t.Context(), Retention{StoreCreated: created}); err != nil || len(notes) != 1 {
 		t.Errorf("got %q, %v; want one note", notes, err)
 	}
 }
@@ -145,7 +145,7 @@ func TestOneRefusedDeleteDoesNotStopPruning(t *testing.T) {
 		}
 		next.ServeHTTP(w, q)
 	})
-	if done, err := r.Prune(t.Context(), Retention{Keep: 1, StoreCreated: created}); err == nil || len(done) != 2 {
+	if done, _, err := r.Prune(t.Context(), Retention{Keep: 1, StoreCreated: created}); err == nil || len(done) != 2 {
 		t.Errorf("got %+v, %v; want two decisions and an error", done, err)
 	}
 	r.wantVerified(3, 2)

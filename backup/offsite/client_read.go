@@ -79,15 +79,11 @@ type object struct {
 
 // listObjects returns everything directly below dir, or an error: never a part.
 func (c *Client) listObjects(ctx context.Context, dir Location) ([]object, error) {
-	return c.listAfter(ctx, dir, "")
+	return c.list(ctx, dir, "", false)
 }
 
-// listAfter is listObjects for the names that sort after the given one.
-func (c *Client) listAfter(ctx context.Context, dir Location, after string) ([]object, error) {
-	return c.list(ctx, dir, after, false)
-}
-
-// list is listAfter. If recursive is set, it returns the objects in the folders instead of the folders.
+// list is listObjects for the names that sort after the given one.
+// If recursive is set, it returns the objects in the folders instead of the folders.
 func (c *Client) list(ctx context.Context, dir Location, after string, recursive bool) (list []object, err error) {
 	if c.err != nil {
 		return nil, c.err

@@ -73,7 +73,7 @@ func (f *Folder) rollbackPassesOver(ctx context.Context, s folderScan) (bool, er
 
 // lacksRestriction reports whether w's records may have a restriction that the store's lack.
 func (f *Folder) lacksRestriction(ctx context.Context, s folderScan, w writer) bool {
-	ours, _ := f.readCombined(ctx, s) // the entries of an unreadable record count as missing
+	ours, _ := f.readCurrentRecords(ctx, s, s.ownRecords(), "").combine(f.openAccess) // the entries of an unreadable record count as missing
 	theirs, err := f.readLineage(ctx, s, w, f.openAccess)
 	return err != nil || s.divergenceFrom(w, ours, theirs).countLacked() > 0
 }

@@ -177,9 +177,7 @@ func (s folderScan) legacyExtent() (highest numbers, modified time.Time) {
 			continue
 		}
 		highest = highest.max(o.number)
-		if o.modified.After(modified) {
-			modified = o.modified
-		}
+		modified = later(modified, o.modified)
 	}
 	return highest, modified
 }

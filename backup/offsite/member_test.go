@@ -62,7 +62,12 @@ func (r *rig) as(m *memoryMember) *rig {
 
 func (r *rig) prune(keep int) {
 	r.Helper()
-	if _, err := r.Prune(r.Context(), Retention{Keep: keep, StoreCreated: created}); err != nil {
+	r.mustPrune(Retention{Keep: keep, StoreCreated: created})
+}
+
+func (r *rig) mustPrune(retention Retention) {
+	r.Helper()
+	if _, _, err := r.Prune(r.Context(), retention); err != nil {
 		r.Fatal(err)
 	}
 }
@@ -266,9 +271,9 @@ func TestReadOnlyClientSendsNoWrite(t *testing.T) {
 	l, _ := r.local(100)
 	_, upload := r.Upload(ctx, r.key, l, nil)
 	_, record := r.PutRecord(ctx, Record{}, PutOptions{Key: r.key})
-	_, prune := r.Prune(ctx, Retention{Keep: 1, StoreCreated: created})
+	_, _, prune := r.Prune(ctx, Retention{Keep: 1, StoreCreated: created})
 	// This only has the upload to abort. MinIO lists it in a pass whose errors do not count.
-	if _, err := r.Prune(ctx, Retention{Keep: 2, StoreCreated: created}); err != nil && !errors.Is(err, ErrReadOnly) || len(r.server.Uploads()) != 1 {
+	if _, _, err := r.Prune(ctx, Retention{Keep: 2, StoreCreated: created}); err != nil && !errors.Is(err, ErrReadOnly) || len(r.server.Uploads()) != 1 {
 		t.Errorf("abort: got %v and the uploads %q; want the upload kept", err, r.server.Uploads())
 	}
 	for name, err := range map[string]error{"upload": upload, "record": record, "prune": prune,

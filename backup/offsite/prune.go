@@ -47,14 +47,10 @@ const maxFailedDeletes = 3
 // another writer's objects only once they are abandoned. It also removes unfinished backups
 // and multipart uploads, so this store must not be uploading. It returns the decisions
 // that it has applied. In an append-only bucket it removes nothing.
-func (f *Folder) Prune(ctx context.Context, r Retention) ([]backup.Decision, error) {
-	done, _, err := f.PruneWithNotes(ctx, r)
-	return done, err
-}
-
-// PruneWithNotes is Prune, and also describes the old versions and multipart uploads that remain.
+//
+// The notes describe the old versions and multipart uploads that remain.
 // They are no error, because the rights to remove them are optional.
-func (f *Folder) PruneWithNotes(ctx context.Context, r Retention) (done []backup.Decision, notes []string, err error) {
+func (f *Folder) Prune(ctx context.Context, r Retention) (done []backup.Decision, notes []string, err error) {
 	r.DryRun = r.DryRun || f.client.appendOnly
 	var s folderScan
 	if r.DryRun {

@@ -38,9 +38,9 @@ func TestPruneTouchesOnlyOwnObjects(t *testing.T) {
 	for range 4 {
 		r.upload(100)
 	}
-	testkit.Must(r.Prune(t.Context(), Retention{Keep: 2, StoreCreated: created, DryRun: true}))
+	r.mustPrune(Retention{Keep: 2, StoreCreated: created, DryRun: true})
 	r.wantVerified(5, 4, 3, 2, 1)
-	testkit.Must(r.Prune(t.Context(), Retention{Keep: 2, StoreCreated: created}))
+	r.mustPrune(Retention{Keep: 2, StoreCreated: created})
 	r.wantVerified(5, 4, 1)
 	keys := r.server.Keys()
 	if len(keys) != len(untouched)+4 || slices.ContainsFunc(untouched, func(k string) bool { return !slices.Contains(keys, k) }) {
@@ -56,13 +56,13 @@ func TestPruneKeepsTheLastGoodBackup(t *testing.T) {
 	good, goodData := r.upload(100)
 	truncated, data := r.upload(100)
 	r.server.Put(r.keyOf(truncated), data[:10])
-	testkit.Must(r.Prune(t.Context(), Retention{Keep: 1, StoreCreated: created}))
+	r.mustPrune(Retention{Keep: 1, StoreCreated: created})
 	r.wantDownload(good, goodData)
 
 	flipped, data := r.upload(100)
 	data[0] ^= 1
 	r.server.Put(r.keyOf(flipped), data)
-	if _, err := r.Prune(t.Context(), Retention{Keep: 1, StoreCreated: created}); !errors.Is(err, backup.ErrBad) {
+	if _, _, err := r.Prune(t.Context(), Retention{Keep: 1, StoreCreated: created}); !errors.Is(err, backup.ErrBad) {
 		t.Errorf("got %v; want ErrBad", err)
 	}
 	r.wantDownload(good, goodData)
@@ -105,11 +105,11 @@ func TestGeneratedRetention(t *testing.T) {
 				unscheduled := random.IntN(5) < 3
 				at = at.Add(time.Duration(random.IntN(24)) * time.Hour)
 				history.Add(r.uploadAt(at, unscheduled).Receipt.N, at, unscheduled)
-				testkit.Must(r.Prune(t.Context(), Retention{Keep: keep, KeepDaily: history.KeepDaily, Zone: zone, StoreCreated: created}))
+				r.mustPrune(Retention{Keep: keep, KeepDaily: history.KeepDaily, Zone: zone, StoreCreated: created})
 				r.wantVerified(history.Kept(keep)...)
 				testkit.EqualSlices(t, "old versions", r.hidden(), nil)
 			}
-			testkit.Must(r.Prune(t.Context(), Retention{Keep: 1, KeepAll: true, StoreCreated: created}))
+			r.mustPrune(Retention{Keep: 1, KeepAll: true, StoreCreated: created})
 			r.wantVerified(history.Kept(keep)...)
 		})
 	}
@@ -133,6 +133,6 @@ func TestVersionsOfADeletedDailyBackupStay(t *testing.T) {
 	r.server.Delete(key + manifestSuffix)
 	r.server.Delete(key)
 	r.uploadAt(created.AddDate(0, 0, 1), false)
-	testkit.Must(r.Prune(t.Context(), Retention{Keep: 1, KeepDaily: 2, StoreCreated: created}))
+	r.mustPrune(Retention{Keep: 1, KeepDaily: 2, StoreCreated: created})
 	testkit.EqualSlices(t, "old versions", slices.Compact(slices.Sorted(slices.Values(r.hidden()))), []string{key, key + manifestSuffix})
 }

@@ -120,9 +120,7 @@ func (f *Folder) readCurrentRecords(ctx context.Context, s folderScan, refs []re
 			usable[name] = true
 		case err != nil:
 			c.unreadable = append(c.unreadable, name)
-			if c.err == nil {
-				c.err = fmt.Errorf("the latest revocations cannot be read: %w", err)
-			}
+			c.err = cmp.Or(c.err, fmt.Errorf("the latest revocations cannot be read: %w", err))
 		case damage != nil || e.Name != name:
 			c.damaged = append(c.damaged, fmt.Sprintf("the revocation record %s is damaged", f.recordAt(name)))
 		default:

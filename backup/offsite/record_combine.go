@@ -11,11 +11,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// readCombined combines the current records of s.self.
-func (f *Folder) readCombined(ctx context.Context, s folderScan) (revocation.Record, error) {
-	return f.readCurrentRecords(ctx, s, s.ownRecords(), "").combine(f.openAccess)
-}
-
 // readLineage combines the current records of another writer. With an error, which includes a
 // damaged record, the result has the others.
 func (f *Folder) readLineage(ctx context.Context, s folderScan, w writer, open func(envelope) (revocation.Record, error)) (revocation.Record, error) {
@@ -36,9 +31,7 @@ func (c currentRecords) combine(open func(envelope) (revocation.Record, error)) 
 	for _, e := range c.intact {
 		a, err := open(e)
 		if err != nil {
-			if c.err == nil {
-				c.err = fmt.Errorf("open the revocation record %s: %w", e.Name, err)
-			}
+			c.err = cmp.Or(c.err, fmt.Errorf("open the revocation record %s: %w", e.Name, err))
 			continue
 		}
 		list = append(list, a)

@@ -83,9 +83,7 @@ func groupRotations(a revocation.Record) map[wire.PublicKey]*hostHistory {
 			historyOf[k] = h
 		}
 		h.bytes += len(r.Record) + rotationOverhead
-		if r.At.After(h.latest) {
-			h.latest = r.At
-		}
+		h.latest = later(h.latest, r.At)
 	}
 	for _, r := range a.Rotations {
 		add(r.Old, r)

@@ -215,7 +215,7 @@ func TestPruneSparesAWriterThatARecoveryPassedOver(t *testing.T) {
 	x.clock.Advance(abandonedAfter + day)
 	recovered.upload(10)
 	before := x.server.Keys()
-	testkit.Must(recovered.Prune(t.Context(), Retention{Keep: 2, StoreCreated: created, SpareOthers: true}))
+	recovered.mustPrune(Retention{Keep: 2, StoreCreated: created, SpareOthers: true})
 	if got := x.server.Keys(); !slices.Equal(got, before) {
 		t.Errorf("got %q; want %q", got, before)
 	}

@@ -31,8 +31,7 @@ type folderScan struct {
 	spareOthers bool           // see Retention.SpareOthers
 	ownLegacy   []origin       // see adoptOwnBackups
 
-	self  membership // the store's writer, or the new one that its next write creates
-	saved []byte     // the state that the store has saved
+	self membership // the store's writer, or the new one that its next write creates
 }
 
 // scan reads the folder. Only a scan with the records is complete enough for a write.
@@ -49,10 +48,11 @@ func (f *Folder) scan(ctx context.Context, withRecords bool) (s folderScan, err 
 	// ahead of it even if a replica is writing.
 	saved, place := f.reader, ""
 	if f.member != nil {
-		if s.saved, place, err = f.member.Load(ctx); err != nil {
+		var state []byte
+		if state, place, err = f.member.Load(ctx); err != nil {
 			return s, err
 		}
-		saved = parseMembership(s.saved)
+		saved = parseMembership(state)
 	}
 	s.inferWriters(saved.writer)
 	if s.continuesWriter(saved, place, f.hasWritten.Load()) {
@@ -147,9 +147,7 @@ func (f *Folder) scanObjects(ctx context.Context, s *folderScan) error {
 	sizes := map[string]int64{}
 	for _, o := range slices.AppendSeq(objects, maps.Keys(contents)) { // with the beats
 		sizes[o.name] = o.size
-		if o.modified.After(s.now) {
-			s.now = o.modified
-		}
+		s.now = later(s.now, o.modified)
 	}
 	for _, o := range objects {
 		if _, finished := sizes[o.name+manifestSuffix]; !finished && backupName().MatchString(o.name) {

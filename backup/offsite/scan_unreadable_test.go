@@ -272,7 +272,7 @@ func TestPruneKeepsTheLastReadableBackup(t *testing.T) {
 	for _, fail := range readFailures {
 		for _, key := range []string{r.keyOf(newest), r.keyOf(newest) + manifestSuffix} {
 			r.failReads(key, fail)
-			_, _ = r.as(nil).Prune(t.Context(), Retention{Keep: 1, StoreCreated: created}) // it may refuse
+			_, _, _ = r.as(nil).Prune(t.Context(), Retention{Keep: 1, StoreCreated: created}) // it may refuse
 			r.wantDownload(old, data)
 		}
 	}

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"log/slog"
 	"os"
 	"time"
@@ -88,18 +89,14 @@ type Options struct {
 }
 
 func (o *Options) setDefaults() {
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	if o.Now == nil {
 		o.Now = time.Now
 	}
 	if o.Progress == nil {
 		o.Progress = func(string, int64, int64) {}
 	}
-	if o.Checked == nil {
-		o.Checked = new(backup.CheckCache)
-	}
+	o.Checked = cmp.Or(o.Checked, new(backup.CheckCache))
 	if o.Reclaimer == nil {
 		o.Reclaimer = &backup.Reclaimer{Folder: &backup.Folder{StoreDir: o.StoreDir, Free: o.Free, Log: o.Log}}
 	}

@@ -93,7 +93,7 @@ func (p *Plan) Prepare(ctx context.Context, actor string) (err error) {
 	if p.prepared, err = r.prepareJob(ctx, r); err != nil {
 		return err
 	}
-	if p.prepared.sha256 != p.preview.SHA256 {
+	if p.prepared.job.report.SHA256 != p.preview.SHA256 {
 		return errkind.Refused(fmt.Errorf("%s has changed since the plan was made", r.chosen.source))
 	}
 	return nil

@@ -38,10 +38,7 @@ func (c Catalog) firstRecordsTimeout() time.Duration {
 // replaced: an outage of the bucket must not block the restore of a local backup.
 func (r *restorer) readRevocations(ctx context.Context, in store.Info) (list []revocation.Record, err error) {
 	folders := slices.Clone(r.folders)
-	key := r.Key
-	if key.IsZero() {
-		key = in.RelayKey
-	}
+	key := cmp.Or(r.Key, in.RelayKey)
 	if r.own == nil || r.own.Fingerprint() != key.Fingerprint() {
 		r.own = r.Offsite(key)
 	}

@@ -45,13 +45,11 @@ func (r *restorer) prepareJob(ctx context.Context, bucket bucketReader) (prepare
 	if err := j.pause(); err != nil {
 		return nil, err
 	}
-	return &preparedJob{sha256: j.report.SHA256, job: j}, nil
+	return &preparedJob{job: j}, nil
 }
 
 // preparedJob is a restore that waits for the store to be closed.
 type preparedJob struct {
-	sha256 string // of the backup
-
 	job *job // nil once it has ended
 }
 

@@ -73,9 +73,12 @@ func newBucket(e *env) *bucket {
 }
 
 // requestAudit makes the relay compare the bucket with the store soon.
-func (b *bucket) requestAudit() {
+func (b *bucket) requestAudit() { notify(b.wake) }
+
+// notify wakes the goroutine that waits on c, unless a wake-up is already pending.
+func notify(c chan<- struct{}) {
 	select {
-	case b.wake <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }
@@ -83,12 +86,8 @@ func (b *bucket) requestAudit() {
 // UploadSoon makes the relay upload pending changes before its next poll. It does not shorten the
 // pause after a failure.
 func (m *Manager) UploadSoon() {
-	if m.bucketWorker == nil {
-		return
-	}
-	select {
-	case m.bucketWorker.pollNow <- struct{}{}:
-	default:
+	if m.bucketWorker != nil {
+		notify(m.bucketWorker.pollNow)
 	}
 }
 

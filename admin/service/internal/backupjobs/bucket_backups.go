@@ -153,7 +153,7 @@ func (b *bucket) applyRetention(ctx context.Context, r offsite.Retention) (done 
 	if r.SpareOthers, err = store.View(ctx, b.Store, b.RecoveryDegraded); err != nil {
 		return nil, nil, err
 	}
-	return b.Bucket.PruneWithNotes(ctx, r)
+	return b.Bucket.Prune(ctx, r)
 }
 
 // logNotes logs what a prune left in the bucket, and returns it as the end of a run's detail.

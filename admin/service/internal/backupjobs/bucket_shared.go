@@ -122,11 +122,6 @@ func (b *bucket) publishListing(ctx context.Context, list []offsite.Backup, bega
 	})
 }
 
-// loadEntry reads one of the bucket's entries in its own snapshot.
-func (b *bucket) loadEntry[T any](ctx context.Context, kind string) (T, error) {
-	return store.View(ctx, b.Store, func(r store.Reader) (T, error) { return store.EntryJSON[T](r, kind, b.Bucket.URL()) })
-}
-
 // bucketWork is what keepInSync reads from the store.
 type bucketWork struct {
 	pending bool // there are access changes to upload
@@ -155,7 +150,7 @@ func (b *bucket) publishSync(ctx context.Context) error {
 	}
 	url, sync := b.Bucket.URL(), b.lastSync()
 	if sync.RecordAt.IsZero() { // no sync has succeeded in this term
-		old, err := b.loadEntry[bucketSync](ctx, entrySync)
+		old, err := store.View(ctx, b.Store, func(r store.Reader) (bucketSync, error) { return store.EntryJSON[bucketSync](r, entrySync, url) })
 		if err != nil {
 			return err
 		}

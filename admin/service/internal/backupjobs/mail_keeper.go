@@ -49,18 +49,10 @@ func (k *mailKeeper) publish() { k.published.Store(new(k.result)) }
 
 // lastReview may be called by any goroutine.
 func (k *mailKeeper) lastReview() reviewResult {
-	if r := k.published.Load(); r != nil {
-		return *r
-	}
-	return reviewResult{}
+	return *cmp.Or(k.published.Load(), &reviewResult{})
 }
 
-func (k *mailKeeper) requestReview() {
-	select {
-	case k.wake <- struct{}{}:
-	default:
-	}
-}
+func (k *mailKeeper) requestReview() { notify(k.wake) }
 
 // run reviews the bucket when it is asked to, and while there is something to wait for, until ctx ends.
 func (k *mailKeeper) run(ctx context.Context) {

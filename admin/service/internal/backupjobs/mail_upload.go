@@ -1,6 +1,7 @@
 package backupjobs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,10 +61,7 @@ func (u *mailUploader) publish() { u.published.Store(new(u.progress)) }
 
 // lastProgress may be called by any goroutine.
 func (u *mailUploader) lastProgress() uploadProgress {
-	if p := u.published.Load(); p != nil {
-		return *p
-	}
-	return uploadProgress{}
+	return *cmp.Or(u.published.Load(), &uploadProgress{})
 }
 
 // run uploads until ctx ends.
@@ -83,12 +81,7 @@ func (u *mailUploader) run(ctx context.Context) {
 }
 
 // requestRound ends the pause between two rounds. It may be called by any goroutine.
-func (u *mailUploader) requestRound() {
-	select {
-	case u.wake <- struct{}{}:
-	default:
-	}
-}
+func (u *mailUploader) requestRound() { notify(u.wake) }
 
 // runRound uploads what is due, and frees space if the bucket refuses uploads.
 func (u *mailUploader) runRound(ctx context.Context, deadline time.Time) {

@@ -12,7 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
-	"github.com/agentmbx/agentmbx/relay/util/fault"
 )
 
 // shortfallProblem describes a retention shortfall and the next step, or returns "".
@@ -92,14 +91,6 @@ func (e *env) readLastRestore(ctx context.Context) time.Time {
 		e.Log.Warn("cannot read when the store was last restored; the backup's manifest omits it", "err", err)
 	}
 	return at
-}
-
-// logEviction records the result of removing old backups to free disk space.
-func (f *folder) logEviction(ctx context.Context, done []backup.Decision, err error, actor, reason string) {
-	err = errors.Join(err, f.logPrune(ctx, done, actor, reason))
-	if ctx.Err() == nil {
-		fault.Task(f.Log, "remove old backups to free disk space", err)
-	}
 }
 
 // withRemoved adds the backups that were removed before a failure to err, which may be nil.

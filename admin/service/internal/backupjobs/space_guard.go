@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/backoff"
+	"github.com/agentmbx/agentmbx/relay/util/fault"
 )
 
 const (
@@ -111,7 +112,10 @@ func (g *spaceGuard) freeForMail(ctx context.Context, reusable int64) bool {
 // evictForMail reports whether it removed a backup. The caller holds f.lock.
 func (f *folder) evictForMail(ctx context.Context, reusable int64) bool {
 	done, err := f.currentFolder().FreeForMail(ctx, reusable)
-	f.logEviction(ctx, done, err, jobs.BySchedule, "to keep disk space for mail")
+	err = errors.Join(err, f.logPrune(ctx, done, jobs.BySchedule, "to keep disk space for mail"))
+	if ctx.Err() == nil {
+		fault.Task(f.Log, "remove old backups to free disk space", err)
+	}
 	return len(done) > 0
 }
 
