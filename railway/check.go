@@ -214,11 +214,8 @@ type Report struct {
 
 // NewReport returns a report of the findings.
 func NewReport(result string, at time.Time, list []Finding) Report {
-	r := Report{Result: result, At: at.UTC().Truncate(time.Second), Healthy: true, Checks: list}
-	for _, f := range list {
-		r.Healthy = r.Healthy && f.Level != LevelFail
-	}
-	return r
+	failed := slices.ContainsFunc(list, func(f Finding) bool { return f.Level == LevelFail })
+	return Report{Result: result, At: at.UTC().Truncate(time.Second), Healthy: !failed, Checks: list}
 }
 
 // String formats one line per finding, each fix below its finding, and a summary.

@@ -35,10 +35,8 @@ type commandLine struct {
 
 // commandNames lists what the command line completes. Screens without a tab come first
 // because they are not visible elsewhere.
-func (m app) commandNames() (names []string) {
-	for _, s := range m.namedScreens() {
-		names = append(names, s.Name)
-	}
+func (m app) commandNames() []string {
+	names := kit.Map(m.namedScreens(), func(s screens.Entry) string { return s.Name })
 	return slices.Concat(names, tabNames, []string{"help", "quit"})
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
+	"fmt"
 	"os"
 	"os/signal"
 	"strconv"
@@ -15,7 +16,9 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 	"github.com/charmbracelet/x/term"
 
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/fault"
+	"github.com/agentmbx/agentmbx/tui/internal/kit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 	_ "github.com/agentmbx/agentmbx/tui/noquery"
 )
@@ -100,4 +103,31 @@ func withDefaultSize(_ tea.Model, msg tea.Msg) tea.Msg {
 		return cmp.Or(reported, max(0, min(set, maxCells)), usual)
 	}
 	return tea.WindowSizeMsg{Width: orElse(size.Width, "COLUMNS", widget.UsualWidth), Height: orElse(size.Height, "LINES", 24)}
+}
+
+// onceLines is the most lines that Once draws for a screen.
+const onceLines = 64
+
+// Once draws the first view of every numbered tab as plain text, w columns wide.
+func Once(ctx context.Context, o Options, w int) (_ string, err error) {
+	o.Colour = false
+	m := newApp(o)
+	m.w, m.h, m.hasStatus = max(w, minWidth), onceLines+frameLines, true
+	var b strings.Builder
+	fmt.Fprintf(&b, "agentmbx relay · %s · %s\n\n", widget.Sanitise(kit.Join(" · ", o.Context, o.Where)), display.Time(m.now))
+	if m.status, err = m.service.Status(ctx); err != nil {
+		return b.String(), err
+	}
+	e := m.env()
+	e.Role = kit.Snapshot
+	for i, t := range m.tabs {
+		s, err := kit.LoadNow(ctx, e, t.Screen)
+		if err != nil {
+			return b.String(), fmt.Errorf("%s: %w", t.Title(), err)
+		}
+		fmt.Fprintf(&b, "== %d %s ==\n", i+1, t.Title())
+		lines := kit.Map(strings.Split(clipView(s.View(e), m.w, onceLines), "\n"), func(line string) string { return strings.TrimRight(line, " ") })
+		b.WriteString(strings.TrimRight(strings.Join(lines, "\n"), "\n") + "\n\n")
+	}
+	return m.encodeForTerminal(strings.TrimRight(b.String(), "\n") + "\n"), nil
 }

@@ -67,10 +67,7 @@ const minDialogText = 2
 func (d Dialog) layout(e Env) (text, form []string, height int) {
 	w, h := d.width(e)-4, e.Height-2
 	form, focus := d.formLines(e, w)
-	var note []string
-	for _, l := range widget.Wrap(d.warning, w, min(3, h-1)) {
-		note = append(note, e.Theme.Warn(l))
-	}
+	note := Map(widget.Wrap(d.warning, w, min(3, h-1)), e.Theme.Warn)
 	text = d.textLines(e, w, h-len(form)-len(note))
 	if len(text)+1+len(form)+len(note) <= h {
 		text = append(text, "")
@@ -125,9 +122,7 @@ func (d Dialog) formLines(e Env, w int) (lines []string, focus int) {
 	if d.focus == n {
 		request = "To confirm, type " + d.ConfirmWord
 	}
-	for _, l := range widget.Wrap(cmp.Or(d.Caution, "This cannot be undone.")+" "+request, w, 4) {
-		lines = append(lines, e.Theme.Alarm(l))
-	}
+	lines = append(lines, Map(widget.Wrap(cmp.Or(d.Caution, "This cannot be undone.")+" "+request, w, 4), e.Theme.Alarm)...)
 	ask(n, "confirm: ", d.typedWord, "")
 	return lines, focus
 }

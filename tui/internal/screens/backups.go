@@ -45,11 +45,8 @@ func newBackups() kit.Screen {
 				return withReplacedStores(ctx, e.Service, groupBackups(list, drills)), nil
 			})
 		},
-		Texts: func(r backupRow) (paths []string) {
-			for _, e := range r.copies {
-				paths = append(paths, e.Path)
-			}
-			return paths
+		Texts: func(r backupRow) []string {
+			return kit.Map(r.copies, func(e backup.Entry) string { return e.Path })
 		},
 		Summary: runsInProgress, Below: newDrills(history),
 		Actions: []kit.Action[backupRow]{

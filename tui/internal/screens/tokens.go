@@ -70,27 +70,21 @@ func parseToken(f kit.Form) (a admin.CreateTokenAction, err error) {
 }
 
 func revokeTokenDialog(e kit.Env, rows []relay.AdminToken) kit.Dialog {
-	d := tokenRevocationDialog(e, rows[0], admin.RevokeTokenAction{})
-	d.Title = "Revoke token " + rows[0].Name + " and what it created?"
-	d.Lines = []string{"The relay refuses its next request and ends its open ones. To renew a token, keep its descendants (K) instead."}
-	return d
+	return tokenRevocationDialog(e, rows[0], admin.RevokeTokenAction{}, "Revoke token "+rows[0].Name+" and what it created?",
+		"The relay refuses its next request and ends its open ones. To renew a token, keep its descendants (K) instead.")
 }
 
 func revokeRenewedTokenDialog(e kit.Env, rows []relay.AdminToken) kit.Dialog {
-	d := tokenRevocationDialog(e, rows[0], admin.RevokeTokenAction{KeepDescendants: true})
-	d.Title = "Revoke token " + rows[0].Name + " and keep what it created?"
-	d.Lines = []string{"The relay refuses its next request and ends its open ones."}
-	return d
+	return tokenRevocationDialog(e, rows[0], admin.RevokeTokenAction{KeepDescendants: true}, "Revoke token "+rows[0].Name+" and keep what it created?",
+		"The relay refuses its next request and ends its open ones.")
 }
 
 func revokeStolenTokenDialog(e kit.Env, rows []relay.AdminToken) kit.Dialog {
-	d := tokenRevocationDialog(e, rows[0], admin.RevokeTokenAction{Stolen: true})
-	d.Title = "Revoke stolen token " + rows[0].Name + " and its descendants?"
-	return d
+	return tokenRevocationDialog(e, rows[0], admin.RevokeTokenAction{Stolen: true}, "Revoke stolen token "+rows[0].Name+" and its descendants?")
 }
 
-// tokenRevocationDialog returns a dialog without a title, which plans and applies a revocation of t.
-func tokenRevocationDialog(e kit.Env, t relay.AdminToken, revoke admin.RevokeTokenAction) kit.Dialog {
+// tokenRevocationDialog returns a dialog that plans and applies a revocation of t.
+func tokenRevocationDialog(e kit.Env, t relay.AdminToken, revoke admin.RevokeTokenAction, title string, text ...string) kit.Dialog {
 	revoke.Name = t.Name
 	if revoke.Stolen || t.State != relay.TokenActive { // a newer token may have its name
 		revoke.Name = t.ID
@@ -100,7 +94,7 @@ func tokenRevocationDialog(e kit.Env, t relay.AdminToken, revoke admin.RevokeTok
 		call.Action, call.DryRun = a, dryRun
 		return e.Service.RevokeToken(ctx, call)
 	}
-	return kit.Dialog{TakesAccess: true, ConfirmWord: t.Name, Reason: kit.OptionalReason,
+	return kit.Dialog{Title: title, Lines: text, TakesAccess: true, ConfirmWord: t.Name, Reason: kit.OptionalReason,
 		Plan: func(ctx context.Context) (lines []string, _ error) {
 			r, err := run(ctx, admin.Action{Actor: e.Actor}, true)
 			if warning := describe.OwnTokenWarning(r); warning != "" {
