@@ -18,7 +18,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/server/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -222,7 +221,7 @@ func (c *crashLog) parseLine(line string) {
 func TestCrashDuringAdminActions(t *testing.T) {
 	t.Parallel()
 	rounds := 3
-	if storetest.RaceDetector { // extra rounds find no more races
+	if testkit.RaceDetector { // extra rounds find no more races
 		rounds = 1
 	}
 	if n, err := strconv.Atoi(os.Getenv("MBX_TORTURE_ROUNDS")); err == nil && n > 0 {

@@ -7,7 +7,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/server/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -17,7 +16,7 @@ import (
 // work. A new key is refused, and an enrolled one can enrol again.
 func TestHundredThousandOfOneName(t *testing.T) {
 	t.Parallel()
-	if storetest.RaceDetector {
+	if testkit.RaceDetector {
 		t.Skip("single goroutine, and too slow under the race detector")
 	}
 	r := newRig(t, limits(func(l *relay.Limits) {

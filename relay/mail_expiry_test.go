@@ -1,7 +1,5 @@
 package relay_test
 
-//test:file core
-
 import (
 	"context"
 	"encoding/json"
@@ -13,11 +11,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/server/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
+
+//test:file core
 
 // dedup reports whether the store has a dedup row for a sender's item.
 func (r *rig) dedup(from *wiretest.Host, it wire.PushItem) (known bool) {
@@ -186,7 +185,7 @@ func TestExpiryFrom(t *testing.T) {
 //test:slow
 func TestSweepBounds(t *testing.T) {
 	t.Parallel()
-	if storetest.RaceDetector {
+	if testkit.RaceDetector {
 		t.Skip("single goroutine, and too slow under the race detector")
 	}
 	hook := &hookStore{}

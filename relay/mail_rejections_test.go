@@ -12,7 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/server/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -231,7 +230,7 @@ func draftOf(from *wiretest.Host, it wire.PushItem, h *wiretest.Host) wire.Envel
 // number of refusals and the length of their text are limited.
 func TestRefusalLogIsBounded(t *testing.T) {
 	t.Parallel()
-	if storetest.RaceDetector {
+	if testkit.RaceDetector {
 		t.Skip("single goroutine, and too slow under the race detector")
 	}
 	r := newRig(t, limits(func(l *relay.Limits) { l.PushesPerMinute = 1_000_000 }))

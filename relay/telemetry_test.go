@@ -1,7 +1,5 @@
 package relay_test
 
-//test:file core
-
 import (
 	"fmt"
 	"sync"
@@ -11,11 +9,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/server/relaytest"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
+
+//test:file core
 
 // lastSlots formats the last three slots.
 func lastSlots(list []int64) string { return fmt.Sprint(list[len(list)-3:]) }
@@ -189,7 +188,7 @@ func TestLastSeen(t *testing.T) {
 // A heartbeat stores a bounded number of hosts; the next ones store the rest.
 func TestLastSeenIsStoredInBatches(t *testing.T) {
 	t.Parallel()
-	if storetest.RaceDetector {
+	if testkit.RaceDetector {
 		t.Skip("single goroutine, and too slow under the race detector")
 	}
 	r := newRig(t)

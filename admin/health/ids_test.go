@@ -20,7 +20,7 @@ import (
 // homonyms lists the files in which the spelling of an ID names something else. Most of these
 // names are stored, so they must not follow a condition's ID.
 var homonyms = map[string][]string{
-	"admin/log_gaps.go":                   {SweepHeld.ID},      // a kind of log entry
+	"admin/log.go":                        {SweepHeld.ID},      // a kind of log entry
 	"relay/admin_log.go":                  {SweepHeld.ID},      // the same
 	"relay/clock_jump.go":                 {SweepHeld.ID},      // the same
 	"admin/service/evidence.go":           {EvidencePoison.ID}, // the name of a list in its cursors

@@ -12,7 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -99,7 +98,7 @@ func (r *forecastRig) deliverMail(messages int) {
 //test:slow
 func TestForecastIsCloseToTheFinalSize(t *testing.T) {
 	t.Parallel()
-	if storetest.RaceDetector {
+	if testkit.RaceDetector {
 		t.Skip("single goroutine, and too slow under the race detector")
 	}
 	r := newForecastRig(t, 1<<30)

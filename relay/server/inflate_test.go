@@ -17,7 +17,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -105,7 +104,7 @@ var inflateAll = flag.Bool("inflate-all", false, "try every inflated value in ev
 //
 //test:slow
 func TestInflatedRequests(t *testing.T) {
-	if storetest.RaceDetector {
+	if testkit.RaceDetector {
 		t.Skip("the race detector changes allocations")
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // a collection empties the pool of body buffers

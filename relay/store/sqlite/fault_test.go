@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
 // openWithoutWriter opens a store and stops its writer, so that the test can form groups
@@ -155,7 +156,7 @@ func (x *faultTable) stateWithoutFault(returned []bool) string {
 // tries is how often a run is repeated until its statements, some of which follow the
 // order of a map, match the recorded ones.
 func (x *faultTable) tries() int {
-	if storetest.RaceDetector {
+	if testkit.RaceDetector {
 		return 3
 	}
 	return 300 // some map orders occur in only one run of eight
@@ -247,7 +248,7 @@ func (x *faultTable) injectFault(at int, query string, applied bool, inside int,
 			break
 		}
 		if try == x.tries() {
-			if !storetest.RaceDetector {
+			if !testkit.RaceDetector {
 				t.Fatalf("%s: never reached", what)
 			}
 			return false

@@ -11,7 +11,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -58,4 +58,4 @@ func openQuickly(t *testing.T, o Options) (*Store, error) {
 }
 
 // runsSample reports whether fault tables and random tests run a sample of their cases.
-func runsSample() bool { return testing.Short() || storetest.RaceDetector }
+func runsSample() bool { return testing.Short() || testkit.RaceDetector }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -60,7 +61,7 @@ func testRandomWrites(h *Harness) {
 	}
 	m := newModel(h.readInfo(), h.floor.Load)
 	writes := 400
-	if RaceDetector || testing.Short() {
+	if testkit.RaceDetector || testing.Short() {
 		writes = 100
 	}
 	for i := range writes {
