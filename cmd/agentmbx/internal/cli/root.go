@@ -22,12 +22,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
-// newRoot builds the whole tree of commands.
-func newRoot(e cmdutil.Streams) *cobra.Command { return newRootFor(e, nil) }
-
-// newRootFor builds enough of the tree to run args. Agents run a host's commands for every
-// message, so those do not wait for the much larger rest of the tree.
-func newRootFor(e cmdutil.Streams, args []string) *cobra.Command {
+// newRoot builds enough of the tree to run args, or without them all of it. Agents run a host's
+// commands for every message, so those do not wait for the much larger rest of the tree.
+func newRoot(e cmdutil.Streams, args ...string) *cobra.Command {
 	root := cmdutil.NewGroup(&cobra.Command{
 		Use:   "agentmbx",
 		Short: "Send mail between agents on different machines, or run a relay",

@@ -53,7 +53,7 @@ func TestHelpIsTheSameInAPartialTree(t *testing.T) {
 	eachCommand(t, func(t *testing.T, cmd *cobra.Command) {
 		args := append(strings.Fields(cmd.CommandPath())[1:], "-h")
 		var got, want bytes.Buffer
-		for _, root := range []*cobra.Command{newRootFor(cmdutil.Streams{Out: &got}, args), newRoot(cmdutil.Streams{Out: &want})} {
+		for _, root := range []*cobra.Command{newRoot(cmdutil.Streams{Out: &got}, args...), newRoot(cmdutil.Streams{Out: &want})} {
 			root.SetArgs(args)
 			if err := root.Execute(); err != nil {
 				t.Fatal(err)

@@ -37,7 +37,7 @@ func Main(args []string, in io.Reader, out, errw io.Writer) int {
 	log.SetOutput(io.Discard)
 
 	e := cmdutil.Streams{In: cmdutil.Interruptible(ctx, in, errw), Out: out, Err: errw, Target: suggest.New(Tree)}
-	root := newRootFor(e, args)
+	root := newRoot(e, args...)
 	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) { // only when completing, as cobra never frees registrations
 		addCompletions(root)
 	} else {

@@ -27,14 +27,21 @@ type ActionFlags struct {
 	cmd *cobra.Command // nil unless BindAction set it
 }
 
-// BindAction adds the flags of an admin action to a command.
-func BindAction(cmd *cobra.Command, requireReason bool) *ActionFlags {
-	f := &ActionFlags{cmd: cmd}
-	cmd.Flags().StringVar(&f.Reason, "reason", "", "`reason` to record in the relay log")
+// BindConfirmation adds the flags --yes and --dry-run to a command.
+func BindConfirmation(cmd *cobra.Command) *ActionFlags {
+	f := &ActionFlags{}
 	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&f.DryRun, "dry-run", false, dryRunUsage)
-	cmd.Flags().BoolVar(&f.JSON, "json", false, "print JSON")
 	cmd.MarkFlagsMutuallyExclusive("yes", "dry-run")
+	return f
+}
+
+// BindAction adds the flags of an admin action to a command.
+func BindAction(cmd *cobra.Command, requireReason bool) *ActionFlags {
+	f := BindConfirmation(cmd)
+	f.cmd = cmd
+	cmd.Flags().StringVar(&f.Reason, "reason", "", "`reason` to record in the relay log")
+	cmd.Flags().BoolVar(&f.JSON, "json", false, "print JSON")
 	if requireReason {
 		cmd.Flags().Lookup("reason").Usage += " (required)"
 		Require(cmd, "reason")

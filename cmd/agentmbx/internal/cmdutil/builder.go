@@ -15,6 +15,17 @@ type Builder[S any] struct {
 	Open func(ctx context.Context, fn func(S) error) error
 }
 
+// NewBuilder returns the builder of a command whose S, which read returns, needs no closing.
+func NewBuilder[S any](e Streams, cmd *cobra.Command, read func() (S, error)) Builder[S] {
+	return Builder[S]{Streams: e, Cmd: cmd, Open: func(_ context.Context, fn func(S) error) error {
+		on, err := read()
+		if err != nil {
+			return err
+		}
+		return fn(on)
+	}}
+}
+
 // Run completes a command that prints its own output.
 func (b Builder[S]) Run(run func(ctx context.Context, on S, args []string) error) *cobra.Command {
 	b.Cmd.RunE = func(cmd *cobra.Command, args []string) error {

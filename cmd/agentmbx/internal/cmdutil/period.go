@@ -12,7 +12,7 @@ import (
 
 // BindSince adds --since to a command. rows completes "only ... from this time on".
 func BindSince(cmd *cobra.Command, rows string, since *time.Time) {
-	bindPastTime(cmd, "since", "only "+rows+" from this `time` on: an age such as 12h, or YYYY-MM-DD HH:MM (UTC)", since)
+	BindPastTime(cmd, "since", "only "+rows+" from this `time` on: an age such as 12h, or YYYY-MM-DD HH:MM (UTC)", since)
 	WarnOfFutureSince(cmd, since)
 }
 
@@ -31,7 +31,7 @@ func WarnOfFutureSince(cmd *cobra.Command, since *time.Time) {
 // BindPeriod adds --since and --until to a command.
 func BindPeriod(cmd *cobra.Command, rows string, since, until *time.Time) {
 	BindSince(cmd, rows, since)
-	bindPastTime(cmd, "until", "only "+rows+" before this `time`", until)
+	BindPastTime(cmd, "until", "only "+rows+" before this `time`", until)
 	Check(cmd, func([]string) error {
 		if !until.IsZero() && !since.Before(*until) {
 			return errkind.Usage(fmt.Errorf("--since (%s) must be earlier than --until (%s)", TimeOrDash(*since), TimeOrDash(*until)))
@@ -40,7 +40,8 @@ func BindPeriod(cmd *cobra.Command, rows string, since, until *time.Time) {
 	})
 }
 
-func bindPastTime(cmd *cobra.Command, name, usage string, t *time.Time) {
+// BindPastTime adds a flag that sets t as [PastTime] parses it.
+func BindPastTime(cmd *cobra.Command, name, usage string, t *time.Time) {
 	value := cmd.Flags().String(name, "", usage)
 	Check(cmd, func([]string) (err error) {
 		*t, err = PastTime("--"+name, *value, time.Now())

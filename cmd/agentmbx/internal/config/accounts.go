@@ -11,6 +11,7 @@ import (
 	"unicode"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/netutil"
@@ -24,20 +25,14 @@ type AccountSettings struct {
 	IsChosen       bool   // a source gives Authority
 }
 
-const (
-	authorityHostKey  = "host-key"
-	authorityApproval = "approval"
-	authorityJWKS     = "jwks"
-)
-
 // AnswersFile keeps what the operator typed for a "relay init" that failed, in the store's folder.
 const AnswersFile = ".init-answers"
 
 // Hosted reports whether hosts need an account token to enrol.
-func (a AccountSettings) Hosted() bool { return a.Authority == authorityJWKS }
+func (a AccountSettings) Hosted() bool { return a.Authority == relay.AuthorityJWKS }
 
 // Approval reports whether hosts need the operator's approval or an invite to enrol.
-func (a AccountSettings) Approval() bool { return a.Authority == authorityApproval }
+func (a AccountSettings) Approval() bool { return a.Authority == relay.AuthorityApproval }
 
 // AuthorityIsSet reports whether the last read found an authority, instead of using the default.
 func (r *Reader) AuthorityIsSet() bool { return r.sources["authority"].kind != "default" }
@@ -84,7 +79,7 @@ func (r *Reader) AuthorityPredates(storeDir string, t time.Time) bool {
 func (s Settings) OpenEnrolmentWarning() string {
 	const risk = "any host that can reach it may enrol: set MBX_RELAY_AUTHORITY=approval to admit only your own"
 	switch {
-	case s.Accounts.Authority != authorityHostKey, s.IsAuthorityMisspelt():
+	case s.Accounts.Authority != relay.AuthorityHostKey, s.IsAuthorityMisspelt():
 	case !netutil.IsLoopback(s.Bind):
 		return "the relay listens on " + s.Bind + " and " + risk
 	case s.TrustProxy != "":

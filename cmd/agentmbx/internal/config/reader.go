@@ -2,7 +2,6 @@ package config
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -135,13 +134,7 @@ func (r *Reader) ReadForClient() (Settings, error) {
 
 // Builder returns the builder of a command that works on the settings.
 func (r *Reader) Builder(e cmdutil.Streams) cmdutil.Builder[Settings] {
-	return cmdutil.Builder[Settings]{Streams: e, Cmd: r.cmd, Open: func(_ context.Context, fn func(Settings) error) error {
-		s, err := r.Read()
-		if err != nil {
-			return err
-		}
-		return fn(s)
-	}}
+	return cmdutil.NewBuilder(e, r.cmd, r.Read)
 }
 
 // ReadAll is like Read, but returns the errors separately. Invalid settings have

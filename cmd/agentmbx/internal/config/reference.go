@@ -70,10 +70,8 @@ func Page() []byte {
 func settingsGroup(key string) string {
 	first, _, _ := strings.Cut(key, ".")
 	for _, g := range settingsGroups {
-		for _, k := range g.keys {
-			if k == first {
-				return g.title
-			}
+		if slices.Contains(g.keys, first) {
+			return g.title
 		}
 	}
 	return settingsGroups[0].title

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
 	"github.com/agentmbx/agentmbx/relay/util/fault"
 	"github.com/agentmbx/agentmbx/relay/util/input"
 	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
@@ -82,10 +83,8 @@ func (f *SecretFiles) Watch(ctx context.Context, log *slog.Logger) {
 	var previous error
 	var reported string // even a first success is reported, which resolves the alert of an earlier process
 	for f != nil {
-		select {
-		case <-ctx.Done():
+		if backoff.Sleep(ctx, secretCheckEvery) != nil {
 			return
-		case <-time.After(secretCheckEvery):
 		}
 		err := f.apply(table)
 		isSettled := err == nil || previous != nil // a single failure may be a file that is being replaced

@@ -121,16 +121,22 @@ func existsError(path string) error {
 	return errkind.Refused(fmt.Errorf("%s exists with other settings, and was not changed: edit it, or move it away and run this command again", path))
 }
 
+// WriteInitFile is safefile.Write for a file of "relay init". Under root, it gets its folder's owner.
+func WriteInitFile(path string, data []byte, replace bool) error {
+	tmp, err := safefile.CreateTemp(filepath.Dir(path), ".init-*.partial")
+	if err != nil {
+		return err
+	}
+	return safefile.WriteVia(tmp, path, data, replace)
+}
+
 // Save writes private files, and replaces none. Under root, a file gets its folder's owner.
 func Save(storeDir string, files []SavedFile) error {
 	if err := sqlite.MakeFolder(storeDir); err != nil {
 		return err
 	}
 	for _, f := range files {
-		tmp, err := safefile.CreateTemp(filepath.Dir(f.Path), ".init-*.partial")
-		if err == nil {
-			err = safefile.WriteVia(tmp, f.Path, f.content, false)
-		}
+		err := WriteInitFile(f.Path, f.content, false)
 		if errors.Is(err, fs.ErrExist) {
 			if old, err := safefile.Read(f.Path, maxSettingsFile); err != nil {
 				return fmt.Errorf("%s exists, and was not changed: %w", f.Path, err)

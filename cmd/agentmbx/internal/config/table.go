@@ -133,7 +133,7 @@ func (s *Settings) Table() []Setting {
 		{Key: "s3.session_token", Env: []string{"AWS_SESSION_TOKEN"}, value: checked(&s.S3.SessionToken, "text", nil), secret: true, rotates: true,
 			doc: "session token, for temporary credentials"},
 
-		{Key: "authority", Env: []string{"MBX_RELAY_AUTHORITY"}, value: choice(&s.Accounts.Authority, authorityHostKey, authorityApproval, authorityJWKS), def: authorityHostKey, protects: true, agreed: true,
+		{Key: "authority", Env: []string{"MBX_RELAY_AUTHORITY"}, value: choice(&s.Accounts.Authority, relay.AuthorityHostKey, relay.AuthorityApproval, relay.AuthorityJWKS), def: relay.AuthorityHostKey, protects: true, agreed: true,
 			doc: "host-key: any host that can reach the relay may enrol; approval: a host needs the operator's approval or an invite; jwks: a host needs an account token; if unset, the authority that the store remembers applies"},
 		{Key: "issuer", Env: []string{"MBX_RELAY_ISSUER"}, value: trustedURL(&s.Accounts.Issuer, false), agreed: true,
 			doc: "URL of the accounts issuer, spelled exactly as in its tokens"},

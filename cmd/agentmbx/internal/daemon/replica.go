@@ -20,6 +20,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/input"
 )
@@ -111,10 +112,8 @@ func (s *sharedSocket) tryListen(ctx context.Context) error {
 // waitForListener returns the listener once this replica has the socket, or nil when ctx ends.
 func (s *sharedSocket) waitForListener(ctx context.Context, log *slog.Logger) net.Listener {
 	for warned := false; s.listener == nil; {
-		select {
-		case <-ctx.Done():
+		if backoff.Sleep(ctx, socketPoll) != nil {
 			return nil
-		case <-time.After(socketPoll):
 		}
 		if err := s.tryListen(ctx); err != nil && !warned {
 			log.Warn("cannot create the admin socket; admin commands work with "+config.EnvDatabaseURL+" or MBX_ADMIN_URL", "err", err)

@@ -31,6 +31,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/netutil"
@@ -155,11 +156,9 @@ func (s *starter) startWithRetries(ctx context.Context) (*liveRelay, error) {
 			s.log.Error("the relay cannot start; it keeps retrying, and serves only health checks until the error is fixed", "err", text, "every", delay.Round(time.Second).String(), "address", s.address)
 		}
 		s.alarm.failAttempt(ctx, why)
-		select {
-		case <-ctx.Done():
+		if backoff.Sleep(ctx, delay) != nil {
 			s.log.Info("stopped during start-up")
 			return nil, nil
-		case <-time.After(delay):
 		}
 	}
 }

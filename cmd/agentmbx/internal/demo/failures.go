@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
@@ -78,10 +79,8 @@ func (d *demo) countInFlight(ctx context.Context) (int, error) {
 // waitAndCheckInFlight sleeps for a short random time, then reports whether any message is
 // in flight.
 func (d *demo) waitAndCheckInFlight(ctx context.Context) (bool, error) {
-	select {
-	case <-time.After(rand.N(50 * time.Millisecond)):
-	case <-ctx.Done():
-		return false, ctx.Err()
+	if err := backoff.Sleep(ctx, rand.N(50*time.Millisecond)); err != nil {
+		return false, err
 	}
 	n, err := d.countInFlight(ctx)
 	return n > 0, err

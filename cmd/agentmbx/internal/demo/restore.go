@@ -37,11 +37,8 @@ func (d *demo) takeBackup(ctx context.Context) error {
 	if err := d.work.stop(); err != nil {
 		return err
 	}
-	id, err := d.sendMessage(ctx, d.home, d.work, "a message that is in the backup")
+	id, err := d.sendAndWait(ctx, d.home, d.work, "a message that is in the backup", "relay-accepted")
 	if err != nil {
-		return err
-	}
-	if err := d.waitForState(ctx, d.home, id, "relay-accepted"); err != nil {
 		return err
 	}
 	var r backup.Manifest
@@ -60,19 +57,13 @@ func (d *demo) takeBackup(ctx context.Context) error {
 	if err := d.waitForState(ctx, d.home, id, host.StateDelivered); err != nil {
 		return err
 	}
-	if id, err = d.sendMessage(ctx, d.work, d.home, "a message delivered after the backup"); err != nil {
-		return err
-	}
-	if err := d.waitForState(ctx, d.work, id, host.StateDelivered); err != nil {
+	if _, err := d.sendAndWait(ctx, d.work, d.home, "a message delivered after the backup", host.StateDelivered); err != nil {
 		return err
 	}
 	if err := d.work.stop(); err != nil {
 		return err
 	}
-	if id, err = d.sendMessage(ctx, d.home, d.work, "a message that only the lost store has"); err != nil {
-		return err
-	}
-	if err := d.waitForState(ctx, d.home, id, "relay-accepted"); err != nil {
+	if _, err := d.sendAndWait(ctx, d.home, d.work, "a message that only the lost store has", "relay-accepted"); err != nil {
 		return err
 	}
 	d.printDetail("After the backup, one more message is delivered and another is queued at the relay.")

@@ -87,14 +87,20 @@ func (d *demo) exchangeMail(ctx context.Context) error {
 		return err
 	}
 	stage("acked", "work's owner marked it as done; home has a second receipt")
-	if id, err = d.sendMessage(ctx, d.work, d.home, "the reply"); err != nil {
-		return err
-	}
-	if err := d.waitForState(ctx, d.work, id, host.StateDelivered); err != nil {
+	if _, err := d.sendAndWait(ctx, d.work, d.home, "the reply", host.StateDelivered); err != nil {
 		return err
 	}
 	d.printDetail("work replies through the relay, and the reply is confirmed too.")
 	return nil
+}
+
+// sendAndWait sends a message, waits until it has the given state, and returns its ID.
+func (d *demo) sendAndWait(ctx context.Context, from, to *demoHost, subject, state string) (string, error) {
+	id, err := d.sendMessage(ctx, from, to, subject)
+	if err != nil {
+		return "", err
+	}
+	return id, d.waitForState(ctx, from, id, state)
 }
 
 // waitForState waits until a sent message's route or one of its confirmations has the given state.
@@ -126,11 +132,8 @@ func (d *demo) rotateKeys(ctx context.Context) error {
 		from, to *demoHost
 		subject  string
 	}{{d.home, d.work, "the first message under the new key"}, {d.work, d.home, "the reply to the new key"}} {
-		id, err := d.sendMessage(ctx, s.from, s.to, s.subject)
+		id, err := d.sendAndWait(ctx, s.from, s.to, s.subject, host.StateDelivered)
 		if err != nil {
-			return err
-		}
-		if err := d.waitForState(ctx, s.from, id, host.StateDelivered); err != nil {
 			return err
 		}
 		// The receipt may arrive before the relay's response to the push.

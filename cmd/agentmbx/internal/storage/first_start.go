@@ -23,12 +23,8 @@ func AllowFirstStart(dir string) error {
 	if err := sqlite.MakeFolder(dir); err != nil {
 		return err
 	}
-	tmp, err := safefile.CreateTemp(dir, ".init-*.partial")
-	if err == nil {
-		const text = "This file lets one start of the relay create its store. That start removes it.\n"
-		err = safefile.WriteVia(tmp, filepath.Join(dir, firstStartFile), []byte(text), true)
-	}
-	if err != nil {
+	const text = "This file lets one start of the relay create its store. That start removes it.\n"
+	if err := config.WriteInitFile(filepath.Join(dir, firstStartFile), []byte(text), true); err != nil {
 		return fmt.Errorf("allow the first start in %s: %w", dir, err)
 	}
 	return nil

@@ -81,13 +81,9 @@ func readKeyFlag(file string) (key wire.PrivateKey, err error) {
 }
 
 // BoundTo returns the public key that an open store is bound to.
-func BoundTo(ctx context.Context, st *sqlite.Store) (key wire.PublicKey, err error) {
-	err = st.View(ctx, func(r store.Reader) error {
-		in, err := r.Info()
-		key = in.RelayKey
-		return err
-	})
-	return key, err
+func BoundTo(ctx context.Context, st *sqlite.Store) (wire.PublicKey, error) {
+	in, err := store.View(ctx, st, store.Reader.Info)
+	return in.RelayKey, err
 }
 
 // FolderKey returns the public key that the store in dir is bound to. It asks the running
@@ -101,9 +97,8 @@ func FolderKey(ctx context.Context, dir string) (pub wire.PublicKey, err error) 
 		return wire.ParsePublicKey(st.Key)
 	}
 	lock, err := sqlite.AcquireLock(ctx, dir, 0, nil)
-	var locked *sqlite.LockedError
 	switch {
-	case errors.As(err, &locked):
+	case errors.As(err, new(*sqlite.LockedError)):
 		return pub, err
 	case err != nil: // in a read-only folder, only a cleanly closed database can be read
 		f, openErr := sqlite.OpenFile(filepath.Join(dir, sqlite.FileName), "")

@@ -141,11 +141,6 @@ func (h *host) dropSession(s *session, err error) {
 	}
 }
 
-// fail starts the delay after a failed request.
-func (h *host) fail(b *client.Backoff, err error) {
-	b.Fail(client.CauseOf(err))
-}
-
 // keepsSession reports whether the long poll continues after err.
 func (h *host) keepsSession(err error) bool { return client.CauseOf(err).Busy }
 
@@ -162,7 +157,7 @@ func (h *host) pushLoop(ctx context.Context) {
 			if !h.keepsSession(err) {
 				h.dropSession(s, err)
 			}
-			h.fail(&h.openBackoff, err)
+			h.openBackoff.Fail(client.CauseOf(err))
 			continue
 		}
 		h.openBackoff.Reset()
@@ -225,7 +220,7 @@ func (h *host) pushAll(ctx context.Context, s *session) (pushed bool, err error)
 		err = h.pushMail(ctx, s)
 	}
 	if h.keepsSession(err) {
-		h.fail(&h.pushBackoff, err)
+		h.pushBackoff.Fail(client.CauseOf(err))
 		return false, nil
 	}
 	return err == nil, err

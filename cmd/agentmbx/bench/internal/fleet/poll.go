@@ -44,7 +44,7 @@ func (h *host) pollLoop(ctx context.Context) {
 		err := h.pull(ctx, s, PollWait)
 		h.receiving.Release(1)
 		if err != nil {
-			h.fail(&h.pullBackoff, err)
+			h.pullBackoff.Fail(client.CauseOf(err))
 			h.dropSession(s, err)
 			signal(h.wake)
 		}

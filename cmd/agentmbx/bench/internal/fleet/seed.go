@@ -169,21 +169,31 @@ func (s *seeder) createHost(i int) error {
 }
 
 func (s *seeder) storeHosts(ctx context.Context) (err error) {
-	dir := filepath.Join(s.dir, StoreDir)
-	key, _, err := relay.LoadKey(dir, "", false)
-	if err != nil {
-		return err
-	}
-	st, err := sqlite.Open(ctx, sqlite.Options{Dir: dir, Key: key.Public()})
+	_, st, err := OpenStore(ctx, filepath.Join(s.dir, StoreDir))
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, st.Close()) }()
 	const step = 500 // hosts in a transaction
-	for first := 0; first < len(s.Hosts) && err == nil; first += step {
+	return InsertAll(ctx, st, len(s.Hosts), step, s.storeHost)
+}
+
+// OpenStore creates a relay's key and store in dir.
+func OpenStore(ctx context.Context, dir string) (wire.PrivateKey, *sqlite.Store, error) {
+	key, _, err := relay.LoadKey(dir, "", false)
+	if err != nil {
+		return key, nil, err
+	}
+	st, err := sqlite.Open(ctx, sqlite.Options{Dir: dir, Key: key.Public()})
+	return key, st, err
+}
+
+// InsertAll calls insert for 0 to n-1, with step calls per transaction.
+func InsertAll(ctx context.Context, st *sqlite.Store, n, step int, insert func(tx store.Tx, i int) error) (err error) {
+	for first := 0; first < n && err == nil; first += step {
 		err = st.Update(ctx, func(tx store.Tx) (err error) {
-			for i := first; i < min(first+step, len(s.Hosts)) && err == nil; i++ {
-				err = s.storeHost(tx, i)
+			for i := first; i < min(first+step, n) && err == nil; i++ {
+				err = insert(tx, i)
 			}
 			return err
 		})

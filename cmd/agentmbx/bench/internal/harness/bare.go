@@ -207,28 +207,28 @@ func preallocate(path string, size int) error {
 // bareClient is the Client of the bare log.
 type bareClient struct{ *pusher }
 
-func (b *bench) startBare(ctx context.Context) (*process, error) {
+func (b *bench) startBare(ctx context.Context) error {
 	dir := b.newDir()
 	key, _, err := relay.LoadKey(dir, "", false)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	// The log grows if a round writes more than this, and keeps that size for the next.
 	const bytesPerSecond = 64 << 20
 	if err := preallocate(filepath.Join(dir, bareFile), int(bytesPerSecond*b.window.Seconds())+1); err != nil {
-		return nil, err
+		return err
 	}
 	p, err := b.startChild(ctx, bareName, dir)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	push, err := b.newPusher(p.url)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	push.key, p.client = key.Public(), bareClient{push}
 	b.report.addNote(bareNote)
-	return p, nil
+	return nil
 }
 
 func (c bareClient) Collect(ctx context.Context) (int64, error) {

@@ -79,11 +79,7 @@ func (b *bench) measureOfflinePushes(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		p, err := b.startServer(ctx, filepath.Base(binary), binary, s.env...)
-		if err != nil {
-			return err
-		}
-		c, err := b.connectRelay(ctx, p)
+		p, c, err := b.startRelay(ctx, filepath.Base(binary), binary, s.env...)
 		if err != nil {
 			return err
 		}
@@ -249,11 +245,7 @@ func (b *bench) measureRecovery(ctx context.Context, delay time.Duration) error 
 
 // fillAndKill runs a relay until its bucket has a backup without mail, and then b.waiting items for each target.
 func (b *bench) fillAndKill(ctx context.Context, env []string) error {
-	p, err := b.startServer(ctx, "relay", b.binary, env...)
-	if err != nil {
-		return err
-	}
-	c, err := b.connectRelay(ctx, p)
+	p, c, err := b.startRelay(ctx, "relay", b.binary, env...)
 	if err != nil {
 		return err
 	}

@@ -230,12 +230,8 @@ func (r *fleetRun) measureIdle(ctx context.Context) error {
 	})
 }
 
-// withMail offers mail while do runs, and then waits until all of it has arrived and is confirmed.
+// withMailAt offers mail at rate while do runs, and then waits until all of it has arrived and is confirmed.
 // It fails if a message is lost or doubled.
-func (r *fleetRun) withMail(ctx context.Context, latency *load.Histogram, do func() error) error {
-	return r.withMailAt(ctx, r.fleet.rate, latency, do)
-}
-
 func (r *fleetRun) withMailAt(ctx context.Context, rate float64, latency *load.Histogram, do func() error) error {
 	before := r.online.Counts()
 	offering, stop := context.WithCancel(ctx)
@@ -268,7 +264,7 @@ func (r *fleetRun) waitForMail(ctx context.Context) error {
 
 func (r *fleetRun) measureLoad(ctx context.Context) error {
 	var latency load.Histogram
-	err := r.withMail(ctx, &latency, func() error {
+	err := r.withMailAt(ctx, r.fleet.rate, &latency, func() error {
 		return r.measureCost(ctx, 0, func() error {
 			var sweep, backup []Figure
 			g, ctx := errgroup.WithContext(ctx)
@@ -327,7 +323,7 @@ func (r *fleetRun) measureRestore(ctx context.Context) error {
 // measureOutage stops every replica under load, calls whileStopped, and measures the time from
 // then until all hosts are served again.
 func (r *fleetRun) measureOutage(ctx context.Context, target time.Duration, whileStopped func() error) error {
-	return r.withMail(ctx, new(load.Histogram), func() error {
+	return r.withMailAt(ctx, r.fleet.rate, new(load.Histogram), func() error {
 		if err := backoff.Sleep(ctx, r.fleet.leadIn); err != nil {
 			return err
 		}

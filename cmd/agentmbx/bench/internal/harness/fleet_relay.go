@@ -91,7 +91,7 @@ func (r *fleetRun) installStore(ctx context.Context, seeded string) error {
 			return err
 		}
 	}
-	key, st, err := openStore(ctx, dir)
+	key, st, err := fleet.OpenStore(ctx, dir)
 	if err != nil {
 		return err
 	}

@@ -23,6 +23,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/bench/internal/fleet"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/server"
@@ -229,7 +230,7 @@ func liftedLimits() (l relay.Limits, env []string) {
 
 // serveProfiled runs the relay's packages under the CPU profiler.
 func serveProfiled(ctx context.Context, dir string, ready func(string)) (err error) {
-	key, st, err := openStore(ctx, dir)
+	key, st, err := fleet.OpenStore(ctx, dir)
 	if err != nil {
 		return err
 	}

@@ -54,9 +54,9 @@ func rowNames(rows []row) (names []string) {
 }
 
 // startRelay runs "relay serve" on the store in b.newDir(), with default settings except
-// for rates and quotas.
-func (b *bench) startRelay(ctx context.Context, name, binary string) (*process, *relayClient, error) {
-	p, err := b.startServer(ctx, name, binary)
+// for rates, quotas and env.
+func (b *bench) startRelay(ctx context.Context, name, binary string, env ...string) (*process, *relayClient, error) {
+	p, err := b.startServer(ctx, name, binary, env...)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -111,7 +111,7 @@ func (b *bench) measurePushes(ctx context.Context, row string, senders, n int) e
 		b.report.addNote(peer.Note)
 	}
 	if senders > 1 {
-		if _, err := b.startBare(ctx); err != nil {
+		if err := b.startBare(ctx); err != nil {
 			return err
 		}
 	}

@@ -9,26 +9,15 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/bench/internal/fleet"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-// openStore creates a relay's key and store in dir.
-func openStore(ctx context.Context, dir string) (wire.PrivateKey, *sqlite.Store, error) {
-	key, _, err := relay.LoadKey(dir, "", false)
-	if err != nil {
-		return key, nil, err
-	}
-	st, err := sqlite.Open(ctx, sqlite.Options{Dir: dir, Key: key.Public()})
-	return key, st, err
-}
 
 // createFullStore creates a store with many hosts, each with queued items from four
 // senders. It inserts in key order, which is minutes faster than random order.
 func (b *bench) createFullStore(ctx context.Context, dir string) (err error) {
-	_, st, err := openStore(ctx, dir)
+	_, st, err := fleet.OpenStore(ctx, dir)
 	if err != nil {
 		return err
 	}
@@ -38,14 +27,15 @@ func (b *bench) createFullStore(ctx context.Context, dir string) (err error) {
 		_, _ = rand.Read(keys[i][:]) // never fails; these hosts sign nothing
 	}
 	slices.SortFunc(keys, func(a, b wire.PublicKey) int { return bytes.Compare(a[:], b[:]) })
+	const step = 1000 // rows in a transaction
 	now := time.Now().UTC().Truncate(time.Millisecond)
-	err = insertAll(ctx, st, len(keys), func(tx store.Tx, i int) error {
+	err = fleet.InsertAll(ctx, st, len(keys), step, func(tx store.Tx, i int) error {
 		return tx.PutEnrolment(store.Enrolment{Key: keys[i], Name: fmt.Sprint("host-", i), AuthorizedBy: "host-key", EnrolledAt: now})
 	})
 	if err != nil {
 		return err
 	}
-	err = insertAll(ctx, st, b.storedItems, func(tx store.Tx, i int) error {
+	err = fleet.InsertAll(ctx, st, b.storedItems, step, func(tx store.Tx, i int) error {
 		to := i / (b.storedItems / len(keys))
 		_, id, w := b.mail.Next()
 		_, err := tx.Insert(store.Item{
@@ -58,18 +48,4 @@ func (b *bench) createFullStore(ctx context.Context, dir string) (err error) {
 		return err
 	}
 	return st.Maintain(ctx)
-}
-
-// insertAll calls insert for 0 to n-1, with 1,000 calls per transaction.
-func insertAll(ctx context.Context, st *sqlite.Store, n int, insert func(tx store.Tx, i int) error) (err error) {
-	const step = 1000
-	for first := 0; first < n && err == nil; first += step {
-		err = st.Update(ctx, func(tx store.Tx) (err error) {
-			for i := first; i < min(first+step, n) && err == nil; i++ {
-				err = insert(tx, i)
-			}
-			return err
-		})
-	}
-	return err
 }

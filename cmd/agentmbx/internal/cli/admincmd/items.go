@@ -115,10 +115,7 @@ The exit code is 4 if the item does not exist.`,
 
 // refPairArgs requires exactly one TARGET SEQ pair.
 func refPairArgs(cmd *cobra.Command, args []string) error {
-	if len(args) == 1 {
-		return fmt.Errorf("SEQ is missing after %q: see %s -h", args[0], cmd.CommandPath())
-	}
-	if err := cmdutil.NArgs(2, 2, "TARGET")(cmd, args); err != nil {
+	if err := cmdutil.ExactArgs("TARGET", "SEQ")(cmd, args); err != nil {
 		return err
 	}
 	_, err := parseSeq(args[1])

@@ -124,10 +124,6 @@ func newAdminJobsRuns(e cmdutil.Streams) *cobra.Command {
 	var since time.Time
 	cmdutil.BindSince(cmd, "runs", &since)
 	return onRelay(e, cmd).List("before", func(ctx context.Context, svc admin.API, args []string) (cmdutil.Pager, error) {
-		var job string
-		if len(args) > 0 {
-			job = args[0]
-		}
 		return cmdutil.List[jobs.Run]{
 			One: "run", Many: "runs",
 			Heading: "ID\tJOB\tSTARTED\tENDED\tOUTCOME\tASKED BY\tDETAIL",
@@ -136,7 +132,7 @@ func newAdminJobsRuns(e cmdutil.Streams) *cobra.Command {
 			},
 			Page: func(p admin.Paging) (admin.Page[jobs.Run], error) {
 				return cmdutil.PageByID(p, func(r jobs.Run) int64 { return r.ID }, func(before int64, limit int) ([]jobs.Run, bool, error) {
-					runs, err := svc.Runs(ctx, admin.RunFilter{Job: job, Since: since, Before: before, Limit: limit + 1}) // an extra row reveals another page
+					runs, err := svc.Runs(ctx, admin.RunFilter{Job: cmp.Or(args...), Since: since, Before: before, Limit: limit + 1}) // an extra row reveals another page
 					return runs[:min(len(runs), limit)], len(runs) > limit, err
 				})
 			},

@@ -190,7 +190,8 @@ func drillWithoutStore(ctx context.Context, e cmdutil.Streams, s config.Settings
 	if offsite.IsURL(a.File) {
 		receipt, err = drillRemote(ctx, e, s, o, space)
 	} else {
-		o.Scratch, o.Record = scratchFolder(s, a.File), verificationRecorder(e, s)
+		o.Scratch = scratchFolder(s, a.File)
+		o.Record = func(r backup.Report, err error) error { recordVerification(e, s, r, err); return nil }
 		space.FreeForFile(ctx, o.Scratch, o.File)
 		receipt, err = drill.Run(ctx, o)
 	}

@@ -214,11 +214,6 @@ func scratchFolder(s config.Settings, path string) string {
 	return (&backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir}).Scratch(size)
 }
 
-// verificationRecorder returns record as a drill's callback.
-func verificationRecorder(e cmdutil.Streams, s config.Settings) func(backup.Report, error) error {
-	return func(r backup.Report, verifyErr error) error { recordVerification(e, s, r, verifyErr); return nil }
-}
-
 // recordVerification records the result of a verification, and reports whether that cleared a mark.
 // If it fails, as on read-only media, it prints a warning and leaves the exit code to
 // the result.

@@ -110,13 +110,7 @@ func (t *Target) Builder(e cmdutil.Streams) cmdutil.Builder[admin.API] {
 // SettingsBuilder returns the builder of a command that may work without the admin service.
 // The command gets [Target.LocalSettings].
 func (t *Target) SettingsBuilder(e cmdutil.Streams) cmdutil.Builder[config.Settings] {
-	return cmdutil.Builder[config.Settings]{Streams: e, Cmd: t.cmd, Open: func(_ context.Context, fn func(config.Settings) error) error {
-		s, err := t.LocalSettings()
-		if err != nil {
-			return err
-		}
-		return fn(s)
-	}}
+	return cmdutil.NewBuilder(e, t.cmd, t.LocalSettings)
 }
 
 // Running reports whether svc is a running relay, and not a store that this process opened.

@@ -91,11 +91,9 @@ func newPoisonAction(e cmdutil.Streams, d poisonAction) *cobra.Command {
 		Example: fmt.Sprintf(`  agentmbx evidence poison %[1]s 17 18 --yes
   agentmbx evidence poison %[1]s --all --file evidence.db`, d.verb),
 	}
-	f := &cmdutil.ActionFlags{}
+	f := cmdutil.BindConfirmation(cmd)
+	cmd.Flag("dry-run").Usage = "count the events without changing them"
 	ids := cmdutil.IDsOrAll(cmd, "an event: see agentmbx evidence poison list", "event IDs", "select every poison event")
-	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do not ask for confirmation")
-	cmd.Flags().BoolVar(&f.DryRun, "dry-run", false, "count the events without changing them")
-	cmd.MarkFlagsMutuallyExclusive("yes", "dry-run")
 	return onOutbox(e, cmd).Report(func(ctx context.Context, o outbox, args []string) (*cmdutil.Result, error) {
 		found, err := filterPoisoned(ctx, o, *ids)
 		if err != nil {

@@ -144,9 +144,8 @@ func (p *putCounts) writeBatch(ctx context.Context, to evidence.Producer) error 
 	}
 	for i, event := range events {
 		written, err := to.Put(ctx, []evidence.Event{event})
-		refusal := (*evidence.RefusedError)(nil)
-		switch {
-		case errors.As(err, &refusal):
+		switch refusal, refused := errors.AsType[*evidence.RefusedError](err); {
+		case refused:
 			p.rejectLine(numbers[i], refusal)
 		case err != nil:
 			return err

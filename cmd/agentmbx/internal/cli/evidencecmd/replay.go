@@ -24,13 +24,9 @@ or has a new version.`,
   agentmbx evidence replay --since "yesterday 09:30" --yes`,
 	}
 	f := &cmdutil.ActionFlags{NoDryRun: true}
-	since := cmd.Flags().String("since", "", "only events delivered since this `time` (UTC unless it has an offset) or age, such as 7d")
 	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do not ask for confirmation")
 	var from time.Time
-	cmdutil.Check(cmd, func([]string) (err error) {
-		from, err = cmdutil.PastTime("--since", *since, time.Now())
-		return err
-	})
+	cmdutil.BindPastTime(cmd, "since", "only events delivered since this `time` (UTC unless it has an offset) or age, such as 7d", &from)
 	cmdutil.WarnOfFutureSince(cmd, &from)
 	return onOutbox(e, cmd).Report(func(ctx context.Context, o outbox, _ []string) (*cmdutil.Result, error) {
 		return runEvidenceReplay(ctx, e, o, f, from)

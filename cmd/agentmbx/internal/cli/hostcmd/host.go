@@ -116,15 +116,6 @@ func (f *homeFlag) withHost(ctx context.Context, log *slog.Logger, fn func(h *ho
 	return hostError(errors.Join(fn(h, o.Home), h.Close()))
 }
 
-// bindConfirmation adds the flags --yes and --dry-run to cmd.
-func bindConfirmation(cmd *cobra.Command) *cmdutil.ActionFlags {
-	f := &cmdutil.ActionFlags{}
-	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do not ask for confirmation")
-	cmd.Flags().BoolVar(&f.DryRun, "dry-run", false, "show what would change without changing it")
-	cmd.MarkFlagsMutuallyExclusive("yes", "dry-run")
-	return f
-}
-
 // hostError classifies a host's error, and adds the next step to some.
 func hostError(err error) error {
 	switch {

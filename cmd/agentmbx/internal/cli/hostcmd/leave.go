@@ -38,7 +38,7 @@ or if the request to end the enrolment fails. Keep the folder then, and run it a
 		Example: `  agentmbx leave --dry-run
   agentmbx leave --yes`,
 	}
-	home, asJSON, f := bindHome(cmd), cmdutil.JSONFlag(cmd), bindConfirmation(cmd)
+	home, asJSON, f := bindHome(cmd), cmdutil.JSONFlag(cmd), cmdutil.BindConfirmation(cmd)
 	force := cmd.Flags().Bool("force", false, "leave even if the relay cannot be used to notify the peers")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		ctx := cmd.Context()

@@ -66,17 +66,9 @@ recipient has not acked.`,
 	}
 	age := cmdutil.AgeFlag(cmd, "remove mail older than this `age`, such as 30d or 12h")
 	unfinished := cmd.Flags().Bool("include-unfinished", false, "also remove failed mail whose alert is not acked, and tasks that are open at their recipient")
-	dryRun := cmd.Flags().Bool("dry-run", false, "show what would change without changing it")
+	dryRun := cmdutil.DryRunFlag(cmd)
 	home := bindHome(cmd)
-	withOptions := func(_ context.Context, fn func(host.Options) error) error {
-		o, err := home.hostOptions()
-		if err != nil {
-			return err
-		}
-		return fn(o)
-	}
-	b := cmdutil.Builder[host.Options]{Streams: e, Cmd: cmd, Open: withOptions}
-	return b.Report(func(ctx context.Context, o host.Options, _ []string) (*cmdutil.Result, error) {
+	return cmdutil.NewBuilder(e, cmd, home.hostOptions).Report(func(ctx context.Context, o host.Options, _ []string) (*cmdutil.Result, error) {
 		p, err := host.Prune(ctx, o, host.PruneOptions{Age: *age, Unfinished: *unfinished, DryRun: *dryRun})
 		if err != nil {
 			return nil, hostError(fmt.Errorf("%s: %w", o.Home, err))

@@ -97,7 +97,7 @@ func (c outboxCommand) bind(e cmdutil.Streams, cmd *cobra.Command) *cobra.Comman
 	cmdutil.Takes(cmd, cmdutil.ID)
 	to := cmdutil.Word.Flag(cmd, "to", "", "only mail for this host, or for this `address` as given to send")
 	all := cmd.Flags().Bool("all", false, "all "+c.state+" mail")
-	mailbox, f := bindMailbox(e, cmd, elseAll), bindConfirmation(cmd)
+	mailbox, f := bindMailbox(e, cmd, elseAll), cmdutil.BindConfirmation(cmd)
 	cmdutil.Check(cmd, func(ids []string) error {
 		hasSelection := len(ids) > 0 || *to != ""
 		emptyTo := cmd.Flags().Changed("to") && *to == ""

@@ -95,13 +95,11 @@ func runBench(ctx context.Context, e cmdutil.Streams, f benchFlags) error {
 // benchError assigns an exit code to an error from load.Run. If no relay is running,
 // it adds the command that starts one.
 func benchError(c load.Config, err error) error {
-	var configErr *load.ConfigError
-	var refusal *load.RefusedError
 	var none *load.NoRelayError
 	switch {
-	case errors.As(err, &configErr):
+	case errors.As(err, new(*load.ConfigError)):
 		return errkind.Usage(err)
-	case errors.As(err, &refusal):
+	case errors.As(err, new(*load.RefusedError)):
 		return errkind.Refused(err)
 	case errors.As(err, &none) && !c.Remote:
 		return fmt.Errorf("%w: start one for this load with: %s", err, benchServeCommand(none))

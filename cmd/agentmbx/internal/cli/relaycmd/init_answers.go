@@ -37,13 +37,9 @@ func readAnswers(storeDir string) (a answers, err error) {
 func (a answers) keep(storeDir string, failure error) error {
 	file, _ := json.Marshal(a) // strings always encode
 	err := sqlite.MakeFolder(storeDir)
-	var tmp *os.File
-	if err == nil {
-		tmp, err = safefile.CreateTemp(storeDir, ".init-*.partial")
-	}
 	path := filepath.Join(storeDir, config.AnswersFile)
 	if err == nil {
-		err = safefile.WriteVia(tmp, path, file, true)
+		err = config.WriteInitFile(path, file, true)
 	}
 	if err != nil {
 		return errors.Join(failure, fmt.Errorf("your answers could not be kept: %w", err))
