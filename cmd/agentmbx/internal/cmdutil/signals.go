@@ -2,8 +2,10 @@ package cmdutil
 
 import (
 	"context"
+	"log/slog"
 	"os"
 	"os/signal"
+	"sync"
 	"sync/atomic"
 	"syscall"
 )
@@ -61,5 +63,22 @@ func SurviveSignals(parent context.Context) (ctx context.Context, stop func()) {
 	return ctx, func() {
 		signal.Stop(brokenPipe)
 		cancel()
+	}
+}
+
+// WarnOnHangup makes SIGHUP log msg instead of ending the process, until stop is called.
+func WarnOnHangup(log *slog.Logger, msg string) (stop func()) {
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for range hangups {
+			log.Warn(msg)
+		}
+	})
+	return func() {
+		signal.Stop(hangups)
+		close(hangups)
+		wg.Wait()
 	}
 }

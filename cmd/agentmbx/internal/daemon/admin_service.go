@@ -1,13 +1,17 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
 	"log/slog"
+	"net"
+	"strconv"
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/backup"
@@ -130,3 +134,14 @@ func (lr *liveRelay) BackupSettings() map[string]string { return BackupSettings(
 func (lr *liveRelay) Monitors() []string { return lr.monitors.Load().marks }
 
 func (lr *liveRelay) JobEnded(run jobs.Run) { lr.hooks.observeRun(run) }
+
+// Setup implements [service.Process].
+func (lr *liveRelay) Setup() admin.Setup {
+	s, m := lr.currentSettings(), lr.monitors.Load()
+	return admin.Setup{
+		PublicURL: s.PublicURL, Listen: cmp.Or(lr.address, net.JoinHostPort(s.Bind, strconv.Itoa(s.Port))), TLS: s.TLSCert != "",
+		Metrics: s.Metrics.OnMailPort(), MetricsToken: s.Metrics.HasToken(), AdminListen: s.Admin.Listen,
+		AlertChannels: m.channels, Heartbeat: m.heartbeatURL != "", Rehearsal: m.rehearsal,
+		Railway: onPlatform(), RestoresByRestart: s.DatabaseURL == "", AgeIdentity: s.AgeIdentity != "" || s.AgeIdentityFile != "",
+	}
+}

@@ -19,10 +19,13 @@ package daemon
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/netip"
+	"net/url"
 	"os"
 	"os/signal"
 	"runtime"
@@ -30,6 +33,7 @@ import (
 	"strconv"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -37,10 +41,13 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/netutil"
 )
 
 // Run runs a relay. It binds the port first and, until the relay is ready, responds there
@@ -262,4 +269,66 @@ func (lr *liveRelay) printStartup(addr net.Addr) {
 		cmdutil.Version, s.Scheme(), addr, adminURL, where, in.Epoch, in.Key.Fingerprint(), source, accounts); err != nil {
 		log.Warn("cannot print the start-up lines to stdout; the relay is serving anyway", "address", addr.String(), "err", err)
 	}
+}
+
+// pathPrefix returns the escaped path of the relay's public URL.
+func pathPrefix(publicURL string) string {
+	u, err := url.Parse(publicURL)
+	if err != nil {
+		return ""
+	}
+	return u.EscapedPath()
+}
+
+// warnPublicURL logs a public URL that hosts would refuse. The relay still
+// starts, because hosts may reach it at another URL.
+func warnPublicURL(log *slog.Logger, publicURL string) {
+	if _, err := host.ParseRelayURL(publicURL); publicURL != "" && err != nil {
+		log.Warn("hosts cannot use the public URL; correct MBX_RELAY_PUBLIC_URL", "err", err)
+	}
+}
+
+// restartDelay is the wait before a relay restarts itself, like the unit's RestartSec.
+const restartDelay = 5 * time.Second
+
+// restartProcess replaces this process with a new relay after a failure, because a platform
+// gives up after a few exits. Nothing of the failed relay remains in memory, as a failed sync
+// requires. It returns only if ctx ends or the program cannot be executed.
+func restartProcess(ctx context.Context, e cmdutil.Streams, reader *config.Reader, environment []string, failure error) error {
+	s, _ := reader.ReadAll() // only for the log's format; the next process reports any error
+	output := newProcessLog(e, s)
+	output.Error("the relay has failed and will restart", "err", display.OneLine(failure), "in", restartDelay.String())
+	output.writer.Flush()
+	if backoff.Sleep(ctx, restartDelay) != nil {
+		return failure
+	}
+	program, err := os.Executable()
+	if err == nil {
+		err = syscall.Exec(program, os.Args, environment)
+	}
+	return errors.Join(failure, fmt.Errorf("restart: %w", err))
+}
+
+// loadCertificate returns the certificate of the mail port, or nil for plain HTTP.
+func loadCertificate(s config.Settings, log *slog.Logger) (*netutil.CertPair, error) {
+	if s.TLSCert == "" && s.TLSKey == "" {
+		return nil, nil
+	}
+	if s.TLSCert == "" || s.TLSKey == "" {
+		return nil, errkind.Usage(errors.New("only one of MBX_RELAY_TLS_CERT and MBX_RELAY_TLS_KEY is set: set both or neither"))
+	}
+	cert, err := netutil.LoadCertPair(s.TLSCert, s.TLSKey, log, time.Now)
+	if err != nil {
+		return nil, errkind.Usage(fmt.Errorf("MBX_RELAY_TLS_CERT and MBX_RELAY_TLS_KEY: %w", err))
+	}
+	return cert, nil
+}
+
+// serveFront serves the mail port until ctx ends.
+func (s *starter) serveFront(ctx context.Context, l net.Listener) error {
+	l = s.spare.watchMail(l)
+	if s.cert != nil {
+		l = tls.NewListener(l, s.cert.Config())
+	}
+	return s.front.Serve(ctx, l)
 }

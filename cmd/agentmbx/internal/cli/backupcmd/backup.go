@@ -14,12 +14,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
@@ -240,4 +243,54 @@ func parseManifest(run jobs.Run) (m backup.Manifest, err error) {
 
 func (a restoreAdvice) printManifest(e cmdutil.Streams, r backup.Manifest) error {
 	return cmdutil.PrintFacts(e.Out, e.SuggestInFacts(a.describe(r)))
+}
+
+// checkRelayEncrypts refuses a backup if the command's settings s ask for encryption, but the
+// running relay, which uses its own, has no recipient.
+func checkRelayEncrypts(ctx context.Context, svc admin.API, s config.Settings) error {
+	const key = "backup.age_recipient"
+	asksForEncryption := s.AgeRecipient != "" || s.EncryptionProblem != ""
+	if !asksForEncryption || s.AllowUnencrypted || !connect.Running(svc) {
+		return nil
+	}
+	status, err := svc.Status(ctx)
+	if err != nil {
+		return fmt.Errorf("ask the running relay whether it encrypts backups: %w", err)
+	}
+	if status.BackupSettings[key] != daemon.BackupSettings(config.Settings{})[key] {
+		return nil
+	}
+	return errkind.Refused(fmt.Errorf("the settings ask for encryption, but the running relay has no age recipient: %s",
+		cmp.Or(s.EncryptionProblem, "restart it with these settings, or pass --plain")))
+}
+
+// restoreAdvice says how to restore a new backup. It is only for text: the command in a manifest
+// stays the one for a stopped relay, which scripts and older releases run.
+type restoreAdvice struct{ command, step string }
+
+// adviseRestore returns the advice for the backup m, which the relay knows as path.
+func adviseRestore(ctx context.Context, svc admin.API, m backup.Manifest, path, selection string) (a restoreAdvice) {
+	status, err := svc.Status(ctx)
+	if err != nil {
+		return restoreAdvice{m.Restore, "see agentmbx relay restore -h; the relay's status is unknown: " + display.OneLine(err)}
+	}
+	if status.Setup == nil { // no relay is running
+		return restoreAdvice{command: m.Restore}
+	}
+	if status.ReadOnly {
+		return restoreAdvice{step: "use a token with full access: see agentmbx relay restore -h"}
+	}
+	m.File = path
+	a.command, a.step = describe.HowToRestore(status, m, selection)
+	return a
+}
+
+// describe returns the facts of m, with the advice in place of its restore command.
+func (a restoreAdvice) describe(m backup.Manifest) describe.Facts {
+	m.Restore = a.command
+	facts := cmdutil.Describer().Manifest(m)
+	if a.step != "" {
+		facts = append(facts, describe.Fact{Label: "to restore", Value: a.step})
+	}
+	return facts
 }
