@@ -72,7 +72,7 @@ func isOwnFile(path string) bool {
 	return err == nil && info.Mode().IsRegular() && int(info.Sys().(*syscall.Stat_t).Uid) == os.Geteuid()
 }
 
-// Load implements service.AlertMemory. The last copy is the newest, because Save removes those
+// Load implements health.Memory. The last copy is the newest, because Save removes those
 // that follow the one it writes.
 func (f alertFile) Load(v any) error {
 	data, err := safefile.Within(alertFileTimeout, func() ([]byte, error) {
@@ -91,7 +91,7 @@ func (f alertFile) Load(v any) error {
 	return json.Unmarshal(data, v)
 }
 
-// Save implements service.AlertMemory. It creates no folder.
+// Save implements health.Memory. It creates no folder.
 func (f alertFile) Save(v any) error {
 	data, err := json.Marshal(v)
 	if err != nil {
