@@ -399,9 +399,9 @@ func TestATask(t *testing.T) {
 	testkit.Equal(t, "end", brief(&run), `op ok "all; copied"`)
 	testkit.Equal(t, "result", string(run.Result), fmt.Sprintf(`{"at":"2026-03-27T12:00:00Z","by":"op","confirm":true,"id":%d,"n":2}`, run.ID))
 
-	run = r.started(Request{Job: "job", By: "op", Args: json.RawMessage("0")})
-	testkit.Equal(t, "failed", brief(&run)+run.Code, `op failed "none: refused"REFUSED`)
-	testkit.Equal(t, "a failed run may have a result", strings.Contains(string(run.Result), `"n":0`), true)
+	failed := r.started(Request{Job: "job", By: "op", Args: json.RawMessage("0")})
+	testkit.Equal(t, "failed", brief(&failed)+failed.Code, `op failed "none: refused"REFUSED`)
+	testkit.Equal(t, "a failed run may have a result", strings.Contains(string(failed.Result), `"n":0`), true)
 
 	_, err = r.Find(ctx, 1_000_000)
 	testkit.ErrorIs(t, "find an unknown run", err, ErrNoRun)

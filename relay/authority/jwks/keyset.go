@@ -252,7 +252,10 @@ func (s *keySet) isNewerSet(saved []byte, at time.Time) bool {
 
 // readSaved returns the saved set, or nil.
 func (s *keySet) readSaved(ctx context.Context) ([]byte, error) {
-	b, err := store.View(ctx, s.store, func(r store.Reader) ([]byte, error) { return store.State(r, state.IssuerKeys) })
+	b, err := store.View(ctx, s.store, func(r store.Reader) ([]byte, error) { return r.State(state.IssuerKeys) })
+	if errors.Is(err, store.ErrNotFound) {
+		return nil, nil
+	}
 	if err != nil {
 		return nil, fmt.Errorf("read the saved key set: %w", err)
 	}
