@@ -15,6 +15,7 @@ const accountQuota = 400
 type bystanders struct {
 	sender, receiver *hostKey
 	offline          *hostKey
+	deliveredIn      map[string]string // the epoch in which the receiver last got each message
 }
 
 func newBystander(name string) *hostKey { return newModelHost(name, "bystanders").current() }
@@ -58,7 +59,7 @@ func (s *scenario) floodBystanders() bool {
 	}
 	first := s.bystanders == nil
 	if first {
-		s.bystanders = &bystanders{newBystander("desktop"), newBystander("laptop"), newBystander("spare")}
+		s.bystanders = &bystanders{newBystander("desktop"), newBystander("laptop"), newBystander("spare"), map[string]string{}}
 		s.checkBystanders(1)
 	}
 	b := s.bystanders
@@ -90,8 +91,24 @@ func (s *scenario) checkBystanders(n int) {
 	for _, k := range slices.DeleteFunc([]*hostKey{b.sender, b.receiver, b.offline}, s.isServed) {
 		testkit.Succeeds(s.t, "enrol "+k.label, s.enrolKey(k, ""))
 	}
+	info, err := s.relay.client.Info(s.t.Context(), nil)
+	testkit.Succeeds(s.t, "info", err)
+	// Mail that waited for a second may be in the bucket. A recovery queues it again, in a new epoch.
+	for _, it := range s.collect(b.receiver) {
+		if epoch, delivered := b.deliveredIn[it.ID]; !delivered || epoch == info.Epoch {
+			s.t.Fatalf("%s gets the message %s, which is no copy of one from an earlier epoch", b.receiver, it.ID)
+		}
+		b.deliveredIn[it.ID] = info.Epoch
+	}
 	s.wantAccepted(b.sender, b.receiver, n)
-	if got := len(s.collect(b.receiver)); got != n {
-		s.t.Fatalf("%s gets %d of %d accepted messages", b.receiver, got, n)
+	items := s.collect(b.receiver)
+	if len(items) != n {
+		s.t.Fatalf("%s gets %d of %d accepted messages", b.receiver, len(items), n)
+	}
+	for _, it := range items {
+		if _, delivered := b.deliveredIn[it.ID]; delivered {
+			s.t.Fatalf("%s gets the message %s again instead of a new one", b.receiver, it.ID)
+		}
+		b.deliveredIn[it.ID] = info.Epoch
 	}
 }
