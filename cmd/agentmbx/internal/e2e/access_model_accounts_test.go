@@ -95,6 +95,9 @@ func (s *scenario) checkBystanders(n int) {
 	testkit.Succeeds(s.t, "info", err)
 	// Mail that waited for a second may be in the bucket. A recovery queues it again, in a new epoch.
 	for _, it := range s.collect(b.receiver) {
+		if s.relay.bucket == nil {
+			s.t.Fatalf("%s gets the message %s, although it had collected all its mail and the relay has no bucket", b.receiver, it.ID)
+		}
 		if epoch, delivered := b.deliveredIn[it.ID]; !delivered || epoch == info.Epoch {
 			s.t.Fatalf("%s gets the message %s, which is no copy of one from an earlier epoch", b.receiver, it.ID)
 		}
