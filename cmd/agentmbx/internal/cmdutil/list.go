@@ -58,6 +58,7 @@ type List[T any] struct {
 	One, Many string // singular and plural noun for a row
 	Heading   string // tab-separated column names
 	Cells     func(T) []string
+	Columns   Columns[T] // replaces Heading and Cells in a list that fits itself to a terminal
 	Page      func(p admin.Paging) (admin.Page[T], error)
 	// Extra has further members of the page that --json prints.
 	Extra map[string]json.RawMessage
@@ -91,6 +92,9 @@ func (c Cursors) Follow(from, next string) error {
 // or empty page does not end the list.
 func PrintList[T any](e Streams, f *Listing, l List[T]) error {
 	out := Rows[T]{List: l, JSON: f.JSON, lines: f.JSONLines, Bare: f.Bare}
+	if l.Columns != nil {
+		out.Heading, out.Cells, out.fits = l.Columns.pipedHeading(), l.Columns.pipedCells, IsTerminal(e.Out)
+	}
 	from, cursors := f.startCursor, Cursors{}
 	for {
 		p := admin.Paging{After: from, Limit: admin.MaxPage}
@@ -118,6 +122,9 @@ func PrintList[T any](e Streams, f *Listing, l List[T]) error {
 			return err
 		}
 		if done {
+			if err := out.printFitted(e.Out); err != nil {
+				return err
+			}
 			return out.printSummary(e, f.Cursor, from)
 		}
 	}
@@ -131,6 +138,8 @@ type Rows[T any] struct {
 	n           int
 	scanned     int64
 	buf         bytes.Buffer
+	fits        bool // the table is for a terminal, so its layout depends on the rows of all pages
+	collected   []T  // those rows
 }
 
 func (r *Rows[T]) Add(items []T) error {
@@ -180,12 +189,23 @@ func (r *Rows[T]) addTable(items []T) {
 	if len(items) == 0 {
 		return
 	}
+	if r.fits {
+		r.collected, r.n = append(r.collected, items...), r.n+len(items)
+		return
+	}
 	heading := r.Heading
 	if r.n > 0 || r.Bare {
 		heading = ""
 	}
 	_ = PrintTable(&r.buf, heading, items, r.Cells) // writing to a buffer cannot fail
 	r.n += len(items)
+}
+
+func (r *Rows[T]) printFitted(out io.Writer) error {
+	if len(r.collected) == 0 {
+		return nil
+	}
+	return r.Columns.Print(out, r.collected)
 }
 
 // TableRow joins cells with tabs. It makes each cell [Printable], so that its content

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -36,7 +37,7 @@ last seen and its queued mail. In the subcommands, HOST is a name, fingerprint o
 A former name or key selects the host that had it.
 
 The table has one row for each host. With --state, --json or --json-lines, each key that
-a host has rotated away from is listed too, as revoked.`,
+a host has rotated away from is listed too, as revoked.` + fittedHelp,
 		Example: `  agentmbx relay admin hosts --text lap
   agentmbx relay admin hosts --state blocked --json
   agentmbx relay admin hosts block laptop --for 24h --reason "flooding"`,
@@ -55,12 +56,7 @@ func listEnrolments(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	listing := cmdutil.BindListing(cmd, "after")
 	return onRelay(e, cmd).Run(func(ctx context.Context, svc admin.API, _ []string) error {
 		return cmdutil.PrintList(e, listing, cmdutil.List[admin.Enrolment]{
-			One: "host", Many: "hosts",
-			Heading: "HOST\tFINGERPRINT\tSTATE\tACCOUNT\tENROLLED\tLAST SEEN\tSENDERS\tITEMS\tBYTES",
-			Cells: func(h admin.Enrolment) []string {
-				return []string{cmp.Or(h.Name, "-"), h.Fingerprint, describe.HostState(h), cmp.Or(h.Account, "-"), cmdutil.TimeOrDash(h.EnrolledAt),
-					cmdutil.AgeOrTime(e.Out, h.LastSeen), sendersText(h.Senders), fmt.Sprint(h.Items), display.Size(h.Bytes)}
-			},
+			One: "host", Many: "hosts", Columns: hostColumns(e.Out),
 			Page: func(p admin.Paging) (admin.Page[admin.Enrolment], error) {
 				f.Paging = p
 				if listing.JSON || listing.JSONLines || cmd.Flags().Changed("state") {
@@ -71,6 +67,29 @@ func listEnrolments(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		})
 	})
 }
+
+func hostColumns(out io.Writer) cmdutil.Columns[admin.Enrolment] {
+	return cmdutil.Columns[admin.Enrolment]{
+		{Title: "HOST", Min: cmdutil.NameWidth, Cell: func(h admin.Enrolment) string { return cmp.Or(h.Name, "-") }},
+		{Title: "FINGERPRINT", Cell: func(h admin.Enrolment) string { return h.Fingerprint }},
+		{Title: "STATE", Cell: describe.HostState},
+		{Title: "ACCOUNT", Min: accountWidth, Drop: 2, Cell: func(h admin.Enrolment) string { return cmp.Or(h.Account, "-") }},
+		{Title: "ENROLLED", Drop: 5, Cell: func(h admin.Enrolment) string { return cmdutil.AgeOrTime(out, h.EnrolledAt) }},
+		{Title: "LAST SEEN", Drop: 3, Cell: func(h admin.Enrolment) string { return cmdutil.AgeOrTime(out, h.LastSeen) }},
+		{Title: "SENDERS", Drop: 6, Cell: func(h admin.Enrolment) string { return sendersText(h.Senders) }},
+		{Title: "ITEMS", Drop: 1, Cell: func(h admin.Enrolment) string { return fmt.Sprint(h.Items) }},
+		{Title: "BYTES", Drop: 4, Cell: func(h admin.Enrolment) string { return display.Size(h.Bytes) }},
+	}
+}
+
+// accountWidth is the [cmdutil.Column.Min] of an account.
+const accountWidth = 12
+
+// fittedHelp ends the help of a list that has [cmdutil.Columns].
+const fittedHelp = `
+
+On a terminal, the table gives ages and omits empty columns. If the window is too narrow,
+it shortens names and omits further columns. Pipe it to cat to see everything.`
 
 // sendersText formats the size of a sender list.
 func sendersText(n *int) string {

@@ -1,0 +1,52 @@
+package e2e
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/charmbracelet/x/ansi"
+
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
+)
+
+// fittedList runs a list on a terminal of 80 columns, checks that it fits and has ages, and returns it with its titles.
+func fittedList(t *testing.T, lastText string, args ...string) (list, titles string) {
+	t.Helper()
+	list = testkit.WithoutSlowNotices(strings.ReplaceAll(terminalOutput(t, lastText, args...), "\r", ""))
+	for line := range strings.Lines(list) {
+		if ansi.StringWidth(line) > 80 {
+			t.Errorf("got the line %q; want at most 80 cells", line)
+		}
+	}
+	if !strings.Contains(list, " ago") {
+		t.Errorf("got\n%s\nwant an age", list)
+	}
+	return list, titlesOf(list)
+}
+
+func titlesOf(list string) string {
+	heading, _, _ := strings.Cut(list, "\n")
+	return strings.Join(strings.Fields(heading), " ")
+}
+
+func pipedTitles(t *testing.T, args ...string) string {
+	t.Helper()
+	code, list, _ := command(t, nil, args...)
+	testkit.Equal(t, "the exit code", code, 0)
+	return titlesOf(list)
+}
+
+func TestHostsFitATerminal(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	p, host := serve(t, dir), newClient(strings.Repeat("a", 60)+"-07")
+	host.enrol(t, p.url)
+	wantPull(t, host, p, 0)
+	args := []string{"relay", "admin", "hosts", "--store-dir", dir}
+	list, titles := fittedList(t, "1 host", args...)
+	testkit.Equal(t, "the titles", titles, "HOST FINGERPRINT STATE LAST SEEN ITEMS BYTES")
+	if !strings.Contains(list, "a-07 ") || strings.Count(list, "…") != 1 {
+		t.Errorf("got\n%s\nwant only the name shortened, in its middle", list)
+	}
+	testkit.Equal(t, "the titles in a pipe", pipedTitles(t, args...), "HOST FINGERPRINT STATE ACCOUNT ENROLLED LAST SEEN SENDERS ITEMS BYTES")
+}
