@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
@@ -27,34 +28,34 @@ func (r backupRow) canUndo() bool  { return r.replacedKind == backup.ReplacedByR
 func withReplacedStores(ctx context.Context, svc admin.API, rows []backupRow) []backupRow {
 	list, err := svc.ReplacedStores(ctx)
 	if err != nil {
-		return append(rows, backupRow{copies: []backup.Entry{{Path: "rollback", Ours: true, Problem: err.Error()}}})
+		return append(rows, backupRow{Copies: []backup.Entry{{Path: "rollback", Ours: true, Problem: err.Error()}}})
 	}
-	hasEncrypted := slices.ContainsFunc(rows, func(r backupRow) bool { return r.manifest().Encrypted })
+	hasEncrypted := slices.ContainsFunc(rows, func(r backupRow) bool { return r.Manifest().Encrypted })
 	for _, s := range list {
 		entry := backup.Entry{Path: s.Path, Receipt: backup.Manifest{At: s.At, Bytes: s.Bytes}}
-		at := slices.IndexFunc(rows, func(r backupRow) bool { return !r.manifest().At.IsZero() && r.manifest().At.Before(s.At) })
+		at := slices.IndexFunc(rows, func(r backupRow) bool { return !r.Manifest().At.IsZero() && r.Manifest().At.Before(s.At) })
 		if at < 0 {
 			at = len(rows)
 		}
-		rows = slices.Insert(rows, at, backupRow{copies: []backup.Entry{entry}, replacedKind: s.Kind, mailNote: s.MailNote(), relayEncrypts: hasEncrypted})
+		rows = slices.Insert(rows, at, backupRow{Copies: []backup.Entry{entry}, replacedKind: s.Kind, mailNote: s.MailNote(), relayEncrypts: hasEncrypted})
 	}
 	return rows
 }
 
 func replacedCells(e kit.Env, r backupRow) widget.Row {
-	m := r.manifest()
-	return widget.Row{Faint: !r.canUndo(), Cells: []string{e.Age(m.At), r.status(), "rollback", "-", display.Size(m.Bytes), "-", "-", filepath.Base(r.id()), ""}}
+	m := r.Manifest()
+	return widget.Row{Faint: !r.canUndo(), Cells: []string{e.Age(m.At), r.status(), "rollback", "-", display.Size(m.Bytes), "-", "-", filepath.Base(r.Path()), ""}}
 }
 
 func replacedLines(e kit.Env, r backupRow) []string {
-	m := r.manifest()
-	last := fact("to remove", "agentmbx relay backups prune --replaced "+filepath.Base(r.id()))
+	m := r.Manifest()
+	last := fact("to remove", "agentmbx relay backups prune --replaced "+filepath.Base(r.Path()))
 	if r.mailNote != "" {
 		last = fact("keep it", r.mailNote)
 	}
 	lines := e.DrawFacts(factsOf(
 		fact("note", replacedKinds[r.replacedKind].note),
-		fact("file", r.id()),
+		fact("file", r.Path()),
 		fact("replaced", e.Describer().Time(m.At)),
 		fact("size", display.Size(m.Bytes)),
 		last,
@@ -74,7 +75,7 @@ func undoAction() kit.Action[backupRow] {
 // encrypted, but the revocations in the bucket may be.
 func (r backupRow) needsIdentity(e kit.Env) bool {
 	if r.isBackup() {
-		return r.preferred(placeLocal).Receipt.Encrypted
+		return r.preferred(describe.PlaceLocal).Receipt.Encrypted
 	}
 	return r.relayEncrypts && e.Status.Offsite != nil
 }

@@ -23,7 +23,7 @@ func newBackups() kit.Screen {
 	history := &drillHistory{}
 	allDrills := opens[backupRow](widget.Bind("drills", keyState.Keys()...), func() kit.Screen { return newDrills(history) })
 	return kit.NewList(kit.ListSpec[backupRow]{
-		Title: "Backups", Caption: "newest first", Empty: "no backups yet", ID: backupRow.id, Row: backupCells, Open: newBackup, WrapLast: true,
+		Title: "Backups", Caption: "newest first", Empty: "no backups yet", ID: backupRow.Path, Row: backupCells, Open: newBackup, WrapLast: true,
 		Columns: []widget.Column{
 			{Title: "AGE", AlignRight: true},
 			{Title: "STATUS", Tone: stateTone},
@@ -46,7 +46,7 @@ func newBackups() kit.Screen {
 			})
 		},
 		Texts: func(r backupRow) []string {
-			return kit.Map(r.copies, func(e backup.Entry) string { return e.Path })
+			return kit.Map(r.Copies, func(e backup.Entry) string { return e.Path })
 		},
 		Summary: runsInProgress, Below: newDrills(history),
 		Actions: []kit.Action[backupRow]{
@@ -58,7 +58,7 @@ func newBackups() kit.Screen {
 			allDrills,
 			{Key: widget.Bind("how to restore", "t"), Rare: true, Run: func(_ kit.Env, r backupRow) kit.Effect { return kit.Effect{Open: newBackup(r)} }},
 			{Key: widget.Bind("last drill", "l"), NoRow: true, Rare: true, Run: history.openLast},
-			kit.Copy(backupRow.id),
+			kit.Copy(backupRow.Path),
 		},
 	}, "")
 }
@@ -67,9 +67,9 @@ func backupCells(e kit.Env, r backupRow) widget.Row {
 	if !r.isBackup() {
 		return replacedCells(e, r)
 	}
-	m := r.manifest()
-	return widget.Row{Alarm: r.isDamaged(), Faint: !r.isRestorable() && !r.isOnAnotherReplica(), Cells: []string{e.Age(m.At), r.status(), strings.Join(r.places(), "+"), r.drillWord(),
-		display.Size(m.Bytes), humanize.Comma(m.Items), humanize.Comma(m.Enrolments), filepath.Base(r.id()), r.problem()}}
+	m := r.Manifest()
+	return widget.Row{Alarm: r.IsDamaged(), Faint: !r.IsRestorable() && !r.IsOnAnotherReplica(), Cells: []string{e.Age(m.At), r.status(), strings.Join(r.Places(), "+"), r.drillWord(),
+		display.Size(m.Bytes), humanize.Comma(m.Items), humanize.Comma(m.Enrolments), filepath.Base(r.Path()), r.Problem()}}
 }
 
 // backupJobs lists the jobs whose progress the backups tab shows.
@@ -99,7 +99,7 @@ func backupDialog(e kit.Env, _ []backupRow) kit.Dialog {
 func verifyAction() kit.Action[backupRow] {
 	whyNot := func(backupRow) string { return "this is a replaced store, not a backup: only a restore checks it" }
 	return kit.Action[backupRow]{Key: widget.Bind("verify", "v"), Applies: backupRow.isBackup, WhyNot: whyNot, Dialog: func(e kit.Env, rows []backupRow) kit.Dialog {
-		usual := rows[0].copies[max(0, slices.IndexFunc(rows[0].copies, isDamaged))]
+		usual := rows[0].Copies[max(0, slices.IndexFunc(rows[0].Copies, describe.IsDamaged))]
 		d, chosen := rows[0].withCopyField(kit.Dialog{
 			Title: "Verify this backup?",
 			Lines: []string{usual.Path, "", "The whole file is read and checked. Nothing is changed."},
@@ -117,38 +117,38 @@ func verifyAction() kit.Action[backupRow] {
 
 // newBackup shows a backup's manifest, its copies and how to restore it.
 func newBackup(r backupRow) kit.Screen {
-	copier := kit.Copy(backupRow.id)
-	if r.isRestorable() || r.canUndo() {
+	copier := kit.Copy(backupRow.Path)
+	if r.IsRestorable() || r.canUndo() {
 		copier.Key.SetHelp("y", "copy the command")
 		copier.Run = func(e kit.Env, r backupRow) kit.Effect {
 			command, _ := howToRestore(e, r.copyForCommand(e))
 			return kit.Effect{Copy: command}
 		}
 	}
-	return kit.NewDetail(kit.DetailSpec[backupRow]{Title: filepath.Base(r.id()), Initial: &r, Lines: backupLines,
+	return kit.NewDetail(kit.DetailSpec[backupRow]{Title: filepath.Base(r.Path()), Initial: &r, Lines: backupLines,
 		Actions: []kit.Action[backupRow]{verifyAction(), restoreAction(), undoAction(), copier}})
 }
 
 // copyForCommand returns the copy that a suggested restore names. Every replica can read the bucket.
 func (r backupRow) copyForCommand(e kit.Env) backup.Entry {
 	if e.Status.Backend == admin.BackendPostgreSQL {
-		return r.preferred(placeBucket)
+		return r.preferred(describe.PlaceBucket)
 	}
-	b := r.preferred(placeLocal)
+	b := r.preferred(describe.PlaceLocal)
 	b.Receipt.Encrypted = r.needsIdentity(e) // so that the command asks for it
 	return b
 }
 
 func backupLines(e kit.Env, d kit.Detail[backupRow]) []string {
-	r, m := d.Value, d.Value.manifest()
+	r, m := d.Value, d.Value.Manifest()
 	if !r.isBackup() {
 		return replacedLines(e, r)
 	}
-	m.File, m.Offsite, m.Verified, m.Restore = r.id(), "", r.isRestorable() || r.isOnAnotherReplica(), "" // the other copies and the command follow
+	m.File, m.Offsite, m.Verified, m.Restore = r.Path(), "", r.IsRestorable() || r.IsOnAnotherReplica(), "" // the other copies and the command follow
 	facts := e.Describer().Manifest(m)
-	for i, other := range r.copies[1:] {
+	for i, other := range r.Copies[1:] {
 		label := "other copy"
-		if placeOf(other) == placeBucket {
+		if describe.PlaceOf(other) == describe.PlaceBucket {
 			label = "off-site"
 		}
 		facts = slices.Insert(facts, 1+i, fact(label, other.Path))
@@ -156,20 +156,20 @@ func backupLines(e kit.Env, d kit.Detail[backupRow]) []string {
 	if r.drill != nil {
 		facts = append(facts, alarmIf(!r.drill.Passed, "drilled", e.Ago(r.drill.At)+", "+r.drill.Verdict()))
 	}
-	problem := alarmIf(true, "problem", r.problem())
+	problem := alarmIf(true, "problem", r.Problem())
 	switch {
-	case r.isDamaged():
+	case r.IsDamaged():
 		problem.Value = r.status() + ": " + cmp.Or(problem.Value, "it is not verified")
-	case r.isRestorable(), r.isOnAnotherReplica():
+	case r.IsRestorable(), r.IsOnAnotherReplica():
 		problem = fact("note", problem.Value)
 	default:
 		problem.Value = cmp.Or(problem.Value, "it belongs to another relay") + ", so it is never counted or pruned"
 	}
 	lines := append(e.DrawFacts(factsOf(slices.Insert(facts, 0, problem)...)), "")
 	switch {
-	case r.isRestorable():
+	case r.IsRestorable():
 		return append(lines, restoreSteps(e, r.copyForCommand(e))...)
-	case r.isOnAnotherReplica():
+	case r.IsOnAnotherReplica():
 		return append(lines, widget.Wrap("To verify, drill or restore it, use the machine of that replica.", e.Width, 3)...)
 	}
 	return append(lines, e.Theme.Alarm(widget.Truncate("Do not restore this file. Use a verified backup.", e.Width)))

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
@@ -100,10 +101,10 @@ func drillCells(e kit.Env, d drillRow) widget.Row {
 	if d.Passed && d.Source == drill.FromOffsiteHash {
 		fault = "not restored: no age identity is set"
 	}
-	source := placeLocal
+	source := describe.PlaceLocal
 	switch {
 	case offsite.IsURL(d.File), d.Source == drill.FromOffsite, d.Source == drill.FromOffsiteHash:
-		source = placeBucket
+		source = describe.PlaceBucket
 	case d.Source == drill.FromNone, d.Source == drill.FromFresh:
 		source = "fresh"
 	}
@@ -138,7 +139,7 @@ func drillDialog(e kit.Env, selected []backupRow) kit.Dialog {
 	d := kit.Dialog{Title: "Run a drill (a trial restore)?", Lines: []string{"the newest verified backup", "", effect}}
 	chosen := func(kit.Form) (string, error) { return "", nil }
 	if len(selected) > 0 && selected[0].isBackup() {
-		usual := selected[0].preferred(placeBucket)
+		usual := selected[0].preferred(describe.PlaceBucket)
 		d.Lines[0] = usual.Path
 		d, chosen = selected[0].withCopyField(d, usual)
 	}
@@ -159,7 +160,7 @@ func drillDialog(e kit.Env, selected []backupRow) kit.Dialog {
 // defaultDrillFile returns the newest verified backup: the off-site copy, if there is one.
 func defaultDrillFile(list []backup.Entry) string {
 	good := slices.DeleteFunc(slices.Clone(list), func(e backup.Entry) bool { return !e.Verified })
-	if e, ok := kit.FindByID(good, placeBucket, placeOf); ok {
+	if e, ok := kit.FindByID(good, describe.PlaceBucket, describe.PlaceOf); ok {
 		return e.Path
 	}
 	return append(good, backup.Entry{})[0].Path

@@ -25,13 +25,13 @@ import (
 
 func restoreAction() kit.Action[backupRow] {
 	return kit.Action[backupRow]{
-		Key: widget.Bind("restore", "R"), Applies: backupRow.isRestorable,
+		Key: widget.Bind("restore", "R"), Applies: backupRow.IsRestorable,
 		WhyNot: func(r backupRow) string {
 			if !r.isBackup() {
 				return replacedKinds[r.replacedKind].note
 			}
-			if r.isOnAnotherReplica() {
-				return r.problem() + ": restore it there"
+			if r.IsOnAnotherReplica() {
+				return r.Problem() + ": restore it there"
 			}
 			return "only a verified backup of this relay can be restored"
 		},
@@ -40,7 +40,7 @@ func restoreAction() kit.Action[backupRow] {
 }
 
 func firstRestoreDialog(e kit.Env, rows []backupRow) kit.Dialog {
-	return beginRestore(e, rows[0].preferred(placeLocal), rows[0].needsIdentity(e))
+	return beginRestore(e, rows[0].preferred(describe.PlaceLocal), rows[0].needsIdentity(e))
 }
 
 // beginRestore asks for an identity if the relay lacks one, and otherwise makes the plan.

@@ -30,7 +30,7 @@ func TestRestoreCommand(t *testing.T) {
 	if got := restoreCommand(kit.Env{}); got != b.Receipt.Restore {
 		t.Errorf("remote relay: got %s; want %s", got, b.Receipt.Restore)
 	}
-	if text := newBackup(backupRow{copies: []backup.Entry{b}}).View(kit.Env{Width: 80, Height: 40}); strings.Contains(text, "agentmbx relay restore") || !strings.Contains(text, "Do not restore") {
+	if text := newBackup(backupRow{Copies: []backup.Entry{b}}).View(kit.Env{Width: 80, Height: 40}); strings.Contains(text, "agentmbx relay restore") || !strings.Contains(text, "Do not restore") {
 		t.Errorf("got\n%s\nwant no restore command for another relay's backup", text)
 	}
 }
@@ -44,7 +44,7 @@ func TestRestoreAdviceForARunningRelay(t *testing.T) {
 		"--url https://r.example": {RelayName: "https://r.example"},
 	} {
 		e.Status, e.Width, e.Height = status, 100, 40
-		text, want := newBackup(backupRow{copies: []backup.Entry{b}}).View(e), "agentmbx relay restore /data/b.db.age --restart "+selection
+		text, want := newBackup(backupRow{Copies: []backup.Entry{b}}).View(e), "agentmbx relay restore /data/b.db.age --restart "+selection
 		if !strings.Contains(text, want) || strings.Contains(text, "stop") || strings.Contains(text, "--identity") {
 			t.Errorf("got\n%s\nwant only %s", text, want)
 		}

@@ -50,3 +50,20 @@ func TestHostsFitATerminal(t *testing.T) {
 	}
 	testkit.Equal(t, "the titles in a pipe", pipedTitles(t, args...), "HOST FINGERPRINT STATE ACCOUNT ENROLLED LAST SEEN SENDERS ITEMS BYTES")
 }
+
+func TestQueuesAndBackupsFitATerminal(t *testing.T) {
+	t.Parallel()
+	_, dir, _, _ := serveWithBackup(t)
+	queues := []string{"relay", "admin", "queues", "--store-dir", dir}
+	_, titles := fittedList(t, "1 queue", queues...)
+	testkit.Equal(t, "the titles of queues", titles, "HOST FINGERPRINT STATE ITEMS BYTES HELD OLDEST")
+	testkit.Equal(t, "those in a pipe", pipedTitles(t, queues...), "HOST FINGERPRINT STATE ITEMS BYTES HELD OLDEST ACCOUNT")
+
+	code, _, _ := command(t, nil, "relay", "backup", "--store-dir", dir)
+	testkit.Equal(t, "the exit code", code, 0)
+	backups := []string{"relay", "backups", "--store-dir", dir}
+	_, titles = fittedList(t, ".db", backups...)
+	titles = strings.Replace(titles, " BYTES", "", 1) // whether it fits depends on the age
+	testkit.Equal(t, "the titles of backups", titles, "TAKEN STATUS COPIES ITEMS NAME")
+	testkit.Equal(t, "those in a pipe", pipedTitles(t, backups...), "N TAKEN AGE BYTES ITEMS VERIFIED ENCRYPTED FILE PROBLEM")
+}

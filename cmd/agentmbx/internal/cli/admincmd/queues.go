@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 
 	"github.com/spf13/cobra"
 
@@ -24,7 +25,7 @@ func newAdminQueues(e cmdutil.Streams) *cobra.Command {
 		Short: "List non-empty queues, fullest first",
 		Long: `List non-empty queues with their items, bytes and held items. OLDEST is when the relay
 accepted the item that the host will pull next. A released item joins the end of its
-queue, so it may be older than that.`,
+queue, so it may be older than that.` + fittedHelp,
 		Example: `  agentmbx relay admin queues --store-dir ./data
   agentmbx relay admin queues --sort oldest --limit 10
   agentmbx relay admin queues show laptop`,
@@ -44,19 +45,27 @@ func listQueues(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			return nil, err
 		}
 		return cmdutil.List[admin.Queue]{
-			One: "queue", Many: "queues",
-			Heading: "HOST\tFINGERPRINT\tSTATE\tITEMS\tBYTES\tHELD\tOLDEST\tACCOUNT",
-			Cells: func(q admin.Queue) []string {
-				facts := cmdutil.Describer().Queue(q)
-				return []string{cmp.Or(q.Target.Name, "-"), q.Target.Fingerprint, facts.Value("state"), fmt.Sprint(q.Items), display.Size(q.Bytes),
-					fmt.Sprint(q.HeldItems), facts.Value("oldest"), facts.Value("account")}
-			},
+			One: "queue", Many: "queues", Columns: queueColumns(e.Out),
 			Page: func(p admin.Paging) (admin.Page[admin.Queue], error) {
 				f.Paging = p
 				return svc.Queues(ctx, f)
 			},
 		}, nil
 	})
+}
+
+func queueColumns(out io.Writer) cmdutil.Columns[admin.Queue] {
+	d := cmdutil.Describer()
+	return cmdutil.Columns[admin.Queue]{
+		{Title: "HOST", Min: cmdutil.NameWidth, Cell: func(q admin.Queue) string { return cmp.Or(q.Target.Name, "-") }},
+		{Title: "FINGERPRINT", Cell: func(q admin.Queue) string { return q.Target.Fingerprint }},
+		{Title: "STATE", Cell: func(q admin.Queue) string { return d.Queue(q).Value("state") }},
+		{Title: "ITEMS", Cell: func(q admin.Queue) string { return fmt.Sprint(q.Items) }},
+		{Title: "BYTES", Drop: 3, Cell: func(q admin.Queue) string { return display.Size(q.Bytes) }},
+		{Title: "HELD", Drop: 2, Cell: func(q admin.Queue) string { return fmt.Sprint(q.HeldItems) }},
+		{Title: "OLDEST", Drop: 1, Cell: func(q admin.Queue) string { return cmdutil.AgeOnTerminal(out, q.Oldest, d.Time) }},
+		{Title: "ACCOUNT", Min: accountWidth, Drop: 4, Cell: func(q admin.Queue) string { return cmp.Or(q.Account, "-") }},
+	}
 }
 
 // queueOutput is what `relay admin queues show --json` prints.

@@ -17,17 +17,28 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
-	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 func NewBackups(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backups",
 		Short: "List local and off-site backups",
-		Long: `List the backups in the backup folder, then those in the bucket, each newest first.
-The order follows their numbers, not the clock. The folder and the bucket number their
-backups separately, so one backup may have two numbers. This also works when the store
-or the relay key is lost.
+		Long: `List the backups in the backup folder and the bucket, newest first. This also works
+when the store or the relay key is lost.
+
+On a terminal, each backup is one row, with its problems below it. Other commands take
+its NAME. STATUS is one of:
+
+  verified       every copy is good
+  after restore  the same, and it is a copy of a restored store
+  BAD COPY       one copy is damaged, and another is good
+  foreign copy   one copy is not this relay's, and another is good
+  INVALID        it is damaged
+  foreign        it is not known to be this relay's
+
+In a pipe, each copy is a row: first the folder's, then the bucket's. The order follows
+their numbers, not the clock. The folder and the bucket number their backups separately,
+so one backup may have two numbers.
 
 Stores that a restore has replaced, and copies from before a migration, are listed
 afterwards on standard error. --replaced lists only those, also as JSON.`,
@@ -106,51 +117,6 @@ func noteIgnoredSettings(ctx context.Context, e cmdutil.Streams, svc admin.API, 
 	if given := target.Settings.Given(keys...); len(given) > 0 {
 		fmt.Fprintf(e.Err, "note: the running relay uses its own settings, not this command's %s\n", strings.Join(given, " and "))
 	}
-}
-
-func printBackups(e cmdutil.Streams, list []backup.Entry) error {
-	w := cmdutil.NewTable(e.Out)
-	fmt.Fprintln(w, "N\tTAKEN\tAGE\tBYTES\tITEMS\tVERIFIED\tENCRYPTED\tFILE\tPROBLEM")
-	for _, b := range list {
-		n, taken, age := "-", "-", "-"
-		if b.Receipt.N > 0 {
-			n = fmt.Sprint(b.Receipt.N)
-		}
-		if !b.Receipt.At.IsZero() {
-			taken, age = display.Time(b.Receipt.At), display.Age(b.Age)
-		}
-		name := displayName(b.Path)
-		if b.Receipt.AfterRestore && cmdutil.IsTerminal(e.Out) {
-			name += " (after a restore)"
-		} else if b.Receipt.AfterRestore { // scripts read the columns
-			fmt.Fprintf(e.Err, "note: %s was taken after a restore\n", name)
-		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\t%s\n", n, taken, age, display.Size(b.Receipt.Bytes), b.Receipt.Items,
-			cmdutil.YesNo(b.Verified), cmdutil.YesNo(b.Receipt.Encrypted), name, cmdutil.Printable(e.Suggest(b.Problem)))
-	}
-	if numbersDiffer(list) {
-		fmt.Fprintln(w, "The folder and the bucket number their backups separately: compare them by TAKEN, not by N.")
-	}
-	for _, b := range list {
-		if b.Receipt.Warning != "" {
-			fmt.Fprintf(w, "WARNING: %s\n", cmdutil.Printable(e.Suggest(b.Receipt.Warning)))
-		}
-	}
-	return w.Flush()
-}
-
-// numbersDiffer reports whether a backup is listed under two numbers.
-func numbersDiffer(list []backup.Entry) bool {
-	numbers := map[string]int64{}
-	for _, b := range list {
-		if r := b.Receipt; r.SHA256 != "" && r.N > 0 {
-			if n, ok := numbers[r.SHA256]; ok && n != r.N {
-				return true
-			}
-			numbers[r.SHA256] = r.N
-		}
-	}
-	return false
 }
 
 // pruneOutput is what `relay backups prune --json` prints.

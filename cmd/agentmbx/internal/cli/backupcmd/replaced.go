@@ -42,9 +42,12 @@ func replacedListResult(list []backup.ReplacedStore) *cmdutil.Result {
 }
 
 func printReplaced(w io.Writer, list []backup.ReplacedStore) error {
-	return cmdutil.PrintTable(w, "KIND\tREPLACED\tBYTES\tFILE", list, func(s backup.ReplacedStore) []string {
-		return []string{s.Kind, display.Time(s.At), display.Size(s.Bytes), s.Path}
-	})
+	return cmdutil.Columns[backup.ReplacedStore]{
+		{Title: "KIND", Cell: func(s backup.ReplacedStore) string { return s.Kind }},
+		{Title: "REPLACED", Cell: func(s backup.ReplacedStore) string { return cmdutil.AgeOrTime(w, s.At) }},
+		{Title: "BYTES", Cell: func(s backup.ReplacedStore) string { return display.Size(s.Bytes) }},
+		{Title: "FILE", Below: true, Cell: func(s backup.ReplacedStore) string { return s.Path }},
+	}.Print(w, list)
 }
 
 // printMailNotes names the stores that have left-out mail.
@@ -72,7 +75,11 @@ func noteReplaced(ctx context.Context, e cmdutil.Streams, target *connect.Target
 	}
 	heading := "\nAlso on the store's disk: " + summariseReplaced(list) + "."
 	if !slices.ContainsFunc(list, hasLeftOutMail) {
-		heading += " To free that space: agentmbx relay backups prune --replaced"
+		separator := " "
+		if cmdutil.IsTerminal(e.Err) { // one line would not fit
+			separator = "\n"
+		}
+		heading += separator + "To free that space: agentmbx relay backups prune --replaced"
 	}
 	e.Advise(heading)
 	return errors.Join(printReplaced(e.Err, list), printMailNotes(e.Err, list))
