@@ -22,7 +22,7 @@ type TraceReader interface {
 
 // TraceQuery names a message, a receipt or an expiry notice.
 type TraceQuery struct {
-	ID string `json:"id"`
+	ID string `json:"id"` // or a prefix of one ID; a prefix of several is a bad request
 }
 
 // Trace is what the relay knows of a message. It never includes the body.

@@ -17,7 +17,13 @@ func TestTraceScreen(t *testing.T) {
 	r.command(strings.ToLower(id)).sees("The message is queued at position 1 for beta", "queued: position 1", alpha.Pub().Fingerprint()).fits()
 	_, last := r.pull(beta, 0)
 	r.ack(beta, last)
-	r.press("r").sees("The message was acked by beta").lacks("queued:")
+	r.press("r").sees("The message was fetched by beta").lacks("queued:")
+	r.command("trace "+id[:12]).sees("The full ID is "+id, "was fetched by beta").lacks("acked").fits()
+	for _, word := range []string{"acked", "fetched"} {
+		r.command("trace since:1h " + word).sees(id)
+	}
+	other := r.sendMessage(alpha, beta)
+	r.command("trace "+id[:2]).sees("several messages match", id, other).fits()
 	r.command("trace").sees("Press : and enter a message ID").fits()
 	r.command("trace nonsense").sees("no record of this ID").fits()
 }

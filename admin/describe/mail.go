@@ -84,6 +84,23 @@ func RouteTarget(r admin.Route) string {
 	return HostLabel(r.Target)
 }
 
+// CopyState returns the word for the state of a traced item. On a host, "acked" means that a
+// mailbox has finished a message, so an item that has only reached the host is "fetched".
+func CopyState(state string) string {
+	if state == store.CopyAcked {
+		return "fetched"
+	}
+	return state
+}
+
+// CompletedID returns a sentence with the ID of a trace if only a prefix was asked for, and otherwise "".
+func CompletedID(t admin.Trace, asked string) string {
+	if len(t.ID) <= len(asked) {
+		return ""
+	}
+	return "The full ID is " + t.ID + "."
+}
+
 // Traced describes what happened to one copy or receipt of a message.
 func (d Describer) Traced(it admin.TracedItem) (list Facts) {
 	if it.Recipient != "" {
@@ -97,7 +114,7 @@ func (d Describer) Traced(it admin.TracedItem) (list Facts) {
 		list.add("first rejected", d.timeIfSet(it.Rejection.FirstAt))
 	}
 	undeliverable := it.Dropped || it.State == admin.StateRejected || it.State == store.CopyHeld
-	list.addAs(criticalIf(undeliverable), "state", strings.TrimSuffix(it.State+": "+it.Detail, ": "))
+	list.addAs(criticalIf(undeliverable), "state", strings.TrimSuffix(CopyState(it.State)+": "+it.Detail, ": "))
 	if it.Seq != 0 {
 		list.add("seq", fmt.Sprint(it.Seq))
 	}

@@ -22,14 +22,29 @@ const (
 )
 
 // Trace implements [admin.API].
-func (l *Local) Trace(ctx context.Context, q admin.TraceQuery) (t admin.Trace, err error) {
-	t.ID = strings.TrimSpace(q.ID)
-	if upper := strings.ToUpper(t.ID); wire.ValidID(upper) {
-		t.ID = upper
+func (l *Local) Trace(ctx context.Context, q admin.TraceQuery) (admin.Trace, error) {
+	id := strings.TrimSpace(q.ID)
+	if upper := strings.ToUpper(id); wire.ValidID(upper) {
+		return l.traceExact(ctx, upper)
 	}
-	if !wire.ValidItemID(t.ID) {
-		return admin.Trace{}, fmt.Errorf("%w: id must be a complete message ID of at most %d characters", errkind.ErrBadRequest, wire.MaxItemID)
+	if !wire.ValidItemID(id) {
+		return admin.Trace{}, fmt.Errorf("%w: id must be a message ID or its start, of at most %d characters", errkind.ErrBadRequest, wire.MaxItemID)
 	}
+	t, err := l.traceExact(ctx, id)
+	if err != nil || t.Found() {
+		return t, err
+	}
+	if id, err = l.completeID(ctx, id); err != nil {
+		return admin.Trace{}, err
+	}
+	if id == t.ID {
+		return t, nil
+	}
+	return l.traceExact(ctx, id)
+}
+
+func (l *Local) traceExact(ctx context.Context, id string) (admin.Trace, error) {
+	t := admin.Trace{ID: id}
 	rejections, err := l.o.Relay.RejectedItems(ctx, func(id string) bool { return id == t.ID || recipientOf(id, t.ID) != "" })
 	if err != nil {
 		return t, err

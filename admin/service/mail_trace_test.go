@@ -26,8 +26,10 @@ type traceRig struct {
 	sealed             map[[2]*wiretest.Host][]byte
 }
 
-func newTraceRig(t *testing.T) *traceRig {
-	r := &traceRig{rig: newRig(t), sealed: map[[2]*wiretest.Host][]byte{}}
+func newTraceRig(t *testing.T) *traceRig { return newTraceRigOn(newRig(t)) }
+
+func newTraceRigOn(base *rig) *traceRig {
+	r := &traceRig{rig: base, sealed: map[[2]*wiretest.Host][]byte{}}
 	r.alpha, r.beta, r.gamma = r.host("alpha"), r.host("beta"), r.host("gamma")
 	r.draft = r.alpha.Draft(r.beta, "hello", "the body")
 	return r
@@ -194,7 +196,7 @@ func TestTrace(t *testing.T) {
 			_, err := r.Relay.ForgetHosts(r.T.Context(), []wire.PublicKey{r.beta.Pub()}, time.Time{}, relay.Action{Actor: "ann"})
 			testkit.NoError(r.T, err)
 			r.joinAccount(r.beta)
-		}, "alpha>beta acked", "was acked by beta"},
+		}, "alpha>beta acked", "was fetched by beta"},
 		{"acked", func(r *traceRig) { sent(r); r.ackAll(r.beta) }, "alpha>beta acked", "has sent no receipt"},
 		{"confirmed", func(r *traceRig) {
 			sent(r)
@@ -229,7 +231,7 @@ func TestTrace(t *testing.T) {
 		{"damaged", func(r *traceRig) { sent(r); r.damage() }, "alpha>beta held", "damaged on disk"},
 		{"damaged and discarded", func(r *traceRig) { sent(r); r.damage(); r.discard() }, "alpha>beta discarded", "discarded by an operator"},
 		{"damaged and pushed again", func(r *traceRig) { sent(r); r.damage(); sent(r); r.discard(); r.ackAll(r.beta) },
-			"alpha>beta discarded, alpha>beta acked", "The message was acked by beta"},
+			"alpha>beta discarded, alpha>beta acked", "The message was fetched by beta"},
 		{"both hosts rotate while it is queued", func(r *traceRig) { sent(r); r.rotate(r.alpha); r.rotate(r.rotate(r.beta)) }, "alpha>beta queued", "position 1 for beta"},
 		{"both hosts rotate after the ack", func(r *traceRig) {
 			sent(r)
@@ -249,9 +251,9 @@ func TestTrace(t *testing.T) {
 			r.ackAll(r.beta)
 			_, err := r.RotateEpoch(r.T.Context(), admin.Action{Actor: "ann", Reason: "test"})
 			testkit.NoError(r.T, err)
-		}, "alpha>beta acked", "was acked"},
+		}, "alpha>beta acked", "was fetched"},
 		{"two targets", func(r *traceRig) { r.send(r.alpha, r.beta, r.gamma); r.ackAll(r.beta) },
-			"alpha>beta acked, alpha>gamma queued", "1 of 2 targets acked it; the message is queued at position 1 for gamma"},
+			"alpha>beta acked, alpha>gamma queued", "1 of 2 targets fetched it; the message is queued at position 1 for gamma"},
 		{"two senders", func(r *traceRig) { sent(r); r.ackAll(r.beta); r.send(r.gamma, r.beta) },
 			"alpha>beta acked, gamma>beta queued", "2 senders used this ID; from gamma"},
 		{"over a quota", func(r *traceRig) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/display"
@@ -30,7 +31,7 @@ func describeState(it admin.TracedItem, now time.Time) string {
 		parts = append(parts, "no longer queued; the outcome was not recorded")
 	}
 	if it.Notice != "" {
-		parts = append(parts, "notice to sender "+it.Notice)
+		parts = append(parts, "notice to sender "+describe.CopyState(it.Notice))
 	}
 	if it.State != admin.StateRejected && it.TargetState != admin.StateLive {
 		parts = append(parts, "target "+it.TargetState)
@@ -80,7 +81,7 @@ func diagnoseWorstCopy(t admin.Trace, now time.Time) string {
 	}
 	var worst admin.TracedItem
 	var worstReceipt *admin.TracedItem
-	worstRank, acked := -1, 0
+	worstRank, fetched := -1, 0
 	for _, it := range latest {
 		receipt := receiptFor(t, it)
 		rank := 2 * slices.Index(byUrgency, it.State)
@@ -97,7 +98,7 @@ func diagnoseWorstCopy(t admin.Trace, now time.Time) string {
 			worst, worstReceipt, worstRank = it, receipt, rank
 		}
 		if it.State == store.CopyAcked {
-			acked++
+			fetched++
 		}
 	}
 	text := diagnoseCopy(worst, worstReceipt, now)
@@ -105,7 +106,7 @@ func diagnoseWorstCopy(t admin.Trace, now time.Time) string {
 	case len(senders) > 1:
 		return fmt.Sprintf("%s this ID; from %s, the message %s.", display.PluralOf(len(senders), "sender used", "senders used"), worst.From(), text)
 	case len(latest) > 1:
-		return fmt.Sprintf("%d of %s acked it; the message %s.", acked, display.Plural(len(latest), "target"), text)
+		return fmt.Sprintf("%d of %s fetched it; the message %s.", fetched, display.Plural(len(latest), "target"), text)
 	}
 	return "The message " + text + "."
 }
@@ -152,7 +153,7 @@ func diagnoseCopy(it admin.TracedItem, receipt *admin.TracedItem, now time.Time)
 		}
 		return fmt.Sprintf("is queued at %s for %s (%s): if it stays there, run agentmbx doctor on %s", positionText(it), to, lastSeenText(it, now), to)
 	case store.CopyExpired:
-		return fmt.Sprintf("expired before %s acked it: %s must send it again", to, from)
+		return fmt.Sprintf("expired before %s fetched it: %s must send it again", to, from)
 	case store.CopyDiscarded:
 		return fmt.Sprintf("for %s was discarded by an operator: %s must send it again", to, from)
 	case store.CopyUnknown:
@@ -163,11 +164,11 @@ func diagnoseCopy(it admin.TracedItem, receipt *admin.TracedItem, now time.Time)
 	}
 	switch {
 	case receipt != nil:
-		return fmt.Sprintf("was acked by %s, but its receipt %s", to, explainRejection(*receipt))
+		return fmt.Sprintf("was fetched by %s, but its receipt %s", to, explainRejection(*receipt))
 	case !wire.ValidID(it.ID): // receipts and notices are not confirmed
-		return "was acked by " + to
+		return "was fetched by " + to
 	}
-	return fmt.Sprintf("was acked by %s, which has sent no receipt through the relay: if it is missing there, run agentmbx doctor on %[1]s", to)
+	return fmt.Sprintf("was fetched by %s, which has sent no receipt through the relay: if it is missing there, run agentmbx doctor on %[1]s", to)
 }
 
 // explainRejection explains the rejection of an item and names the next step.

@@ -28,7 +28,8 @@ func newTrace(id string) kit.Screen {
 	copier := kit.Copy(func(t admin.Trace) string { return t.ID })
 	copier.Applies = admin.Trace.Found
 	return kit.NewDetail(kit.DetailSpec[admin.Trace]{
-		Title: kit.Join(" › ", "Trace", id), Lines: traceLines, Actions: []kit.Action[admin.Trace]{copier},
+		Title: kit.Join(" › ", "Trace", id), Actions: []kit.Action[admin.Trace]{copier},
+		Lines: func(e kit.Env, d kit.Detail[admin.Trace]) []string { return traceLines(e, d.Value, id) },
 		Fetch: func(ctx context.Context, e kit.Env, _ string) (admin.Trace, error) {
 			if id == "" {
 				return admin.Trace{Diagnosis: "Press : and enter a message ID. To find the ID, run agentmbx sent on the sending host."}, nil
@@ -39,9 +40,8 @@ func newTrace(id string) kit.Screen {
 }
 
 // traceLines puts the diagnosis first, so that it is visible in a small window.
-func traceLines(e kit.Env, d kit.Detail[admin.Trace]) []string {
-	t := d.Value
-	text := []string{e.Suggest(t.Diagnosis)}
+func traceLines(e kit.Env, t admin.Trace, asked string) []string {
+	text := kit.NonEmpty(describe.CompletedID(t, asked), e.Suggest(t.Diagnosis))
 	if !t.Found() {
 		text = append(text, "", "To search without an ID, use any of these filters:", ":trace from:HOST to:HOST since:12h until:1h")
 	}
@@ -68,8 +68,9 @@ func newMessages(filter string) kit.Screen {
 			if at.IsZero() && it.Rejection != nil {
 				at = it.Rejection.FirstAt
 			}
-			return widget.Row{Alarm: e.RowDescriber().Traced(it).IsCritical(), Cells: []string{e.Age(at), it.From(), it.To(), it.State, it.ID}}
+			return widget.Row{Alarm: e.RowDescriber().Traced(it).IsCritical(), Cells: []string{e.Age(at), it.From(), it.To(), describe.CopyState(it.State), it.ID}}
 		},
+		Texts:   func(it admin.TracedItem) []string { return []string{it.State} }, // a filter may use the word in JSON
 		Grammar: messageGrammar,
 		Fetch: func(e kit.Env, q kit.Query) kit.Fetch[admin.TracedItem] {
 			return func(ctx context.Context, p admin.Paging) (admin.Page[admin.TracedItem], error) {

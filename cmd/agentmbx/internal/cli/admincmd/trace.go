@@ -23,15 +23,16 @@ func newAdminTrace(e cmdutil.Streams) *cobra.Command {
 		Use:   "trace [ID]",
 		Short: "Find a message and show what happened to it",
 		Long: `Show the state of a message for each of its targets, the receipts relayed for it,
-and a diagnosis. "agentmbx sent" on the sender shows the ID.
+and a diagnosis. "agentmbx sent" on the sender shows the ID. Its start is enough, if
+no other ID starts in the same way.
 
 Without an ID, list the messages that match --sender, --target, --since and --until,
 newest first. On a busy relay, a short period makes the search faster.
 
-  queued     waiting for the target to fetch and ack it
+  queued     waiting for the target to fetch it
   held       in the quarantine
-  acked      fetched and acknowledged by the target host
-  expired    not acked within the retention
+  fetched    collected by the target host, but maybe not read; "acked" in JSON
+  expired    not fetched within the retention
   discarded  dropped by an operator
   rejected   not accepted; the sender received the reason shown
   unknown    left the queue before an upgrade or import, so the outcome is not stored
@@ -39,7 +40,7 @@ newest first. On a busy relay, a short period makes the search faster.
 The relay remembers a message for the retention plus 7 days, and about the last
 1,000 rejected items of a sender. The exit code is 4 if it has no record of the ID.`,
 		Example: `  agentmbx relay admin trace 01JB8Z5K3M9Q2W7X4T6V0N1R8C
-  agentmbx relay admin trace 01JB8Z5K3M9Q2W7X4T6V0N1R8C --json
+  agentmbx relay admin trace 01JB8Z5K3M9Q --json
   agentmbx relay admin trace --sender desktop --target laptop --since 12h`,
 		Args: cmdutil.NArgs(0, 1, "ID"),
 	}
@@ -64,7 +65,7 @@ The relay remembers a message for the retention plus 7 days, and about the last
 		if err != nil {
 			return err
 		}
-		r := cmdutil.Render(t, printTrace)
+		r := cmdutil.Render(t, func(e cmdutil.Streams, t admin.Trace) error { return printTrace(e, t, args[0]) })
 		if !t.Found() {
 			r.FailWith(errkind.NotFound(errors.New("message not found")))
 		}
@@ -98,7 +99,12 @@ func printMessages(ctx context.Context, e cmdutil.Streams, svc admin.API, f admi
 }
 
 // printTrace prints a block for each copy and receipt: a table would not fit 80 columns.
-func printTrace(e cmdutil.Streams, t admin.Trace) error {
+func printTrace(e cmdutil.Streams, t admin.Trace, asked string) error {
+	if note := describe.CompletedID(t, asked); note != "" {
+		if err := cmdutil.PrintLines(e.Out, note, ""); err != nil {
+			return err
+		}
+	}
 	for _, it := range slices.Concat(t.Targets, t.Receipts) {
 		if err := cmdutil.PrintFacts(e.Out, cmdutil.Describer().Traced(it)); err != nil {
 			return err
