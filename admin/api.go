@@ -39,6 +39,7 @@ type APIWriter interface {
 	ConditionWriter
 	HoldWriter
 	QuotaWriter
+	HostWriter
 	AdmissionWriter
 	AccessWriter
 	AccountWriter

@@ -25,6 +25,12 @@ type HostReader interface {
 	SenderList(ctx context.Context, key wire.PublicKey) (SenderList, error)
 }
 
+// HostWriter has the writes that concern enrolled hosts.
+type HostWriter interface {
+	// SetWatch marks a live host that should always be online, or removes the mark.
+	SetWatch(ctx context.Context, a WatchAction) (HostResult, error)
+}
+
 // Host identifies a host. Name is empty if the key is not enrolled.
 type Host struct {
 	Key         wire.PublicKey `json:"key"`
@@ -39,6 +45,12 @@ type HostAction struct {
 	DryRun bool           `json:"dry_run,omitempty"`
 }
 
+// WatchAction sets a host's mark. The zero Watch removes it.
+type WatchAction struct {
+	HostAction
+	Watch relay.Watch `json:"watch,omitzero"`
+}
+
 // HostResult is the result of a [HostAction].
 type HostResult struct {
 	Enrolment Enrolment `json:"enrolment"` // after the action
@@ -51,6 +63,9 @@ type HostResult struct {
 // is not enrolled. SessionEnds is set only on a hosted relay.
 type Enrolment struct {
 	Host
+	relay.Presence
+	Watch relay.Watch `json:"watch,omitzero"`
+
 	OwnerFP        string    `json:"owner_fp"` // claimed by the host, not verified
 	Account        string    `json:"account,omitempty"`
 	Org            string    `json:"org,omitempty"`
@@ -94,6 +109,13 @@ type EnrolmentFilter struct {
 	// NotMoved selects the live hosts that have not been seen at the announced URL. Without
 	// an announcement, it causes errkind.ErrNotFound.
 	NotMoved bool `json:"not_moved,omitempty"`
+
+	// Each of these selects only live hosts.
+	Presence string `json:"presence,omitempty"` // a value of relay.Presence.State
+	Version  string `json:"version,omitempty"`  // a relay.Presence.Version, or its first parts, such as "0.13"
+	Watched  bool   `json:"watched,omitempty"`
+	// Unconfirmed selects the hosts that have not collected mail since the last rekey.
+	Unconfirmed bool `json:"unconfirmed,omitempty"`
 }
 
 // HostHistory describes a host across all its keys.
@@ -128,3 +150,27 @@ type SenderList struct {
 
 // MaxResolved is the maximum number of hosts that [API.Resolve] returns.
 const MaxResolved = 20
+
+// HostCounts counts live hosts. Their total is in Status.Totals.
+type HostCounts struct {
+	Online  int64 `json:"online"`
+	Watched int   `json:"watched"`
+	Away    int   `json:"away"` // watched, and offline for longer than their marks allow
+}
+
+// AwayHost is an offline host that is watched, or has mail waiting.
+type AwayHost struct {
+	Host
+	relay.Presence
+	Watch relay.Watch `json:"watch,omitzero"`
+	Items int64       `json:"items"` // queued for it, and not held
+}
+
+// ConfirmKeyCommand returns the command with which a host accepts a relay's key. url may be "".
+func ConfirmKeyCommand(url, fingerprint string) string {
+	return "agentmbx relay set " + cmp.Or(url, "URL") + " --key " + fingerprint
+}
+
+func (readOnly) SetWatch(context.Context, WatchAction) (HostResult, error) {
+	return HostResult{}, refuseWrite("watch a host")
+}

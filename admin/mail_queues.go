@@ -38,6 +38,7 @@ type Queue struct {
 	Percent int         `json:"percent"`
 	// LastSeen is as in [Enrolment]. Relays before 0.10.0 do not report it.
 	LastSeen time.Time `json:"last_seen,omitzero"`
+	relay.Presence
 }
 
 // QueueFilter selects queues.

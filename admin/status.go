@@ -60,6 +60,8 @@ type Status struct {
 	Oldest  time.Time `json:"oldest_item,omitzero"`
 	Denials int64     `json:"denials"`       // deny list entries, including those that expired in the last day
 	Pending int       `json:"pending_hosts"` // hosts that wait for approval
+	// Hosts is nil if no relay is running, or if its release does not record presence.
+	Hosts *HostCounts `json:"hosts,omitempty"`
 	// Deliveries counts alert deliveries by state; see store.DeliveryStates. Waiting is the
 	// oldest that the operator must resolve, or nil.
 	Deliveries map[string]int64 `json:"deliveries"`
@@ -105,6 +107,8 @@ type Overview struct {
 	Refused  int              `json:"refused"`  // refused pushes in the quarantine
 	Rejected RejectionSummary `json:"rejected"` // all rejected items, whatever the reason
 	Drill    *drill.Receipt   `json:"drill"`    // the last drill; nil if the relay log has none
+	// Away lists a few offline hosts: first the watched ones, then those whose mail has waited longest.
+	Away []AwayHost `json:"away"`
 }
 
 // StatsFilter selects the period and resolution of a report, which ends now.

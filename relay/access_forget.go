@@ -194,12 +194,12 @@ func (r *Relay) absentSince(v store.Reader, e Departure, since time.Time) (bool,
 	return !changed, err
 }
 
-// removeHostRecords removes the selected policies, the former names and the legacy state of a key.
+// removeHostRecords removes the selected policies, the former names and the state rows of a key.
 func (tx *txn) removeHostRecords(key wire.PublicKey, selects func(state.PolicyKind) bool) error {
 	errPolicies := tx.removePolicies(key, selects)
 	errNames := tx.removeFormerNames(key)
-	errLegacy := tx.removeLegacyState(key)
-	return cmp.Or(errPolicies, errNames, errLegacy)
+	errState := tx.removeHostState(key)
+	return cmp.Or(errPolicies, errNames, errState)
 }
 
 // clearForgotten removes the record of a forgotten key that is enrolled again.

@@ -151,6 +151,9 @@ func (tx *txn) revokeHost(key wire.PublicKey, entry *actionEntry) (keys []wire.P
 			unrevoked = append(unrevoked, k)
 		}
 	}
+	if err := tx.endWatch(keys[0]); err != nil {
+		return nil, false, err
+	}
 	for _, k := range unrevoked {
 		// Only an enrolment can be revoked. A key has none if it was forgotten, if a
 		// restore lost it, or if the relay knows it only from a published rotation.

@@ -15,7 +15,7 @@ var logOps = []string{
 	// Access and admission.
 	"account-purged", "approve", "authority", "block", "block-account", "deny", "forget", "invite-create",
 	"invite-revoke", "invite-use", "leave", "merge", "purge-account", "reject", "revoke", "rotate", "token-create",
-	"token-revoke", "unblock", "unblock-account",
+	"token-revoke", "unblock", "unblock-account", "unwatch", "watch",
 	// Mail and quotas.
 	"discard", "dismiss-refused", "hold", "release", "set-quota", "sweep", "sweep-confirmed", "sweep-held",
 	"unset-quota",

@@ -112,8 +112,9 @@ func (tx *txn) leave(e store.Enrolment) error {
 	if err := tx.recordDeparture(Departure{e, entry.at}); err != nil {
 		return err
 	}
-	errLegacy := tx.removeLegacyState(e.Key)
+	errWatch := tx.endWatch(e.Key)
+	errState := tx.removeHostState(e.Key)
 	errSlots := tx.saveSlots(state.Pairing+e.Key.String(), nil)
 	errLog := tx.logAction(entry)
-	return cmp.Or(errLegacy, errSlots, errLog)
+	return cmp.Or(errWatch, errState, errSlots, errLog)
 }

@@ -1,7 +1,6 @@
 package relay
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -74,21 +73,6 @@ func (tx *txn) editLegacyState(key wire.PublicKey, edit func(*legacyState)) erro
 	}
 	edit(&s)
 	return store.SetStateJSON(tx, state.LegacyHost+key.String(), s)
-}
-
-func (tx *txn) removeLegacyState(key wire.PublicKey) error {
-	return tx.SetState(state.LegacyHost+key.String(), nil)
-}
-
-// moveLegacyState gives a rotated host's state to its new key.
-func (tx *txn) moveLegacyState(from, to wire.PublicKey) error {
-	value, err := store.State(tx, state.LegacyHost+from.String())
-	if value == nil {
-		return err
-	}
-	errCopy := tx.SetState(state.LegacyHost+to.String(), value)
-	errRemove := tx.removeLegacyState(from)
-	return cmp.Or(errCopy, errRemove)
 }
 
 // markListCurrent records that a host has published its sender list in this epoch.

@@ -31,6 +31,7 @@ const (
 	KindDiskLow           = "disk-low"
 	KindStoreFull         = "store-full"
 	KindQueueFull         = "queue-full"
+	KindHostAway          = "host-away"
 	KindMaintenance       = "maintenance"
 	KindCertificate       = "certificate"
 	KindStoreDamaged      = "store-damaged"
@@ -69,6 +70,7 @@ var Kinds = []Kind{
 	{KindDiskLow, "free disk space is low", true},
 	{KindStoreFull, "the disk is full: new mail and hosts are refused", true},
 	{KindQueueFull, "a queue, sender or account is near its quota", false},
+	{KindHostAway, "a watched host is offline", false},
 	{KindMaintenance, "maintenance mode has been on for an hour", false},
 	{KindCertificate, "the TLS certificate is invalid or expires soon", false},
 	{KindStoreDamaged, "the database is corrupt: restore a backup", true},

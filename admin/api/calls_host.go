@@ -11,6 +11,7 @@ import (
 var (
 	enrolments  = readRoute("Enrolments", "/v1/enrolments", admin.APIReader.Enrolments)
 	senderLists = readRoute("SenderLists", "/v1/sender-lists", admin.APIReader.SenderLists)
+	setWatch    = writeRoute("SetWatch", "/v1/watch", admin.APIWriter.SetWatch)
 
 	enrolment = readRoute("Enrolment", "/v1/enrolment", func(s admin.APIReader, ctx context.Context, q keyQuery) (admin.Enrolment, error) {
 		return s.Enrolment(ctx, q.Key)
@@ -43,4 +44,8 @@ func (c *Client) SenderLists(ctx context.Context, p admin.Paging) (admin.Page[ad
 
 func (c *Client) SenderList(ctx context.Context, key wire.PublicKey) (admin.SenderList, error) {
 	return c.invoke(ctx, senderList, keyQuery{key})
+}
+
+func (c *Client) SetWatch(ctx context.Context, a admin.WatchAction) (admin.HostResult, error) {
+	return c.invoke(ctx, setWatch, a)
 }

@@ -37,6 +37,11 @@ func (d Describer) Host(h admin.Enrolment) (list Facts) {
 	list.add("host", HostLabel(h.Host))
 	list.add("key", h.Key.String())
 	list.addAs(criticalIf(HostState(h) != admin.StateLive), "state", HostState(h))
+	list.addAs(presenceSeverity(h), "presence", d.presence(h.Presence))
+	list.add("version", h.Version)
+	if h.Watch.AfterSeconds > 0 {
+		list.add("watched", "an alert follows if it is offline for "+display.Duration(h.Watch.After()))
+	}
 	if h.Denial != nil {
 		list.addAs(health.Critical, "blocked", Denial(*h.Denial))
 	}

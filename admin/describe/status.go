@@ -38,7 +38,7 @@ func (d Describer) Status(st admin.Status, running bool) (list Facts) {
 	}
 	list.addEnrolment(st)
 	d.addIssuer(&list, st.Issuer)
-	list.add("hosts", fmt.Sprintf("%d enrolled", st.Totals.Enrolments))
+	list.add("hosts", HostCounts(st))
 	list.add("queued", join("; ", display.Plural(st.Totals.Items, "item")+", "+display.Size(st.Totals.Bytes), countIfAny(st.Totals.Held, "of them held")))
 	if st.Maintenance != nil {
 		list.addAs(health.Warning, "maintenance", st.Maintenance.String())

@@ -124,9 +124,9 @@ func (a *alerter) makePlan(s situation) *plan {
 		p.stored.adopt = a.listHandovers()
 	}
 	a.trackAbsence(s)
-	p.direct.resolve = a.listEnded(a.direct, p)
+	p.direct.resolve = a.listEnded(s, a.direct, p)
 	if s.Leader && !blocked {
-		p.stored.resolve, p.stored.baselines = a.listEnded(a.stored, p), &s.Baselines
+		p.stored.resolve, p.stored.baselines = a.listEnded(s, a.stored, p), &s.Baselines
 	}
 	return p
 }
@@ -264,10 +264,10 @@ func (a *alerter) endOf(key string, e AlertedEpisode, s situation) time.Time {
 }
 
 // listEnded returns the open alerts of l that can be resolved.
-func (a *alerter) listEnded(l Ledger, p *plan) (list []endedAlert) {
+func (a *alerter) listEnded(s situation, l Ledger, p *plan) (list []endedAlert) {
 	for _, key := range slices.Sorted(maps.Keys(l.Alerted)) {
 		if since := a.absentSince[key]; !since.IsZero() && p.isDue(since.Add(l.Episodes[key].holdTime())) {
-			list = append(list, endedAlert{key: key, at: since})
+			list = append(list, endedAlert{key: key, at: since, note: s.EndNotes[Lookup(l.Episodes[key].ID)]})
 		}
 	}
 	return list

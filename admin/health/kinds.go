@@ -23,8 +23,9 @@ lost. End store-replaced to keep the new store, without the earlier one's revoca
 approvals and queued mail. End bucket-unset to stay without a bucket, and backups-stopped or
 downloads-stopped if you have stopped them on purpose. End mail-expiring to let the reported
 mail expire; other hosts' mail raises it again. End bucket-mail-kept to go on without the
-waiting mail that only the bucket has. Other conditions end when their cause is repaired, and
-cannot be acknowledged while they are active.
+waiting mail that only the bucket has. End key-unconfirmed or key-refused to stop waiting for
+hosts after a rekey. Other conditions end when their cause is repaired, and cannot be
+acknowledged while they are active.
 
 An alert stays open until what failed has succeeded, even after a restart. If that will not
 happen, give the ID of its condition to resolve it, or alert-unconfirmed to resolve all that
@@ -36,6 +37,8 @@ const (
 	hintVerify       = "v verifies a backup again; b takes another"
 	hintResolveAlert = "a marks an alert as delivered; s resends it"
 )
+
+const acknowledgeRekey = "This ends the report until the next rekey. A host that has not confirmed the key still gets no mail."
 
 func rerunHint(job string) string {
 	return "enter shows a run; fix the cause, then n runs the " + job + " again"
@@ -76,6 +79,23 @@ var (
 		Docs:        "docs/operate/queues.md#a-host-is-away-for-long",
 		Screen:      ScreenExpiringMail,
 		Acknowledge: "This ends the notice for these hosts until the reported mail has gone. That mail still expires."})
+	HostAway = declare(Kind{ID: "host-away", Severity: Notice, Shared: true, Private: true, HostCaused: true, InStatus: true, Alert: alert.KindHostAway,
+		AlertAfter: time.Minute, // so that hosts that go together share the alert
+		Summary:    "a watched host is offline", Ended: "it is online again, or is no longer watched",
+		Next: "check the machine and its daemon, or end the watch with agentmbx relay admin hosts unwatch NAME", Docs: "docs/operate/monitor.md#watch-a-host",
+		Screen: ScreenAwayHosts, Hint: "check the machine and its daemon; W ends the watch"})
+	KeyUnconfirmed = declare(Kind{ID: "key-unconfirmed", Severity: Notice, Shared: true, Private: true, HostCaused: true, InStatus: true, AlertAfter: time.Hour,
+		Summary: "some hosts have not collected mail since the relay's key was changed", Ended: "they have collected mail, or you revoked them or acknowledged the notice",
+		Next:   "have their owners confirm the new key, or run agentmbx relay admin conditions acknowledge key-unconfirmed",
+		Docs:   "docs/operate/relay-key.md#confirm-the-new-key",
+		Screen: ScreenUnconfirmedHosts, Hint: "these hosts get no mail until their owners confirm the new key",
+		Acknowledge: acknowledgeRekey})
+	KeyRefused = declare(Kind{ID: "key-refused", Severity: Warning, Shared: true, Private: true, HostCaused: true,
+		Summary: "no host has collected mail since the relay's key was changed", Ended: "a host has collected mail, or you acknowledged the condition",
+		Next:   "send their owners the command that agentmbx relay status shows, or run agentmbx relay admin conditions acknowledge key-refused",
+		Docs:   "docs/operate/relay-key.md#confirm-the-new-key",
+		Screen: ScreenUnconfirmedHosts, Hint: "these hosts get no mail until their owners confirm the new key",
+		Acknowledge: acknowledgeRekey})
 	Certificate = declare(Kind{ID: "certificate", Severity: Warning, Alert: alert.KindCertificate, AlertAfter: promptly,
 		Summary: "the TLS certificate expires soon", Next: "replace its files", Docs: "docs/deploy/proxy.md#tls-without-a-proxy"})
 	CertificateInvalid = declare(Kind{ID: "certificate-invalid", Severity: Critical, Alert: alert.KindCertificate, AlertAfter: promptly,

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -55,10 +56,11 @@ func (e AlertedEpisode) holdTime() time.Duration {
 type Baselines struct {
 	Backlog    BacklogCount `json:"crowd,omitzero"`
 	FullQueues []string     `json:"full,omitempty"` // the queues that the queue-full alert covers, sorted
+	AwayHosts  []string     `json:"away,omitempty"` // the keys of the hosts that the alert of HostAway covers, sorted
 }
 
 func (b Baselines) equal(other Baselines) bool {
-	return b.Backlog == other.Backlog && slices.Equal(b.FullQueues, other.FullQueues)
+	return b.Backlog == other.Backlog && slices.Equal(b.FullQueues, other.FullQueues) && slices.Equal(b.AwayHosts, other.AwayHosts)
 }
 
 // ReadLedger returns the store's Ledger.
@@ -71,6 +73,9 @@ func (l Ledger) IsOpen(c Condition) bool {
 	_, open := l.Alerted[c.alertKey()]
 	return open
 }
+
+// Began returns when the condition behind the alert of c began, or zero if that is unknown.
+func (l Ledger) Began(c Condition) time.Time { return l.Episodes[c.alertKey()].Since }
 
 // filter returns a copy of l with the alerts that keep selects.
 func (l Ledger) filter(keep func(key string) bool) Ledger {
@@ -105,6 +110,7 @@ type endedAlert struct {
 	key          string
 	at           time.Time // when the condition ended
 	acknowledged bool      // by the operator, so it needs no success
+	note         string    // see Survey.EndNotes
 }
 
 // Commit applies u to the store's Ledger, and returns the alerts that tx must store with it.
@@ -202,7 +208,7 @@ func (l *Ledger) resolve(ended endedAlert, now time.Time) (a store.Alert, send b
 	l.Episodes[ended.key] = e
 	lasted := max(ended.at.Sub(e.Since), time.Second).Round(time.Second)
 	text := fmt.Sprintf("resolved after %s: %s", display.Duration(lasted), e.condition().Cause)
-	if note := Lookup(e.ID).Ended; note != "" {
+	if note := cmp.Or(ended.note, Lookup(e.ID).Ended); note != "" {
 		text += "; " + note
 	}
 	if ended.acknowledged {

@@ -38,6 +38,8 @@ type Survey struct {
 	Found []Condition
 	// Unsettled lists the kinds whose absence shows no repair yet, so that their alerts stay open.
 	Unsettled []*Kind
+	// EndNotes replaces Kind.Ended for the kinds that are absent, and whose check knows how they ended.
+	EndNotes map[*Kind]string
 	// Peers lists the conditions that other replicas report of themselves.
 	Peers []Condition
 	// Replicas has the IDs of the live replicas, and Self that of this process.

@@ -8,6 +8,7 @@ const (
 	NoScreen Screen = iota
 	ScreenAccounts
 	ScreenAlerts // of the channel that is the condition's subject
+	ScreenAwayHosts
 	ScreenBackupRuns
 	ScreenBackups
 	ScreenDrillRuns
@@ -19,6 +20,7 @@ const (
 	ScreenReplicas
 	ScreenSweepRuns
 	ScreenTokens
+	ScreenUnconfirmedHosts
 	ScreenUnresolvedAlerts
 	ScreenUnreviewedHosts
 

@@ -70,6 +70,19 @@ func (l *Local) acknowledgeAlerts(ctx context.Context, a admin.AcknowledgeAction
 	})
 }
 
+// findActive returns a condition that a new survey finds. what completes the error "the relay does not report".
+func (l *Local) findActive(ctx context.Context, kind *health.Kind, what string) (health.Condition, *survey, error) {
+	s, err := l.runSurvey(ctx, true, checkedJobs...)
+	if err != nil {
+		return health.Condition{}, nil, err
+	}
+	at := slices.IndexFunc(s.found, func(c health.Condition) bool { return c.Kind == kind })
+	if at < 0 {
+		return health.Condition{}, nil, fmt.Errorf("%w: the relay does not report %s", errkind.ErrNotFound, what)
+	}
+	return s.found[at], s, nil
+}
+
 // dismiss logs an acknowledgement in one transaction with end, which ends a condition and returns
 // it as it was.
 func (l *Local) dismiss(ctx context.Context, a admin.AcknowledgeAction, end func(store.Tx) (health.Condition, error)) (admin.AcknowledgeResult, error) {

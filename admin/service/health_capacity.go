@@ -23,7 +23,9 @@ func (s *survey) checkQueues(r store.Reader) error {
 	if queues, err = s.inherited.omitQueues(r, queues); err != nil {
 		return err
 	}
-	s.checkQuotas(queues)
+	if err := s.checkQuotas(r, queues); err != nil {
+		return err
+	}
 	stuck, err := purgeCondition(r, s.Job(admin.JobPurge))
 	if err != nil {
 		return err
@@ -73,7 +75,7 @@ const maxAlertedQueues = 10
 // checkQuotas finds the queues that are nearly full. They share one alert, which repeats early
 // only when another queue fills. A queue counts as new again once it has drained so far that
 // Relay.FullQueues omits it.
-func (s *survey) checkQuotas(list []relay.QuotaUsage) {
+func (s *survey) checkQuotas(r store.Reader, list []relay.QuotaUsage) error {
 	var covered []string
 	var fresh, old []relay.QuotaUsage
 	for _, u := range list {
@@ -83,8 +85,10 @@ func (s *survey) checkQuotas(list []relay.QuotaUsage) {
 			fresh = append(fresh, u)
 		}
 	}
-	c := health.QueueFull.When(fullQueuesText(list))
-	c.AlertText = fullQueuesText(slices.Concat(fresh, old))
+	cause, errCause := s.l.describeFullQueues(r, list)
+	alertText, errAlert := s.l.describeFullQueues(r, slices.Concat(fresh, old))
+	c := health.QueueFull.When(cause)
+	c.AlertText = alertText
 	for _, u := range fresh[:min(len(fresh), max(0, maxAlertedQueues-len(old)))] {
 		covered, c.RepeatAt = append(covered, u.Name()), s.l.now()
 	}
@@ -93,6 +97,7 @@ func (s *survey) checkQuotas(list []relay.QuotaUsage) {
 	if len(old) > 0 { // a queue just below the threshold does not resolve the alert
 		s.unsettled = append(s.unsettled, c.Kind)
 	}
+	return errors.Join(errCause, errAlert)
 }
 
 // sweepsBehind is how many sweeps must fall behind before that is a problem: an hour's worth.

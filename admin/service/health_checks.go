@@ -31,6 +31,7 @@ type survey struct {
 	unsettled []*health.Kind
 	ledger    health.Ledger
 	baselines health.Baselines
+	endNotes  map[*health.Kind]string
 
 	folder     backupjobs.FolderStatus
 	lastBackup backupjobs.LastBackup
@@ -79,7 +80,7 @@ func (s *survey) run(ctx context.Context) (err error) {
 	s.add(s.folder.Conditions...)
 	before := len(s.found)
 	if err := l.o.Store.View(store.WithRecurring(ctx, "survey"), func(r store.Reader) error {
-		s.found, s.unsettled = s.found[:before], nil // a view may run again
+		s.found, s.unsettled, s.endNotes = s.found[:before], nil, map[*health.Kind]string{} // a view may run again
 		return s.checkStore(r)
 	}); err != nil {
 		return err

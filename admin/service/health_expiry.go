@@ -3,6 +3,8 @@ package service
 import (
 	"cmp"
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,10 +13,10 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/health"
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/state"
 	"github.com/agentmbx/agentmbx/relay/util/display"
-	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -141,19 +143,30 @@ func (s *survey) checkExpiry(ctx context.Context) error {
 	}
 	hosts := scan.listUrgent(now)
 	// After a clock jump, all mail may seem old, and none expires until the clock is trusted.
-	if len(hosts) == 0 || s.Clock != nil && !s.ledger.IsOpen(health.MailExpiring.If(true)) {
+	isOpen := s.ledger.IsOpen(health.MailExpiring.If(true))
+	mayBegin := len(hosts) > 0 && s.Clock == nil
+	if !isOpen && !mayBegin {
 		return nil
 	}
-	acknowledged, err := store.View(ctx, s.l.o.Store, func(r store.Reader) (time.Time, error) {
-		return store.StateJSON[time.Time](r, state.ExpirySeen)
+	err = s.l.o.Store.View(ctx, func(r store.Reader) error {
+		acknowledged, err := store.StateJSON[time.Time](r, state.ExpirySeen)
+		if err != nil {
+			return err
+		}
+		if !acknowledged.After(now) { // otherwise the clock was ahead
+			hosts = slices.DeleteFunc(hosts, func(h store.ExpiringHost) bool { return !h.UrgentAt.After(acknowledged) })
+		}
+		if len(hosts) > 0 {
+			return s.addExpiringMail(r, hosts)
+		}
+		if isOpen {
+			return s.describeExpiryEnd(r)
+		}
+		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("read the acknowledgement of %s: %w", health.MailExpiring.ID, err)
+		return fmt.Errorf("check for %s: %w", health.MailExpiring.ID, err)
 	}
-	if !acknowledged.After(now) { // otherwise the clock was ahead
-		hosts = slices.DeleteFunc(hosts, func(h store.ExpiringHost) bool { return !h.UrgentAt.After(acknowledged) })
-	}
-	s.add(describeExpiringMail(hosts))
 	s.expiryCovered = earliest(now, scan.last.began.Add(expiryRescan)) // how far ahead that pass has read
 	for _, h := range hosts {
 		if h.UrgentAt.After(s.expiryCovered) {
@@ -163,20 +176,56 @@ func (s *survey) checkExpiry(ctx context.Context) error {
 	return nil
 }
 
-// describeExpiringMail returns one condition for all hosts, so that they share an alert.
-func describeExpiringMail(hosts []store.ExpiringHost) health.Condition {
-	if len(hosts) == 0 {
-		return health.MailExpiring.If(false)
+// addExpiringMail adds one condition for all hosts, so that they share an alert.
+func (s *survey) addExpiringMail(r store.Reader, hosts []store.ExpiringHost) error {
+	names := make([]string, len(hosts))
+	for i, h := range hosts[:min(len(hosts), maxExpiringNames)] {
+		since, err := s.l.readOfflineSince(r, h.Key)
+		if err != nil {
+			return err
+		}
+		names[i] = labelHost(h.Name, h.Key)
+		if !since.IsZero() {
+			names[i] = fmt.Sprintf("%s (%s, offline since %s)", display.Line(h.Name), h.Key.Fingerprint(), display.Time(since))
+		}
 	}
-	var names []string
-	for _, h := range hosts[:min(len(hosts), maxExpiringNames)] {
-		names = append(names, fmt.Sprintf("%s (%s)", display.Line(h.Name), h.Key.Fingerprint()))
+	s.add(health.MailExpiring.Because("", fmt.Sprintf("it waits for %s, and the first message is due to expire at %s",
+		joinHosts(names, maxExpiringNames), display.Time(hosts[0].ExpiresAt))))
+	return nil
+}
+
+// describeExpiryEnd says how many messages have expired since the open alert of MailExpiring began. A sweep
+// logs its counts at its end, so the alert stays open until then.
+func (s *survey) describeExpiryEnd(r store.Reader) error {
+	if _, err := r.LastRun(admin.JobSweep, ""); !errors.Is(err, store.ErrNotFound) {
+		s.unsettled = append(s.unsettled, health.MailExpiring)
+		return err
 	}
-	list := strings.Join(names, ", ")
-	if more := len(hosts) - len(names); more > 0 {
-		list += " and " + display.Plural(more, "more host")
+	sweeps, err := r.Log("sweep", 0, store.LogKeep)
+	if err != nil {
+		return err
 	}
-	return health.MailExpiring.Because("", fmt.Sprintf("it waits for %s, and the first message is due to expire at %s", list, display.Time(hosts[0].ExpiresAt)))
+	var expired int64
+	since, complete := s.ledger.Began(health.MailExpiring.If(true)), len(sweeps) < store.LogKeep
+	for _, entry := range sweeps {
+		var result relay.SweepResult
+		if entry.At.Before(since) {
+			complete = true
+		} else if json.Unmarshal(entry.Receipt, &result) == nil { // an imported entry may have another shape
+			expired += result.Expired.Envelopes
+		}
+	}
+	count := display.Plural(expired, "message") + " expired"
+	switch {
+	case since.IsZero(): // an earlier release has raised the alert
+	case expired > 0 && complete:
+		s.endNotes[health.MailExpiring] = count + " meanwhile"
+	case expired > 0:
+		s.endNotes[health.MailExpiring] = "at least " + count + " meanwhile"
+	case complete:
+		s.endNotes[health.MailExpiring] = "no message expired meanwhile: the mail was collected or held, or you revoked its host or acknowledged the notice"
+	}
+	return nil
 }
 
 func init() { registerAcknowledgement(health.MailExpiring, (*Local).acknowledgeExpiry) }
@@ -185,15 +234,11 @@ func init() { registerAcknowledgement(health.MailExpiring, (*Local).acknowledgeE
 // reported host for as long as it has a message that was urgent by then, and no host whose mail
 // becomes urgent later.
 func (l *Local) acknowledgeExpiry(ctx context.Context, a admin.AcknowledgeAction) (admin.AcknowledgeResult, error) {
-	s, err := l.runSurvey(ctx, true, checkedJobs...)
+	c, s, err := l.findActive(ctx, health.MailExpiring, "that mail is close to its expiry")
 	if err != nil {
 		return admin.AcknowledgeResult{}, err
 	}
-	at := slices.IndexFunc(s.found, func(c health.Condition) bool { return c.Kind == health.MailExpiring })
-	if at < 0 {
-		return admin.AcknowledgeResult{}, fmt.Errorf("%w: the relay does not report that mail is close to its expiry", errkind.ErrNotFound)
-	}
 	return l.dismiss(ctx, a, func(tx store.Tx) (health.Condition, error) {
-		return s.found[at], store.SetStateJSON(tx, state.ExpirySeen, s.expiryCovered)
+		return c, store.SetStateJSON(tx, state.ExpirySeen, s.expiryCovered)
 	})
 }

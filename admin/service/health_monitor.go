@@ -118,7 +118,7 @@ func (m monitored) Survey(ctx context.Context) (health.Survey, error) {
 	}
 	s.checkUnsettled()
 	result := health.Survey{Found: s.found, Unsettled: s.unsettled, Peers: s.listPeerConditions(),
-		Self: m.replicas.id, Leader: s.isLeader(), Ledger: s.ledger, Baselines: s.baselines}
+		Self: m.replicas.id, Leader: s.isLeader(), Ledger: s.ledger, Baselines: s.baselines, EndNotes: s.endNotes}
 	for _, p := range s.live {
 		result.Replicas = append(result.Replicas, p.ID)
 	}
@@ -185,7 +185,7 @@ func (m monitored) storeAlerts(tx store.Tx, update *health.Update) error {
 }
 
 func (l *Local) newReport(ctx context.Context, active []health.Condition) replicaReport {
-	report := replicaReport{Conditions: l.exportConditions(active), ReachesURL: l.reachesURL.Load(), Setup: l.ownSetup(),
+	report := replicaReport{Conditions: l.exportConditions(active), ReachesURL: l.reachesURL.Load(), Setup: l.ownSetup(), RecordsPresence: true,
 		NeedsBucket: l.o.Offsite == nil && l.o.ReadOnlyBucket == "" && l.backups.Policy().Backup.Spec != ""}
 	if l.o.Offsite != nil {
 		report.Bucket = l.o.Offsite.Folder.URL()

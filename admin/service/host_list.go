@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -29,10 +30,10 @@ func (l *Local) Enrolments(ctx context.Context, f admin.EnrolmentFilter) (page a
 	default:
 		return page, fmt.Errorf("%w: state must be %s, %s, %s or %s", errkind.ErrBadRequest, admin.StateAll, admin.StateLive, admin.StateRevoked, admin.StateBlocked)
 	}
-	if err := checkText("text", f.Text); err != nil {
-		return page, err
+	if !slices.Contains([]string{"", relay.Online, relay.Offline, relay.PresenceUnknown}, f.Presence) {
+		return page, fmt.Errorf("%w: presence must be %s, %s or %s", errkind.ErrBadRequest, relay.Online, relay.Offline, relay.PresenceUnknown)
 	}
-	if err := checkText("account", f.Account); err != nil {
+	if err := cmp.Or(checkText("text", f.Text), checkText("account", f.Account), checkText("version", f.Version)); err != nil {
 		return page, err
 	}
 	return l.readLists(ctx, f.Paging, lists, func(snap *snapshot, p *pager[admin.Enrolment], at cursor) error {
@@ -47,6 +48,11 @@ func (l *Local) Enrolments(ctx context.Context, f admin.EnrolmentFilter) (page a
 			}
 			if snap.move == nil {
 				return fmt.Errorf("%w: no new URL is announced", errkind.ErrNotFound)
+			}
+		}
+		if f.Unconfirmed {
+			if snap.rekey, err = snap.lastRekey(); err != nil {
+				return err
 			}
 		}
 		if f.State != admin.StateBlocked {
@@ -103,6 +109,9 @@ func (snap *snapshot) matchEnrolment(f admin.EnrolmentFilter, e store.Enrolment,
 		if err != nil || moved || !e.Live() {
 			return view, false, err
 		}
+	}
+	if ok, err := snap.matchesPresence(f, e); !ok || err != nil {
+		return view, false, err
 	}
 	view, err = snap.enrolmentView(e)
 	return view, true, err
@@ -225,6 +234,14 @@ func (snap *snapshot) enrolmentView(e store.Enrolment) (admin.Enrolment, error) 
 	var err error
 	if out.LastSeen, err = snap.relay.LastSeen(snap.Reader, e.Key); err != nil {
 		return out, err
+	}
+	if out.Presence, err = snap.presenceOf(&e); err != nil {
+		return out, err
+	}
+	if e.Live() {
+		if out.Watch, err = relay.ReadWatch(snap.Reader, e.Key); err != nil {
+			return out, err
+		}
 	}
 	if out.Denial, err = snap.activeDenial(out.Fingerprint, e.ClientID); err != nil {
 		return out, err

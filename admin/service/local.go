@@ -100,20 +100,21 @@ type Options struct {
 // Local implements [admin.API] in the process that has the store open. It validates
 // requests and hands them to the relay or to one of its components.
 type Local struct {
-	o        Options
-	log      *slog.Logger
-	parts    Parts // of o.Process
-	started  time.Time
-	serving  atomic.Bool // false in a command that has opened a stopped relay's store
-	jobs     *jobs.Runner
-	backups  *backupjobs.Manager
-	replicas *replicaSet
-	uploads  *uploadSet
-	issuer   *issuerSync
-	monitor  *health.Monitor
-	origin   originCheck
-	growth   growthCache
-	expiry   atomic.Pointer[expiryScan]
+	o         Options
+	log       *slog.Logger
+	parts     Parts // of o.Process
+	started   time.Time
+	serving   atomic.Bool // false in a command that has opened a stopped relay's store
+	jobs      *jobs.Runner
+	backups   *backupjobs.Manager
+	replicas  *replicaSet
+	uploads   *uploadSet
+	issuer    *issuerSync
+	monitor   *health.Monitor
+	origin    originCheck
+	growth    growthCache
+	expiry    atomic.Pointer[expiryScan]
+	rekeyScan atomic.Pointer[rekeyScan]
 
 	statusCall fault.Single[admin.Status] // shared by concurrent calls of Conditions
 

@@ -182,6 +182,9 @@ func (snap *snapshot) matchQueue(q store.Queue, text searchText) (view admin.Que
 	if view.LastSeen, err = snap.relay.LastSeen(snap.Reader, q.Target); err != nil {
 		return view, false, err
 	}
+	if view.Presence, err = snap.presenceOf(e); err != nil {
+		return view, false, err
+	}
 	u, err := snap.relay.QuotaUsage(snap.Reader, relay.QuotaSubject{Host: q.Target})
 	view.Limit, view.Percent = u.Limit, u.Percent
 	return view, err == nil, err

@@ -46,6 +46,9 @@ func (l *Local) Overview(ctx context.Context) (o admin.Overview, err error) {
 		if o.Activity, err = l.o.Relay.TotalActivity(snap.Reader); err != nil {
 			return err
 		}
+		if o.Away, err = snap.listAway(); err != nil {
+			return err
+		}
 		o.Drill, err = snap.lastDrill()
 		return err
 	})

@@ -91,10 +91,10 @@ func (l *Local) lowerLimitWarnings(ctx context.Context, u relay.QuotaUsage) []st
 // maxNamedQueues is how many queues a status line or an alert names.
 const maxNamedQueues = 3
 
-// fullQueuesText describes the queues of list that are nearly full, or returns "".
-func fullQueuesText(list []relay.QuotaUsage) string {
+// describeFullQueues describes the queues of list that are nearly full, or returns "".
+func (l *Local) describeFullQueues(r store.Reader, list []relay.QuotaUsage) (string, error) {
 	var named []string
-	more := 0
+	more, next := 0, "see agentmbx relay admin quotas"
 	for _, u := range list {
 		if !u.NearlyFull() {
 			continue
@@ -107,14 +107,23 @@ func fullQueuesText(list []relay.QuotaUsage) string {
 		if u.Full {
 			state = "is full and rejects mail"
 		}
-		named = append(named, fmt.Sprintf("%s %s: %s of %s %s, %s of %s", display.Line(u.Name()), state,
-			humanize.Comma(u.Items), humanize.Comma(u.Limit.Items), display.Agree(u.Limit.Items, "item", "items"), display.Size(u.Bytes), display.Size(u.Limit.Bytes)))
+		text := fmt.Sprintf("%s %s: %s of %s %s, %s of %s", display.Line(u.Name()), state,
+			humanize.Comma(u.Items), humanize.Comma(u.Limit.Items), display.Agree(u.Limit.Items, "item", "items"), display.Size(u.Bytes), display.Size(u.Limit.Bytes))
+		since, err := l.readOfflineSince(r, u.Host.Key)
+		if err != nil {
+			return "", err
+		}
+		if !since.IsZero() {
+			text += fmt.Sprintf(", and %s has been offline since %s", display.Line(u.Host.Name), display.Time(since))
+			next = "bring the host online, or see agentmbx relay admin quotas"
+		}
+		named = append(named, text)
 	}
 	if len(named) == 0 {
-		return ""
+		return "", nil
 	}
 	if more > 0 {
 		named = append(named, fmt.Sprintf("at least %d more", more))
 	}
-	return strings.Join(named, "; ") + "; see agentmbx relay admin quotas"
+	return strings.Join(named, "; ") + "; " + next, nil
 }

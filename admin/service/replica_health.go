@@ -42,6 +42,8 @@ type replicaReport struct {
 	ReachesURL    bool              `json:"reaches_url,omitempty"`  // its last probe of the public URL succeeded
 	Backup        *backup.Manifest  `json:"backup,omitempty"`       // the newest verified one in its folder
 	Setup         *admin.Setup      `json:"setup,omitempty"`
+	// RecordsPresence is false for a replica of 0.12.0, whose hosts may seem offline.
+	RecordsPresence bool `json:"records_presence,omitempty"`
 }
 
 // readReport returns the zero report for a replica that has none, such as one of an earlier

@@ -18,6 +18,9 @@ type snapshot struct {
 	hosted bool                                // a hosted relay, where sessions expire
 	hosts  map[wire.PublicKey]*store.Enrolment // nil for a key that is not enrolled
 	move   *relay.Move                         // set only for EnrolmentFilter.NotMoved
+	rekey  time.Time                           // set only for EnrolmentFilter.Unconfirmed
+
+	presence *relay.PresenceReader // see presenceReader
 }
 
 // view calls fn with a snapshot of the store. fn must not block on anything but the store.

@@ -23,11 +23,13 @@ type Options struct {
 	Now       func() time.Time  // the time for signatures; nil means time.Now
 	Timeout   time.Duration     // how long a call may make no progress; 0 means 15 s. Long polls and bytes in transit add to it
 	Transport http.RoundTripper // nil means a new transport, which Close releases
+	Version   string            // the program's, for wire.HeaderVersion; "" sends none
 }
 
 // Client calls one relay. Safe for concurrent use.
 type Client struct {
 	base         string // without a trailing slash
+	version      string
 	now          func() time.Time
 	timeout      time.Duration
 	transport    http.RoundTripper
@@ -41,7 +43,7 @@ func New(base string, o Options) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{base: base, now: o.Now, timeout: o.Timeout, transport: o.Transport}
+	c := &Client{base: base, version: wire.ShortVersion(o.Version), now: o.Now, timeout: o.Timeout, transport: o.Transport}
 	if c.now == nil {
 		c.now = time.Now
 	}
@@ -230,6 +232,9 @@ func (c *Client) signRequest(r *http.Request, call request) error {
 	r.Header.Set(wire.HeaderURL, cmp.Or(call.usedURL, c.base))
 	r.Header.Set(wire.HeaderTS, ts)
 	r.Header.Set(wire.HeaderSig, sig)
+	if c.version != "" {
+		r.Header.Set(wire.HeaderVersion, c.version)
+	}
 	if !call.noKey {
 		r.Header.Set(wire.HeaderKey, call.caller.Key.Public().String())
 	}

@@ -50,7 +50,7 @@ func Doctor(ctx context.Context, o Options) Diagnosis { return diagnose(ctx, o.d
 // on the relay after a few seconds.
 func DoctorOnline(ctx context.Context, o Options) Diagnosis {
 	opts := o.doctorOptions()
-	opts.Client = &client.Options{Now: o.Now, Transport: o.Transport}
+	opts.Client = &client.Options{Now: o.Now, Transport: o.Transport, Version: o.Version}
 	return diagnose(ctx, opts)
 }
 

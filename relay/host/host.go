@@ -47,7 +47,7 @@ type Options struct {
 	// RelayURL, if not empty, overrides the configured relay.
 	RelayURL string
 
-	// Version is the program version that GET /v1/status reports. Doctor compares it with the daemon's.
+	// Version is the program version that GET /v1/status and requests to the relay report. Doctor compares it with the daemon's.
 	Version string
 
 	// Temporary means that the home is deleted after one job. Such a host uses a link only

@@ -40,7 +40,7 @@ func (s *session) checkNewURL(ctx context.Context, to newURL) (proof wire.Move, 
 		return proof, err
 	}
 	trial := s.clone() // its state stays under the current URL
-	trial.client, err = client.New(to.url, client.Options{Now: s.now, Transport: s.opts.Transport, Timeout: timeouts.Of(proofTimeout)})
+	trial.client, err = client.New(to.url, client.Options{Now: s.now, Transport: s.opts.Transport, Version: s.opts.Version, Timeout: timeouts.Of(proofTimeout)})
 	if err != nil {
 		return proof, err
 	}

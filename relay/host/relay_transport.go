@@ -72,7 +72,7 @@ func (rt *relayTransport) close() {
 }
 
 func (rt *relayTransport) clientFor(url string) (*client.Client, error) {
-	return rt.clients.get(url, client.Options{Now: rt.now, Transport: rt.opts.Transport})
+	return rt.clients.get(url, client.Options{Now: rt.now, Transport: rt.opts.Transport, Version: rt.opts.Version})
 }
 
 // sessionInputs is the local state that openSession acts on. After a change, the open session is stale.

@@ -13,6 +13,18 @@ import (
 // the header, so whatever the relay does for such a host must be harmless to any other.
 func (c *call) mayBeLegacy() bool { return c.r.UserAgent() != "agentmbx" }
 
+// hostVersion returns the caller's relay.Presence.Version.
+func (c *call) hostVersion() string {
+	stated := c.r.Header.Get(wire.HeaderVersion)
+	switch {
+	case wire.ValidVersion(stated):
+		return stated
+	case stated == "" && !c.mayBeLegacy():
+		return relay.VersionOlder
+	}
+	return relay.VersionUnknown
+}
+
 // readInfo returns the info for the caller, or for any client if there is none.
 func (c *call) readInfo() (relay.Info, error) {
 	switch {

@@ -125,6 +125,7 @@ func (c *call) parsePullQuery() (q relay.PullQuery, stream streamRequest, err er
 	q.Limit = int(min(limit, limits.MaxPull))
 	q.Wait = time.Duration(min(wait, limits.MaxWaitS)) * time.Second
 	q.MaxBytes = cmp.Or(q.MaxBytes, relay.DefaultPageBytes)
+	q.Version = c.hostVersion()
 	q.Epoch, q.WatchInfo = got["epoch"], got["watch"] == "info"
 	if q.WatchInfo {
 		q.WatchPeers = got["peers_tag"] != ""

@@ -46,7 +46,7 @@ func (c *call) handlePullV1() error {
 		return err
 	}
 	c.releaseBody()
-	poll := c.relay.StartPoll(c.caller, relay.PullQuery{After: after, MaxBytes: relay.DefaultPageBytes})
+	poll := c.relay.StartPoll(c.caller, relay.PullQuery{After: after, MaxBytes: relay.DefaultPageBytes, Version: c.hostVersion()})
 	defer poll.Close()
 	p, _, err := c.readPage(poll)
 	if err != nil {

@@ -275,6 +275,12 @@ type Op struct {
 	Receipt []byte // JSON
 }
 
+// StateRow is a named JSON value; package state lists the names.
+type StateRow struct {
+	Name  string
+	Value []byte
+}
+
 // Reader reads from a store. Methods return [ErrNotFound] for a missing row; any other
 // error comes from the backend.
 //
@@ -413,6 +419,8 @@ type Reader interface {
 	// StateNames returns up to limit such names that start with prefix and are greater than
 	// after, in order. after must start with prefix.
 	StateNames(prefix, after string, limit int) ([]string, error)
+	// States is like StateNames, but includes the values.
+	States(prefix, after string, limit int) ([]StateRow, error)
 
 	// Alerts returns up to limit alerts, oldest first.
 	Alerts(limit int) ([]Alert, error)

@@ -1,5 +1,5 @@
 // Package telemetry records what a relay observes: its traffic, rejected pushes, the times
-// at which hosts were last seen, and the history of its statistics.
+// at which hosts were last seen, their presence, and the history of its statistics.
 //
 // Each type counts in memory and saves at a bounded rate, so a flood of rejected requests
 // adds few writes. A replica keeps only its additions in memory and merges them into the

@@ -104,8 +104,8 @@ func (t *Traffic) Activity(now time.Time) Activity {
 // entryActivity is the kind of entry that holds the activityReport of one process.
 const entryActivity = "activity"
 
-// maxActivityReports bounds the processes that TotalActivity reads.
-const maxActivityReports = 1000
+// maxReports bounds the processes whose entries are read.
+const maxReports = 1000
 
 // activityReport is a replica's Activity up to and including a slot.
 type activityReport struct {
@@ -128,7 +128,7 @@ func (t *Traffic) Publish(ctx context.Context, env *Env, now time.Time) error {
 func (t *Traffic) TotalActivity(shared store.SharedReader, process string, now time.Time) (Activity, error) {
 	sum := t.Activity(now)
 	storeNow, errNow := shared.Now()
-	entries, err := shared.Entries(entryActivity, "", maxActivityReports)
+	entries, err := shared.Entries(entryActivity, "", maxReports)
 	for _, e := range entries {
 		var peer activityReport
 		if e.Key == process || !e.Expires.After(storeNow) || json.Unmarshal(e.Value, &peer) != nil {

@@ -24,6 +24,8 @@ var Kinds = []Kind{
 	{SignInHosts, "0.10.0", Newest, Remove, Keep, AsMissing},
 	{LegacyHost, "0.8.0", Newest, Remove, Keep, AsMissing},
 	{Pairing, "0.8.0", Newest, Remove, Keep, AsMissing},
+	{Presence, "0.13.0", Newest, Remove, Keep, AsMissing},
+	{PresenceSummary, "0.13.0", Newest, Keep, Keep, AsMissing},
 	{PurgeCursor, "0.7.0", Newest, Remove, Keep, AsMissing},
 	{Refusals, "0.6.0", Newest, Remove, Keep, AsMissing},
 	{Rejections, "0.7.0", Newest, Remove, Keep, AsMissing},
@@ -52,6 +54,7 @@ var Kinds = []Kind{
 	{KeyMismatch, "0.9.0", Newest, Keep, Keep, AsMissing},
 	{Probe, "0.8.0", Newest, Keep, Keep, AsSet},
 	{PublicURL, "0.9.0", Newest, Keep, Keep, AsMissing},
+	{RekeySeen, "0.13.0", Newest, Keep, Keep, AsMissing},
 	{Serving, "0.6.0", Newest, Keep, Keep, AsMissing},
 
 	{ClockJump, "0.6.0", Replaced, Keep, Keep, AsSet},
@@ -109,6 +112,10 @@ const (
 	// Pairing is followed by a key, and is a list of wire.PairSlot. Both hosts repeat their messages
 	// until the pairing ends, so a restore or a rotation need not preserve it.
 	Pairing = "pairing "
+	// Presence is followed by a key, and is a telemetry.PresenceRow.
+	Presence = "presence/"
+	// PresenceSummary is a telemetry.PresenceSummary.
+	PresenceSummary = "presence-summary"
 	// PurgeCursor is followed by an account, and is a relay.purgeCursor.
 	PurgeCursor = "purge:"
 	// Refusals is a telemetry.refusalList.
@@ -177,6 +184,8 @@ const (
 	Probe = "probe"
 	// PublicURL is a publicurl.record. 0.10.0 added "lasting".
 	PublicURL = "public-url"
+	// RekeySeen is the time of the last rekey whose unconfirmed hosts the operator has acknowledged.
+	RekeySeen = "rekey-seen"
 	// Serving is an admin.servingRecord. It exists while a relay serves an SQLite store.
 	Serving = "serving"
 )

@@ -7,6 +7,7 @@ var PolicyKinds = []PolicyKind{
 	{PolicyAdmission, OfHost, Remove, Never, Remove, OwnStep, Refusal},
 	{PolicyReview, OfHost, Remove, Never, Remove, LastChange, Harmless},
 	{PolicyHostQuota, OfHost, Remove, Never, Remove, LastChange, Harmless},
+	{PolicyWatch, OfHost, Remove, Never, Remove, LastChange, Harmless},
 	{PolicyDenialHistory, OfHost, Remove, Never, Remove, LastChange, Harmless},
 	{PolicyDisplaced, OfHost, Remove, Never, Remove, LastChange, Harmless},
 	{PolicyWithheldSender, OfHost, Remove, Never, Remove, OwnStep, Harmless},
@@ -40,6 +41,8 @@ const (
 	PolicyReview = "review"
 	// PolicyHostQuota is a relay.Quota.
 	PolicyHostQuota = "host-quota"
+	// PolicyWatch is a relay.Watch. Leaving and revoking remove it too.
+	PolicyWatch = "watch"
 	// PolicyDenialHistory is a relay.denialHistory.
 	PolicyDenialHistory = "denial-history"
 	// PolicyDisplaced is an empty object. It marks a denied host whose slot another host has taken. Its

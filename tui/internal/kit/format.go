@@ -1,28 +1,15 @@
 package kit
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/health"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
-
-// ShortDuration formats d for a narrow column, with at most two units, such as "3h05m".
-func ShortDuration(d time.Duration) string {
-	switch d = max(0, d); {
-	case d < time.Minute:
-		return fmt.Sprintf("%ds", d/time.Second)
-	case d < time.Hour:
-		return fmt.Sprintf("%dm%02ds", d/time.Minute, d%time.Minute/time.Second)
-	case d < 24*time.Hour:
-		return fmt.Sprintf("%dh%02dm", d/time.Hour, d%time.Hour/time.Minute)
-	}
-	return fmt.Sprintf("%dd%02dh", d/(24*time.Hour), d%(24*time.Hour)/time.Hour)
-}
 
 // Ago formats at relative to now, such as "5s ago" or "in 5s". The zero time is "never".
 func (e Env) Ago(at time.Time) string {
@@ -30,9 +17,9 @@ func (e Env) Ago(at time.Time) string {
 	case at.IsZero():
 		return "never"
 	case at.After(e.Now.Add(time.Second)):
-		return "in " + ShortDuration(at.Sub(e.Now))
+		return "in " + display.ShortDuration(at.Sub(e.Now))
 	}
-	return ShortDuration(e.Now.Sub(at)) + " ago"
+	return display.ShortDuration(e.Now.Sub(at)) + " ago"
 }
 
 // Age formats the time since at. The zero time is "-".
@@ -40,7 +27,7 @@ func (e Env) Age(at time.Time) string {
 	if at.IsZero() {
 		return "-"
 	}
-	return ShortDuration(e.Now.Sub(at))
+	return display.ShortDuration(e.Now.Sub(at))
 }
 
 // NonEmpty returns the texts that are not empty.

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
 var (
@@ -54,7 +56,7 @@ func FuzzGrammar(f *testing.F) {
 func TestShortTimes(t *testing.T) {
 	e := Env{Now: now}
 	for got, want := range map[string]string{
-		ShortDuration(59 * time.Second): "59s", ShortDuration(61 * time.Second): "1m01s", ShortDuration(3700 * time.Second): "1h01m", ShortDuration(25 * time.Hour): "1d01h",
+		display.ShortDuration(59 * time.Second): "59s", display.ShortDuration(61 * time.Second): "1m01s", display.ShortDuration(3700 * time.Second): "1h01m", display.ShortDuration(25 * time.Hour): "1d01h",
 		e.Ago(now.Add(90 * time.Second)): "in 1m30s", e.Ago(now.Add(-90 * time.Second)): "1m30s ago", e.Ago(time.Time{}): "never",
 	} {
 		if got != want {

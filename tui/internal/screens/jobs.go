@@ -139,7 +139,7 @@ func newRuns(job string) kit.Screen {
 		Title: job, Caption: "recent runs of " + job + ", newest first", Empty: "no runs yet", WrapLast: true, ID: runID, Actions: actions, Follows: true,
 		Columns: []widget.Column{{Title: "STARTED"}, {Title: "TOOK", AlignRight: true, Drop: 1}, {Title: "OUTCOME", Tone: stateTone}, {Title: "BY", Drop: 2, IsActor: true}, {Title: "DETAIL", IsText: true, Abridge: abridgeDetail}},
 		Row: func(_ kit.Env, r jobs.Run) widget.Row {
-			took, detail := kit.ShortDuration(r.FinishedAt.Sub(r.StartedAt)), r.Detail
+			took, detail := display.ShortDuration(r.FinishedAt.Sub(r.StartedAt)), r.Detail
 			if r.Outcome == "" {
 				took, detail = "-", kit.ProgressText(r.Progress)
 			}

@@ -1,12 +1,12 @@
 package storage
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
 
+	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay"
@@ -49,11 +49,6 @@ func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOpt
 	return Locate(s).rekey(ctx, e, o)
 }
 
-// confirmCommand returns the command that makes a host accept the new key.
-func confirmCommand(s config.Settings, fingerprint string) string {
-	return fmt.Sprintf("agentmbx relay set %s --key %s", cmp.Or(s.PublicURL, "URL"), fingerprint)
-}
-
 // recordRekey records the new epoch of a rekey as evidence, if that is on.
 func recordRekey(s config.Settings) func(store.Tx, revocation.Rekey) error {
 	return func(tx store.Tx, outcome revocation.Rekey) error {
@@ -72,7 +67,7 @@ func recordRekey(s config.Settings) func(store.Tx, revocation.Rekey) error {
 // not set the new key yet, or is repeating a rekey that succeeded.
 func sameKeyError(s config.Settings, key wire.PublicKey, otherRemedy string) error {
 	return errkind.Usage(fmt.Errorf("the store already has the key in MBX_RELAY_KEY, %s, so nothing was changed; if that is the new key, the rekey is done: start the relay, and on each host run %s; if not, set MBX_RELAY_KEY to a new key from agentmbx relay keygen%s",
-		key.Fingerprint(), confirmCommand(s, key.Fingerprint()), otherRemedy))
+		key.Fingerprint(), admin.ConfirmKeyCommand(s.PublicURL, key.Fingerprint()), otherRemedy))
 }
 
 // nextKey returns the new key and where the relay will load it from. otherRemedy ends the

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -138,7 +139,7 @@ func (l folderLocation) rekeyAtStart(ctx context.Context, st *sqlite.Store, old 
 		message = "the relay key was replaced, and each host must confirm it; unset MBX_RELAY_REKEY_FROM"
 	}
 	fingerprint := next.Public().Fingerprint()
-	log.Warn(message, "fingerprint", fingerprint, "on_each_host", confirmCommand(l.s, fingerprint))
+	log.Warn(message, "fingerprint", fingerprint, "on_each_host", admin.ConfirmKeyCommand(l.s.PublicURL, fingerprint))
 	kept, err := relay.KeepOldKey(l.s.StoreDir, next.Public())
 	if err != nil || kept == "" {
 		return err

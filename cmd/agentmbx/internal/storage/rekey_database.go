@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -67,7 +68,7 @@ func (l databaseLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyO
 		return db.ReplaceStore(ctx, db.copyPath(), show)
 	})
 	if err == nil {
-		result.Confirm = confirmCommand(l.s, result.To)
+		result.Confirm = admin.ConfirmKeyCommand(l.s.PublicURL, result.To)
 	}
 	return result, errors.Join(classify.Store(err), removeFolder())
 }

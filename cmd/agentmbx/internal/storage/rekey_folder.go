@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -89,7 +90,7 @@ func (l folderLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyOpt
 			return result, err
 		}
 	}
-	result.Confirm, result.Warnings = confirmCommand(l.s, result.To), mergeOldRecord(ctx, l.s, current, st, have)
+	result.Confirm, result.Warnings = admin.ConfirmKeyCommand(l.s.PublicURL, result.To), mergeOldRecord(ctx, l.s, current, st, have)
 	return result, nil
 }
 

@@ -89,6 +89,11 @@ func (r Reader) StateNames(prefix, after string, limit int) ([]string, error) {
 		"SELECT name FROM state WHERE name > ? AND name < ? ORDER BY name LIMIT ?", after, prefix+string(utf8.MaxRune), limit)
 }
 
+func (r Reader) States(prefix, after string, limit int) ([]store.StateRow, error) {
+	return r.Conn.Collect(func(row Row) store.StateRow { return store.StateRow{Name: row.Text(0), Value: []byte(row.Text(1))} },
+		"SELECT name, value FROM state WHERE name > ? AND name < ? ORDER BY name LIMIT ?", after, prefix+string(utf8.MaxRune), limit)
+}
+
 func (t *Tx) SetState(name string, value []byte) (err error) {
 	if value == nil {
 		return t.Conn.Send("DELETE FROM state WHERE name = ?", name)

@@ -1,0 +1,171 @@
+package relay
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/internal/telemetry"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Presence says whether a live host collects its mail, and which program it runs.
+type Presence struct {
+	// State is "" for a host that is not live, and on a relay of 0.12.0.
+	State string `json:"presence,omitempty"`
+	// OfflineSince is about when an offline host last pulled, or else when it enrolled.
+	OfflineSince time.Time `json:"offline_since,omitzero"`
+	// Version is what the host stated in its last pull, or VersionOlder or VersionUnknown.
+	Version string `json:"version,omitempty"`
+}
+
+// Values of Presence.State. A host is online for five minutes after a pull, and for as long after an outage
+// of the relay if it was online before. Its presence is unknown while the relay is stopped, and while it may
+// yet make the first pull that is recorded.
+const (
+	Online          = "online"
+	Offline         = "offline"
+	PresenceUnknown = "unknown"
+)
+
+// Values of Presence.Version for a host that states none.
+const (
+	VersionOlder   = "0.12.0 or older"
+	VersionUnknown = "unknown"
+)
+
+// PresenceReader reads the presence of hosts in one transaction.
+type PresenceReader struct {
+	r       *Relay
+	v       store.Reader
+	now     time.Time
+	summary telemetry.PresenceSummary
+	stopped bool // no running relay keeps the rows current
+}
+
+// NewPresenceReader returns a reader that is valid for as long as v.
+func (r *Control) NewPresenceReader(v store.Reader) (*PresenceReader, error) {
+	summary, stored, err := r.presence.ReadSummary(v)
+	p := &PresenceReader{r: r.Relay, v: v, now: r.now(), summary: summary, stopped: r.detached}
+	if err != nil || !r.detached || !r.Shared() {
+		return p, err
+	}
+	in, errInfo := v.Info()
+	now, errNow := r.databaseTime(v)
+	p.stopped = !stored || now.Sub(in.Heartbeat) > maxHeartbeatGap
+	return p, cmp.Or(errInfo, errNow)
+}
+
+// CountOnline returns the number of hosts that are online, unless the relay is stopped. It takes constant time.
+func (p *PresenceReader) CountOnline() (n int64, known bool) {
+	return p.r.presence.CountOnline(p.summary.Online), !p.stopped
+}
+
+// IsSettled reports whether hosts have had five minutes to return since this process's start or last outage.
+func (p *PresenceReader) IsSettled() bool { return !p.r.detached && p.r.presence.IsSettled(p.now) }
+
+// Presence returns the presence of a host.
+func (p *PresenceReader) Presence(e store.Enrolment) (_ Presence, err error) {
+	if !e.Live() || e.EnrolledAt.IsZero() {
+		return Presence{}, nil
+	}
+	row, known := p.r.presence.Recent(e.Key)
+	if !known {
+		if row, err = telemetry.ReadPresence(p.v, e.Key); err != nil {
+			return Presence{}, err
+		}
+	}
+	switch {
+	case row.At.IsZero():
+		return p.estimatePresence(e)
+	case !row.Online:
+		return Presence{Offline, earlierOf(row.At, p.now), row.Version}, nil
+	case p.stopped:
+		return Presence{State: PresenceUnknown, Version: row.Version}, nil
+	}
+	return Presence{State: Online, Version: row.Version}, nil
+}
+
+// estimatePresence describes a host without a recorded pull. It has either never pulled, or only from an earlier release.
+func (p *PresenceReader) estimatePresence(e store.Enrolment) (Presence, error) {
+	seen, err := p.r.LastSeen(p.v, e.Key)
+	since := earlierOf(seen, p.summary.Since) // a later request was no pull
+	if e.EnrolledAt.After(since) {
+		since = e.EnrolledAt
+	}
+	wasActive := since.Add(telemetry.SeenEvery + telemetry.OnlineWithin).After(p.summary.Since)
+	mayReturn := wasActive && !p.IsSettled()
+	if mayReturn || p.now.Sub(since) < telemetry.OnlineWithin {
+		return Presence{State: PresenceUnknown, Version: VersionUnknown}, err
+	}
+	return Presence{Offline, since, VersionUnknown}, err
+}
+
+// LastRekey returns when the relay's key was last changed. It returns zero if it never was, or if
+// hosts may have pulled since then from a release that did not record that.
+func (p *PresenceReader) LastRekey() (time.Time, error) {
+	at, err := telemetry.LastRekey(p.v)
+	if at.Before(p.summary.Since) {
+		return time.Time{}, err
+	}
+	return at, err
+}
+
+// IsUnconfirmed reports whether a live host enrolled before the rekey at the given time, and has not pulled since.
+func (p *PresenceReader) IsUnconfirmed(e store.Enrolment, rekey time.Time) (bool, error) {
+	if !e.Live() || !e.EnrolledAt.Before(rekey) || p.r.presence.HasPulled(e.Key) { // no process outlives a rekey
+		return false, nil
+	}
+	row, err := telemetry.ReadPresence(p.v, e.Key)
+	return !row.At.After(rekey), err
+}
+
+// ExcuseHosts keeps the online hosts online for the next five minutes. Call it regularly while they may be
+// unable to reach the relay, or may pull from a replica that does not record it.
+func (r *Control) ExcuseHosts() { r.presence.Excuse(r.now()) }
+
+// savePresence follows a heartbeat.
+func (r *Relay) savePresence(ctx context.Context) error {
+	beat := r.uptime.lastCursor()
+	if !beat.servesHosts {
+		r.presence.Excuse(r.now())
+	}
+	return r.presence.Save(ctx, beat.epoch, r.now())
+}
+
+// hostStateRows are the kinds of state row that follow a host's rotation, and end with its enrolment.
+var hostStateRows = []string{state.LegacyHost, state.Presence}
+
+func (tx *txn) removeHostState(key wire.PublicKey) error {
+	for _, kind := range hostStateRows {
+		if err := tx.SetState(kind+key.String(), nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// moveHostState gives a rotated host's rows to its new key.
+func (tx *txn) moveHostState(from, to wire.PublicKey) error {
+	store.PrefetchEach(tx, hostStateRows, func(kind string) { _, _ = tx.State(kind + from.String()) })
+	values := map[string][]byte{} // all are read first, because a write drops what was prefetched
+	for _, kind := range hostStateRows {
+		value, err := store.State(tx, kind+from.String())
+		if err != nil {
+			return err
+		}
+		if value != nil {
+			values[kind] = value
+		}
+	}
+	for kind, value := range values {
+		errCopy := tx.SetState(kind+to.String(), value)
+		errRemove := tx.SetState(kind+from.String(), nil)
+		if err := cmp.Or(errCopy, errRemove); err != nil {
+			return err
+		}
+	}
+	return nil
+}

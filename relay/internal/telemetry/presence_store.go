@@ -1,0 +1,306 @@
+package telemetry
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/state"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// presenceBatch is the number of hosts that one transaction reads or saves.
+const presenceBatch = 250
+
+// PresenceRow is the last change of a host's presence or version. Its JSON is a stored format.
+type PresenceRow struct {
+	Online bool `json:"online,omitempty"`
+	// At is when an offline host last pulled, as far as the relay knows. It is after the last rekey
+	// if, and only if, the host has pulled since then.
+	At      time.Time `json:"at"`
+	Version string    `json:"version"`
+}
+
+// ReadPresence returns a host's stored row. Its At is zero if there is none.
+func ReadPresence(v store.Reader, key wire.PublicKey) (PresenceRow, error) {
+	return store.StateJSON[PresenceRow](v, state.Presence+key.String())
+}
+
+// PresenceSummary describes all rows. Its JSON is a stored format.
+type PresenceSummary struct {
+	Since  time.Time `json:"since"` // when a release that kept no presence last served the store
+	Online int64     `json:"online"`
+}
+
+// ReadSummary returns the store's summary, or the one that the first save starts with.
+func (p *Presence) ReadSummary(v store.Reader) (_ PresenceSummary, stored bool, _ error) {
+	s, err := store.StateJSON[PresenceSummary](v, state.PresenceSummary)
+	if s.Since.IsZero() {
+		return PresenceSummary{Since: p.since}, false, err
+	}
+	return s, true, err
+}
+
+// LastRekey returns when the relay's key was last changed, or zero.
+func LastRekey(v store.Reader) (time.Time, error) {
+	entries, err := v.Log("rekey", 0, 1)
+	if len(entries) == 0 {
+		return time.Time{}, err
+	}
+	return entries[0].At, err
+}
+
+// errNoSpace ends a save on a full disk, whose last space is reserved for heartbeats and acks.
+var errNoSpace = errors.New("no space for presence")
+
+// Save finds the hosts that have gone offline, and stores the changes. Call it after each heartbeat.
+// What it cannot store stays in memory for the next call.
+func (p *Presence) Save(ctx context.Context, epoch string, now time.Time) error {
+	p.expire(now)
+	if err := p.saveAll(ctx, epoch, now); err != nil && !errors.Is(err, errNoSpace) {
+		return err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.savedAt = now
+	return nil
+}
+
+func (p *Presence) saveAll(ctx context.Context, epoch string, now time.Time) error {
+	// The hosts are listed before they are published, and published before their rows are read.
+	// So another replica either knows that this one has a host, or has already stored it as offline.
+	changes := p.listUnsaved()
+	if err := p.publish(ctx, now); err != nil {
+		return err
+	}
+	var peers peerHosts
+	var summary PresenceSummary
+	var stored bool
+	err := p.env.View(store.WithRecurring(ctx, "presence"), func(v store.Reader) (err error) {
+		if peers, err = p.readPeers(v); err != nil {
+			return err
+		}
+		summary, stored, err = p.ReadSummary(v)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if err := p.adopt(ctx, epoch, peers, now); err != nil {
+		return err
+	}
+	for batch := range slices.Chunk(changes, presenceBatch) {
+		if err := p.saveBatch(ctx, batch, peers); err != nil {
+			return err
+		}
+	}
+	online := p.countWith(peers)
+	if stored && online == summary.Online {
+		return nil
+	}
+	return p.update(ctx, func(tx store.Tx) error {
+		return store.SetStateJSON(tx, state.PresenceSummary, PresenceSummary{summary.Since, online})
+	})
+}
+
+func (p *Presence) update(ctx context.Context, write func(store.Tx) error) error {
+	var hasSpace bool
+	err := p.env.Update(ctx, func(tx store.Tx) error {
+		tx.MarkRoutine()
+		if hasSpace = tx.Room(); !hasSpace {
+			return nil
+		}
+		return write(tx)
+	})
+	if err == nil && !hasSpace {
+		return errNoSpace
+	}
+	return err
+}
+
+// adopt takes over the hosts that the store has as online, and that no process has in its memory. There
+// can be such hosts only after a start, a new epoch or a change of the replicas.
+func (p *Presence) adopt(ctx context.Context, epoch string, peers peerHosts, now time.Time) error {
+	situation := epoch + " " + strings.Join(peers.processes, " ")
+	if situation == p.adoptedIn { // only Save writes it
+		return nil
+	}
+	orphans := map[wire.PublicKey]string{} // their versions
+	for after, more := state.Presence, true; more; {
+		var rows []store.StateRow
+		err := p.env.View(ctx, func(v store.Reader) (err error) {
+			rows, err = v.States(state.Presence, after, 4*presenceBatch)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		for _, stored := range rows {
+			var row PresenceRow // a malformed one counts as missing
+			key, err := wire.ParsePublicKey(strings.TrimPrefix(stored.Name, state.Presence))
+			if err == nil && json.Unmarshal(stored.Value, &row) == nil && row.Online && !peers.has(key) {
+				orphans[key] = row.Version
+			}
+			after = stored.Name
+		}
+		more = len(rows) > 0
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.adoptedIn != "" { // the database may have lost commits
+		p.markAllUnsaved()
+	}
+	for key, version := range orphans {
+		if _, tracked := p.hosts[key]; !tracked {
+			p.put(key, trackedHost{PresenceRow: PresenceRow{Online: true, At: now, Version: version}, adopted: true})
+		}
+	}
+	p.adoptedIn = situation
+	return nil
+}
+
+// presenceChange is a host whose row may have to be written.
+type presenceChange struct {
+	key wire.PublicKey
+	trackedHost
+
+	// compare sets these.
+	ended     bool           // the key has no live enrolment
+	successor wire.PublicKey // the key that it was rotated to, or zero
+	row       *PresenceRow   // to store; nil to remove
+	write     bool
+}
+
+func (p *Presence) listUnsaved() (list []*presenceChange) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for key, h := range p.hosts {
+		if h.unsaved {
+			list = append(list, &presenceChange{key: key, trackedHost: h})
+		}
+	}
+	return list
+}
+
+// saveBatch first reads which rows differ, so that it starts no transaction if none does.
+func (p *Presence) saveBatch(ctx context.Context, batch []*presenceChange, peers peerHosts) error {
+	var due []*presenceChange
+	err := p.env.View(ctx, func(v store.Reader) (err error) {
+		due, err = compareAll(v, batch, peers)
+		return err
+	})
+	if err == nil && len(due) > 0 {
+		err = p.update(ctx, func(tx store.Tx) error { return p.writeChanges(tx, due) })
+	}
+	if err == nil {
+		p.markSaved(batch)
+	}
+	return err
+}
+
+func (p *Presence) writeChanges(tx store.Tx, list []*presenceChange) (err error) {
+	var peers peerHosts
+	if slices.ContainsFunc(list, func(c *presenceChange) bool { return !c.Online }) {
+		if peers, err = p.readPeers(tx); err != nil {
+			return err
+		}
+	}
+	if list, err = compareAll(tx, list, peers); err != nil {
+		return err
+	}
+	for _, c := range list {
+		if c.row == nil {
+			err = tx.SetState(state.Presence+c.key.String(), nil)
+		} else {
+			err = store.SetStateJSON(tx, state.Presence+c.key.String(), c.row)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// compareAll returns the changes that require a write.
+func compareAll(v store.Reader, list []*presenceChange, peers peerHosts) (due []*presenceChange, _ error) {
+	rekey, err := LastRekey(v)
+	if err != nil {
+		return nil, err
+	}
+	store.PrefetchEach(v, list, func(c *presenceChange) {
+		_, _ = v.Enrolment(c.key)
+		_, _ = ReadPresence(v, c.key)
+	})
+	for _, c := range list {
+		if err := c.compare(v, rekey, peers); err != nil {
+			return nil, err
+		}
+		if c.write {
+			due = append(due, c)
+		}
+	}
+	return due, nil
+}
+
+func (c *presenceChange) compare(v store.Reader, rekey time.Time, peers peerHosts) error {
+	e, errEnrolment := v.Enrolment(c.key)
+	stored, errRow := ReadPresence(v, c.key)
+	if err := cmp.Or(ignoreNotFound(errEnrolment), errRow); err != nil {
+		return err
+	}
+	if c.ended = errEnrolment != nil || !e.Live(); c.ended {
+		c.row, c.write = nil, !stored.At.IsZero()
+		current, err := v.CurrentKey(c.key)
+		if current != c.key {
+			c.successor = current
+		}
+		return err
+	}
+	row, hadPulled := c.PresenceRow, stored.At.After(rekey)
+	switch {
+	case c.adopted && !hadPulled && !rekey.IsZero():
+		row.At = rekey
+	case !row.At.After(rekey): // the clock of the rekey's machine was ahead
+		row.At = rekey.Add(time.Millisecond)
+	}
+	c.row = &row
+	switch {
+	case c.adopted: // only the process that serves a host knows more than the store
+		c.write = !c.Online && stored.Online && !peers.has(c.key)
+	case c.Online:
+		c.write = !stored.Online || stored.Version != row.Version || !hadPulled
+	default:
+		isNews := stored.Online || stored.At.Before(row.At)
+		c.write = isNews && !peers.has(c.key)
+	}
+	return nil
+}
+
+// markSaved updates the hosts of a batch that have not changed again meanwhile.
+func (p *Presence) markSaved(batch []*presenceChange) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, c := range batch {
+		h := p.hosts[c.key]
+		saved := c.trackedHost
+		saved.At = h.At // a further pull is no change
+		if h != saved {
+			continue
+		}
+		h.doubtful = false
+		if _, tracked := p.hosts[c.successor]; !tracked && !c.successor.IsZero() {
+			p.put(c.successor, h)
+		}
+		if c.ended || !h.Online {
+			p.remove(c.key)
+			continue
+		}
+		h.unsaved = false
+		p.put(c.key, h)
+	}
+}
