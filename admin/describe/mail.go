@@ -23,6 +23,8 @@ func (d Describer) Queue(q admin.Queue) (list Facts) {
 	list.add("host", HostLabel(q.Target))
 	list.add("key", q.Target.Key.String())
 	list.addAs(criticalIf(!q.Live), "state", state)
+	list.add("presence", d.presence(q.Presence))
+	list.add("version", q.Version)
 	list.add("account", q.Account)
 	list.add("items", fmt.Sprintf("%d, %s", q.Items, display.Size(q.Bytes)))
 	list.add("held", fmt.Sprintf("%d of them, %s", q.HeldItems, display.Size(q.HeldBytes)))
