@@ -42,6 +42,11 @@ func (a Agent) CheckNotRemoved(ctx context.Context) error {
 	return err
 }
 
+// MarkServed records that the mailbox has a worker, so that its open tasks cause a warning once it has none.
+func (a Agent) MarkServed(ctx context.Context) error {
+	return a.host.db.Write(ctx, func(t *hostdb.Tx) error { return hostdb.MarkMailboxServed(t, a.Mailbox()) })
+}
+
 // InboxQuery selects messages for [Agent.Inbox].
 type InboxQuery struct {
 	After string // start after this message

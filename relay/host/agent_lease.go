@@ -42,6 +42,9 @@ type NextQuery struct {
 	// Client also selects the replies that [Agent.ReserveReplies] keeps for this client.
 	Client string
 
+	// Worker, if not empty, is the ID of the caller's [WorkerLock]. Taking a message then implies [Agent.MarkServed].
+	Worker string
+
 	// SkipAwaited leaves replies and notices alone while an older message is leased, because the
 	// work on that message may be waiting for them.
 	SkipAwaited bool
@@ -81,7 +84,7 @@ func (a Agent) Next(ctx context.Context, q NextQuery) (Message, error) {
 		}
 		page, err = a.claim(ctx, claimQuery{
 			ClaimFilter: hostdb.ClaimFilter{Thread: q.Thread, Client: q.Client, SkipAwaited: q.SkipAwaited},
-			limit:       1, lease: cmp.Or(q.Lease, DefaultLease), read: true, cursor: cursor,
+			limit:       1, lease: cmp.Or(q.Lease, DefaultLease), read: true, cursor: cursor, worker: q.Worker,
 		})
 		if len(page.Messages) > 0 {
 			return true, nil
@@ -107,6 +110,7 @@ type claimQuery struct {
 	read  bool // mark the messages as read, and include their bodies
 
 	cursor *hostdb.ClaimCursor // if not nil, limit is 1
+	worker string              // see NextQuery.Worker
 }
 
 // claim leases the messages that q selects. It takes no write lock if there are none.
@@ -176,8 +180,15 @@ func (a Agent) claimMessage(t *hostdb.Tx, id string, q claimQuery) (Message, err
 	if err != nil {
 		return Message{}, err
 	}
-	if err := fact.Save(t, a.host.newLease(q.lease, earlier.Claims+1, earlier.Failures)); err != nil {
+	lease := a.host.newLease(q.lease, earlier.Claims+1, earlier.Failures)
+	lease.Worker = q.worker
+	if err := fact.Save(t, lease); err != nil {
 		return Message{}, err
+	}
+	if q.worker != "" { // the disk may have been full at its start, or host.db was restored since
+		if err := hostdb.MarkMailboxServed(t, a.Mailbox()); err != nil {
+			return Message{}, err
+		}
 	}
 	m, _, err := loadDelivery(t, a.Mailbox(), id)
 	m.Body = ""
@@ -190,6 +201,11 @@ func (a Agent) claimMessage(t *hostdb.Tx, id string, q claimQuery) (Message, err
 // SetLease makes the lease on a message end after d, whichever worker took it. Zero returns the
 // message to the workers at once. It does nothing if the message is acked.
 func (a Agent) SetLease(ctx context.Context, id string, d time.Duration) error {
+	return a.SetWorkerLease(ctx, id, d, "")
+}
+
+// SetWorkerLease is like SetLease, and gives the lease to a worker; see NextQuery.Worker.
+func (a Agent) SetWorkerLease(ctx context.Context, id string, d time.Duration, worker string) error {
 	if err := checkLease(d); err != nil {
 		return err
 	}
@@ -203,6 +219,7 @@ func (a Agent) SetLease(ctx context.Context, id string, d time.Duration) error {
 			return err
 		}
 		lease := a.host.newLease(d, m.Claims, m.Failures)
+		lease.Worker = worker
 		if d == 0 {
 			lease, t.Delivered = hostdb.Lease{Claims: m.Claims, Failures: m.Failures}, true
 		}

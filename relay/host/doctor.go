@@ -68,7 +68,10 @@ func diagnose(ctx context.Context, o doctor.Options) Diagnosis {
 }
 
 func (o Options) doctorOptions() doctor.Options {
-	return doctor.Options{Home: o.Home, Version: o.Version, RelayURL: o.RelayURL, TokenCommand: o.TokenCommand, TokenFile: o.TokenFile, Now: o.nowFunc()()}
+	return doctor.Options{
+		Home: o.Home, Version: o.Version, RelayURL: o.RelayURL, TokenCommand: o.TokenCommand, TokenFile: o.TokenFile,
+		Now: o.nowFunc()(), WorkerLocks: o.WorkerLocks,
+	}
 }
 
 // String formats the diagnosis with one line for each check, any fix below it, and a

@@ -79,6 +79,9 @@ type Options struct {
 	// Stopping any other leased task sets TaskStop.Problem.
 	CanInterrupt func(mailbox, id string) (bool, error)
 
+	// WorkerLocks, if not nil, lets [Doctor] and [View.Status] report the workers that are missing or have died.
+	WorkerLocks func() ([]WorkerLock, error)
+
 	// UseSIGIO lets a wait for mail have the kernel send SIGIO to this process. On Linux, Close then
 	// returns about 10 ms sooner. Set it only if the program has no other use for that signal.
 	UseSIGIO bool

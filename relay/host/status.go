@@ -24,9 +24,20 @@ type Status struct {
 	Warnings    []string     `json:"warnings"`    // known problems, each with the next step
 
 	Retries []RetryStatus `json:"retries,omitempty"`
+
+	// These require Options.WorkerLocks.
+	DeadLeases     []RetryStatus   `json:"dead_leases,omitempty"` // the tasks that wait for the end of a dead worker's lease
+	MissingWorkers []MissingWorker `json:"missing_workers,omitempty"`
 }
 
-// RetryStatus describes the tasks in one mailbox that wait for a retry; see [Agent.Postpone].
+type (
+	// WorkerLock is the lock file of a worker that is running, or that has died.
+	WorkerLock = doctor.WorkerLock
+	// MissingWorker is a mailbox that has had a worker, and now has open tasks and no worker.
+	MissingWorker = doctor.MissingWorker
+)
+
+// RetryStatus describes the tasks in one mailbox that wait to be offered again, as after [Agent.Postpone].
 type RetryStatus struct {
 	Mailbox string    `json:"mailbox"`
 	Tasks   int64     `json:"tasks"`
@@ -68,7 +79,10 @@ func (v View) Status(ctx context.Context) (Status, error) {
 		if s.Quarantined, _, err = hostdb.QuarantineSize(t); err != nil {
 			return err
 		}
-		if s.Retries, err = listRetries(t, s.Mailboxes); err != nil {
+		if s.Retries, err = listRetries(t, s.Mailboxes, hostdb.DelayedIn); err != nil {
+			return err
+		}
+		if err := v.addWorkerProblems(t, &s); err != nil {
 			return err
 		}
 		if s.Relay, err = h.relayStatus(t, daemon.Runs); s.Relay == nil {
@@ -98,9 +112,41 @@ func listDistrusted(t *hostdb.Tx) (warnings []string, err error) {
 	return warnings, errors.Join(errPaused, errPeers)
 }
 
-func listRetries(t *hostdb.Tx, boxes []Mailbox) (list []RetryStatus, err error) {
+// addWorkerProblems adds the missing workers and the dead workers' leases to s. The caller must have read
+// from t already: a worker locks its file before it takes a lease, so none in t is then mistaken for dead.
+func (v View) addWorkerProblems(t *hostdb.Tx, s *Status) error {
+	if v.host.opts.WorkerLocks == nil {
+		return nil
+	}
+	locks, err := v.host.opts.WorkerLocks()
+	if err != nil {
+		s.Warnings = append(s.Warnings, "cannot check for missing workers: "+err.Error())
+		return nil
+	}
+	missing, err := doctor.FindMissingWorkers(t, locks)
+	if err != nil {
+		return err
+	}
+	s.MissingWorkers = slices.DeleteFunc(missing, func(m MissingWorker) bool { return !v.includes(m.Mailbox) })
+	for _, m := range s.MissingWorkers {
+		problem, fix := m.Describe()
+		s.Warnings = append(s.Warnings, problem+"; "+fix)
+	}
+	var running []string
+	for _, l := range locks {
+		if l.Held {
+			running = append(running, l.ID)
+		}
+	}
+	s.DeadLeases, err = listRetries(t, s.Mailboxes, func(t *hostdb.Tx, mailbox string) (hostdb.Delayed, error) {
+		return hostdb.LeasedToOthers(t, mailbox, running)
+	})
+	return err
+}
+
+func listRetries(t *hostdb.Tx, boxes []Mailbox, findDelayed func(*hostdb.Tx, string) (hostdb.Delayed, error)) (list []RetryStatus, err error) {
 	for _, box := range boxes {
-		d, err := hostdb.DelayedIn(t, box.Name)
+		d, err := findDelayed(t, box.Name)
 		if err != nil {
 			return nil, err
 		}

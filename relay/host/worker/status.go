@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
@@ -95,6 +96,23 @@ func List(home string, now time.Time) ([]Status, error) {
 	return list, nil
 }
 
+// Locks returns the lock files of a host's workers, for [host.Options.WorkerLocks]. It cannot disturb a
+// worker that is starting, which takes another file if it finds its own locked.
+func Locks(home string) (locks []host.WorkerLock, err error) {
+	names, err := listLocks(home, workerLocks)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		held, err := isHeld(name.pathIn(home))
+		if err != nil {
+			return nil, err
+		}
+		locks = append(locks, host.WorkerLock{Mailbox: name.mailbox, ID: name.id, Held: held})
+	}
+	return locks, nil
+}
+
 func readStatus(home string, name lockName) (s Status, runs bool, err error) {
 	const maxSize, attempts = 1 << 20, 3
 	path := name.pathIn(home)
@@ -130,6 +148,7 @@ type statusFile struct {
 	mu      sync.Mutex
 	status  Status
 	lock    lockFile // has no file before the first update
+	id      string   // of lock
 	failing bool
 	closed  bool
 }
@@ -149,13 +168,22 @@ func (f *statusFile) update(change func(*Status)) {
 	f.failing = err != nil
 }
 
-func (f *statusFile) store() (err error) {
+func (f *statusFile) store() error {
 	if f.lock.File == nil {
-		if f.lock, _, err = createLock(f.home, workerLocks, f.status.Mailbox); err != nil {
+		lock, id, err := createLock(f.home, workerLocks, f.status.Mailbox)
+		if err != nil {
 			return err
 		}
+		f.lock, f.id = lock, id
 	}
 	return f.lock.writeJSON(f.status)
+}
+
+// lockID returns the ID of the worker's lock, or "" if it could not create one.
+func (f *statusFile) lockID() string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.id
 }
 
 func (f *statusFile) close() error {

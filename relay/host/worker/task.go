@@ -174,5 +174,5 @@ func (t *task) check(ctx context.Context, a host.Agent, interrupt context.Cancel
 	if m.State == host.StateAcked || m.LeasedUntil.Sub(t.worker.now()) > lease*3/4 {
 		return nil
 	}
-	return a.SetLease(ctx, t.ID, lease)
+	return a.SetWorkerLease(ctx, t.ID, lease, t.worker.status.lockID())
 }

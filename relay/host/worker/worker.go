@@ -88,6 +88,9 @@ func (w *Worker) Run(ctx context.Context) (err error) {
 	w.status.update(func(s *Status) {
 		*s = Status{Mailbox: w.Mailbox, PID: os.Getpid(), StartedAt: w.now(), Jobs: w.Jobs, Running: []RunningTask{}}
 	})
+	if err := w.Open(context.WithoutCancel(ctx), func(a host.Agent) error { return a.MarkServed(context.WithoutCancel(ctx)) }); err != nil {
+		w.Log.Warn("cannot record that the mailbox has a worker; will retry with its first task", "err", err)
+	}
 	if err := w.cleanUpLocks(ctx); err != nil {
 		w.Log.Warn("cannot clean up after a worker that has died", "err", err)
 	}
@@ -141,6 +144,7 @@ func (w *Worker) next(ctx context.Context) (t *task, err error) {
 			if t != nil { // only closing the host has failed
 				return nil
 			}
+			q.Worker = w.status.lockID()
 			m, found, err := w.skipNotices(ctx, a, q)
 			if found {
 				t, err = w.lockTask(context.WithoutCancel(ctx), a, m)

@@ -235,3 +235,33 @@ func TestFailedReplyHasAnExcerptOnlyIfTheRelayTakesIt(t *testing.T) {
 		worker.Stop()
 	}
 }
+
+func TestStatusAndDoctorReportAKilledWorker(t *testing.T) {
+	t.Parallel()
+	h := newHome(t, "home")
+	const script, warning = `[ "$(cat)$MBX_TASK_ATTEMPT" != hang1 ] || { echo hanging >&2; exec sleep 1000; }`, "the mailbox worker has 2 open tasks and no worker"
+	worker := h.startWork(script, "--lease", "1h")
+	id := strings.Fields(h.run("send", "worker", "--subject", "s", "--body", "hang"))[0]
+	h.run("send", "worker", "--subject", "s", "--body", "quick")
+	worker.WaitForText("hanging", 1)
+	expect := func(when string, missing, leased bool) {
+		t.Helper()
+		status := h.run("status")
+		testkit.Equal(t, when+": doctor warns", strings.Contains(h.run("doctor"), warning), missing)
+		testkit.Equal(t, when+": status warns", strings.Contains(status, warning), missing)
+		testkit.Equal(t, when+": status shows the lease", strings.Contains(status, "worker: 1 task waits for a dead worker's lease"), leased)
+	}
+	expect("while it is busy", false, false)
+	worker.Kill()
+	expect("after its death", true, true)
+	testkit.Contains(t, "status", strings.Join(strings.Fields(h.run("status", "--json")), ""), `"missing_workers":[{"mailbox":"worker","tasks":2}]`)
+
+	worker = h.startWork(script)
+	worker.WaitForText("task done", 1)
+	expect("after a restart", false, true)
+	testkit.Contains(t, "status", h.run("status"), "read "+id+" --mailbox worker --lease 0")
+	h.run("read", id, "--mailbox", "worker", "--lease", "0")
+	worker.WaitForText("task done", 2)
+	expect("after the tasks", false, false)
+	worker.Stop()
+}

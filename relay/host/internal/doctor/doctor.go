@@ -45,6 +45,8 @@ type Options struct {
 	Now                     time.Time
 	Client                  *client.Options // if set, the relay may be contacted
 
+	WorkerLocks func() ([]WorkerLock, error) // if nil, workers are not checked
+
 	// Tests replace these functions. If they are nil, Run asks the operating system.
 	FreeBytes func(dir string) (int64, error)
 	Writable  func(path string) error
@@ -102,7 +104,7 @@ func (c *checker) checkContents(ctx context.Context, t *hostdb.Tx) error {
 	for _, check := range []func(*hostdb.Tx) error{
 		c.checkClock, c.checkDaemon, c.checkIdentity, checkRelay, c.checkSession, c.checkClone, c.checkRelayedMail, c.checkQuarantine,
 		c.checkRotations, checkRevoked, c.checkPeers, c.checkPeerRecords, c.checkGroups, c.checkTokens, c.checkJobLink,
-		c.checkMailboxes, c.checkOutbox, c.checkReceipts, c.checkStuck,
+		c.checkMailboxes, c.checkOutbox, c.checkReceipts, c.checkStuck, c.checkWorkers,
 	} {
 		if err := check(t); err != nil {
 			return err

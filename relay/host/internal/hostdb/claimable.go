@@ -59,7 +59,7 @@ func Claimable(t *Tx, f ClaimFilter, limit int) ([]string, error) {
 	return t.Column[string](query, f.args(t, limit)...)
 }
 
-// Delayed describes a mailbox's open messages that wait for a retry.
+// Delayed describes a mailbox's open messages that wait for a retry, or for the end of another lease.
 type Delayed struct {
 	Count int64
 	First string // the one whose delay ends first
@@ -67,11 +67,16 @@ type Delayed struct {
 }
 
 // DelayedIn returns the zero value if no message in the mailbox waits for a retry.
-func DelayedIn(t *Tx, mailbox string) (d Delayed, err error) {
-	// SQLite takes d.msg from the row that has the minimum.
+func DelayedIn(t *Tx, mailbox string) (Delayed, error) {
+	return summariseLeases(t, mailbox, "value ->> 'is_delay'")
+}
+
+// summariseLeases describes a mailbox's open messages whose leases match where. Its args start at ?3.
+func summariseLeases(t *Tx, mailbox, where string, args ...any) (d Delayed, err error) {
+	// SQLite takes d.msg from the row that has the minimum. CASE saves the second lookup for mail without a lease.
 	_, err = t.Get("SELECT count(*), d.msg, min(value ->> 'until') FROM deliveries d CROSS JOIN facts f ON f.name = '"+mailPrefix+"' || d.msg || '"+leaseFact+`' || ?1
-		WHERE d.mailbox = ?1 AND `+openForWorkers+" AND "+isLeased("d.msg", leaseFact, "value ->> 'is_delay'")+" GROUP BY d.mailbox",
-		[]any{mailbox, t.Now}, &d.Count, &d.First, &d.Until)
+		WHERE d.mailbox = ?1 AND d.state <> 'acked' AND CASE WHEN `+isLeased("d.msg", leaseFact, where)+" THEN NOT "+isWithheld+" END GROUP BY d.mailbox",
+		append([]any{mailbox, t.Now}, args...), &d.Count, &d.First, &d.Until)
 	return d, err
 }
 

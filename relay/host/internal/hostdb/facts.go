@@ -56,6 +56,7 @@ var factKinds = []factKind{
 	{RefusedNameFact, "0.9.0", notPurged, unchecked},
 	{newMailboxFact + "*", "0.8.0", notPurged, unchecked},
 	{removedMailboxFact + "*", "0.11.0", notPurged, unchecked},
+	{servedMailboxFact + "*", "0.13.0", notPurged, unchecked},
 	{groupChangesFact, "0.9.0", notPurged, unchecked},
 }
 
@@ -108,7 +109,8 @@ const (
 	// withheldFact is empty after a removal. Since 0.13.0, a pause sets it to the suffix of its pausedFact.
 	// With any value, workers are not offered the message.
 	withheldFact = " withheld"
-	// leaseFact is followed by a mailbox, and is its Lease on the message. 0.11.0 added "failures" and "is_delay".
+	// leaseFact is followed by a mailbox, and is its Lease on the message. 0.11.0 added "failures" and "is_delay",
+	// and 0.13.0 "worker".
 	leaseFact = " lease "
 	// awaitedFact is followed by a mailbox, and is its Lease on the replies. 0.10.0 added "client".
 	awaitedFact = " awaited "
@@ -180,6 +182,9 @@ const (
 	// removedMailboxFact is followed by a mailbox that a local user has removed, and is empty. It has no
 	// effect once a local user has created that mailbox again.
 	removedMailboxFact = "removed mailbox "
+	// servedMailboxFact is followed by a mailbox that has had a worker, and is when the mailbox was created. It
+	// has no effect on a later mailbox of that name. After a restore, a worker's next start or task sets it again.
+	servedMailboxFact = "served mailbox "
 	// groupChangesFact is a counter, which is cheaper to watch than groupsFact.
 	groupChangesFact = "group changes"
 )

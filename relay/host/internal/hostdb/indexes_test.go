@@ -45,6 +45,7 @@ func TestAgentQueriesUseTheirIndexes(t *testing.T) {
 	one, all := Scope{Mailbox: "reviewer", Host: "beta", Side: BothSides}, Scope{AnyMailbox: true, Side: BothSides}
 	checkPlans(t, "deliveries_open", func(tx *Tx) { testkit.Must(Claimable(tx, ClaimFilter{Mailbox: "reviewer", SkipAwaited: true}, 1)) })
 	checkPlans(t, "deliveries_open", func(tx *Tx) { testkit.Must(DelayedIn(tx, "reviewer")) })
+	checkPlans(t, "deliveries_open", func(tx *Tx) { testkit.Must(LeasedToOthers(tx, "reviewer", nil)) })
 	checkPlans(t, "messages_by_parent", func(tx *Tx) { testkit.Must(FirstReply(tx, "A", "reviewer")) })
 	checkPlans(t, "messages_by_sender", func(tx *Tx) { testkit.Must(one.NewestSent(tx, "", 1)) })
 	checkPlans(t, "messages_sent", func(tx *Tx) { testkit.Must(all.NewestSent(tx, "", 1)) })

@@ -60,6 +60,9 @@ type Lease struct {
 	// Client is set in a lease on replies that lets this client, and any reader of their thread, claim them.
 	Client string `json:"client,omitempty"`
 
+	// Worker is the ID of the worker's lock, if agentmbx work has taken or renewed the lease.
+	Worker string `json:"worker,omitempty"`
+
 	Failures int  `json:"failures,omitempty"` // how often the work on the message has failed and was postponed
 	IsDelay  bool `json:"is_delay,omitempty"` // no worker has the message, which waits for its next attempt
 }

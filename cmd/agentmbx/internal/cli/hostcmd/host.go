@@ -75,6 +75,7 @@ func (f *homeFlag) hostOptions() (host.Options, error) {
 	if o.Home, err = filepath.Abs(dir); err != nil {
 		return o, err
 	}
+	o.WorkerLocks = func() ([]host.WorkerLock, error) { return worker.Locks(o.Home) }
 	if url := input.Trim(os.Getenv("MBX_RELAY_URL")); url != "" {
 		if o.RelayURL, err = host.ParseRelayURL(url); err != nil {
 			return o, errkind.Usage(fmt.Errorf("MBX_RELAY_URL is %w", err)) // omit the value, which may contain a password

@@ -101,6 +101,9 @@ func printStatus(e cmdutil.Streams, s statusOutput) error {
 	for _, r := range s.Retries {
 		line("retry", e.Suggest(describeRetries(r)))
 	}
+	for _, r := range s.DeadLeases {
+		line("lease", e.Suggest(describeDeadLeases(r)))
+	}
 	for _, warning := range s.Warnings {
 		line("warning", warning)
 	}
@@ -128,7 +131,12 @@ func describeRetries(r host.RetryStatus) string {
 		r.Mailbox, display.PluralOf(r.Tasks, "task waits", "tasks wait"), timeUntil(r.NextAt), adviseRetry(r.Mailbox, r.NextID))
 }
 
-// adviseRetry returns the command that ends a task's wait for a retry.
+func describeDeadLeases(r host.RetryStatus) string {
+	return fmt.Sprintf("%s: %s for a dead worker's lease, the next for another %s; %s",
+		r.Mailbox, display.PluralOf(r.Tasks, "task waits", "tasks wait"), timeUntil(r.NextAt), adviseRetry(r.Mailbox, r.NextID))
+}
+
+// adviseRetry returns the command that ends a task's wait for a retry, or for a lease.
 func adviseRetry(mailbox, id string) string {
 	return fmt.Sprintf("to end its delay, run agentmbx read %s --mailbox %s --lease 0", id, mailbox)
 }
