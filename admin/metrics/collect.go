@@ -131,6 +131,11 @@ func (e emitter) emitStatus(st admin.Status) {
 	e.emitTime(descOldest, st.Oldest)
 	e.emitTime(descNextExpiry, st.NextExpiry)
 	e.emitGauge(descEnrolments, float64(t.Enrolments))
+	if hosts := st.Hosts; hosts != nil {
+		e.emitGauge(descOnline, float64(hosts.Online))
+		e.emitGauge(descWatched, float64(hosts.Watched))
+		e.emitGauge(descAway, float64(hosts.Away))
+	}
 	e.emitGauge(descPolls, float64(st.LongPolls))
 	e.emitGauge(descDenials, float64(st.Denials))
 	size := st.Store

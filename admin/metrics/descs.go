@@ -33,6 +33,9 @@ var (
 	descOldest     = newDesc("oldest_item_timestamp_seconds", "When the oldest queued item was accepted.")
 	descNextExpiry = newDesc("next_expiry_timestamp_seconds", "When the first queued message for a host that is not revoked expires.")
 	descEnrolments = newDesc("enrolments", "Hosts that are enrolled and not revoked.")
+	descOnline     = newDesc("hosts_online", "Hosts that have pulled or polled within five minutes.")
+	descWatched    = newDesc("hosts_watched", "Hosts that should always be online.")
+	descAway       = newDesc("hosts_away", "Watched hosts that have been offline for longer than they may be.")
 	descPolls      = newDesc("long_polls", "Pulls currently waiting for mail.")
 	descDenials    = newDesc("denials", "Deny list entries, including those that expired in the last day.")
 

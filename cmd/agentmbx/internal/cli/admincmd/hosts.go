@@ -31,18 +31,22 @@ func newAdminEnrolments(e cmdutil.Streams) *cobra.Command {
 	return listEnrolments(e, cmdutil.NewGroup(&cobra.Command{
 		Use:     "hosts",
 		Aliases: []string{"enrolments", "enrollments"},
-		Short:   "List, approve, block, revoke and forget hosts",
-		Long: `List enrolled and revoked hosts by name, with each host's account, the time it was
-last seen and its queued mail. In the subcommands, HOST is a name, fingerprint or key.
-A former name or key selects the host that had it.
+		Short:   "List, watch, approve, block, revoke and forget hosts",
+		Long: `List enrolled and revoked hosts by name, with each host's presence, version and
+queued mail. A host is online if it has asked for its mail within five minutes. Its state
+is live unless it is blocked or revoked, and it was last seen at its last request of any kind.
+
+In the subcommands, HOST is a name, fingerprint or key. A former name or key selects the
+host that had it.
 
 The table has one row for each host. With --state, --json or --json-lines, each key that
 a host has rotated away from is listed too, as revoked.` + fittedHelp,
 		Example: `  agentmbx relay admin hosts --text lap
+  agentmbx relay admin hosts --presence offline
   agentmbx relay admin hosts --state blocked --json
   agentmbx relay admin hosts block laptop --for 24h --reason "flooding"`,
 	}, list, newAdminEnrolmentsShow(e), newAdminRevoke(e), newAdminBlock(e), newAdminUnblock(e), newAdminForget(e),
-		newEnrolmentsPending(e), newEnrolmentsApprove(e), newEnrolmentsReject(e)))
+		newAdminWatch(e), newAdminUnwatch(e), newEnrolmentsPending(e), newEnrolmentsApprove(e), newEnrolmentsReject(e)))
 }
 
 func listEnrolments(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
@@ -51,6 +55,11 @@ func listEnrolments(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	cmdutil.Word.FlagVar(cmd, &f.Account, "account", "", "only hosts of this `account`")
 	states := cmdutil.Choice(admin.StateAll, admin.StateLive, admin.StateRevoked, admin.StateBlocked)
 	states.FlagVar(cmd, &f.State, "state", admin.StateAll, "only hosts in this `state`: all, live, revoked or blocked")
+	presences := cmdutil.Choice(relay.Online, relay.Offline, relay.PresenceUnknown)
+	presences.FlagVar(cmd, &f.Presence, "presence", "", "only live hosts with this `presence`: online, offline or unknown")
+	cmdutil.Word.FlagVar(cmd, &f.Version, "version", "", "only live hosts that run this `version`, such as 0.13, 0.12.0 (or older) or unknown")
+	cmd.Flags().BoolVar(&f.Watched, "watched", false, "only hosts that are watched")
+	cmd.Flags().BoolVar(&f.Unconfirmed, "unconfirmed", false, "only live hosts that have not collected mail since the relay's key was changed")
 	cmd.Flags().BoolVar(&f.NotMoved, "not-moved", false, "only live hosts that have not switched to the announced URL")
 	bindNotSeen(cmd, &f.NotSeenSince, cmdutil.Duration, "only live hosts that were neither seen nor enrolled within this `duration`, such as 90d; outages and the time before a restore do not count")
 	listing := cmdutil.BindListing(cmd, "after")
@@ -69,17 +78,41 @@ func listEnrolments(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 }
 
 func hostColumns(out io.Writer) cmdutil.Columns[admin.Enrolment] {
+	presence := func(h admin.Enrolment) string { return presenceCell(out, h.Presence) }
+	version := func(h admin.Enrolment) string { return cmp.Or(h.Version, "-") }
 	return cmdutil.Columns[admin.Enrolment]{
 		{Title: "HOST", Min: cmdutil.NameWidth, Cell: func(h admin.Enrolment) string { return cmp.Or(h.Name, "-") }},
 		{Title: "FINGERPRINT", Cell: func(h admin.Enrolment) string { return h.Fingerprint }},
 		{Title: "STATE", Cell: describe.HostState},
-		{Title: "ACCOUNT", Min: accountWidth, Drop: 2, Cell: func(h admin.Enrolment) string { return cmp.Or(h.Account, "-") }},
-		{Title: "ENROLLED", Drop: 5, Cell: func(h admin.Enrolment) string { return cmdutil.AgeOrTime(out, h.EnrolledAt) }},
-		{Title: "LAST SEEN", Drop: 3, Cell: func(h admin.Enrolment) string { return cmdutil.AgeOrTime(out, h.LastSeen) }},
-		{Title: "SENDERS", Drop: 6, Cell: func(h admin.Enrolment) string { return sendersText(h.Senders) }},
-		{Title: "ITEMS", Drop: 1, Cell: func(h admin.Enrolment) string { return fmt.Sprint(h.Items) }},
-		{Title: "BYTES", Drop: 4, Cell: func(h admin.Enrolment) string { return display.Size(h.Bytes) }},
+		{Title: "PRESENCE", Only: cmdutil.Terminal, Cell: presence},
+		{Title: "VERSION", Only: cmdutil.Terminal, Min: len(relay.VersionOlder), Drop: 1, Cell: version},
+		{Title: "WATCH", Only: cmdutil.Terminal, Drop: 3, Cell: watchCell},
+		{Title: "ACCOUNT", Min: accountWidth, Drop: 4, Cell: func(h admin.Enrolment) string { return cmp.Or(h.Account, "-") }},
+		{Title: "ENROLLED", Drop: 7, Cell: func(h admin.Enrolment) string { return cmdutil.AgeOrTime(out, h.EnrolledAt) }},
+		{Title: "LAST SEEN", Drop: 5, Cell: func(h admin.Enrolment) string { return cmdutil.AgeOrTime(out, h.LastSeen) }},
+		{Title: "SENDERS", Drop: 8, Cell: func(h admin.Enrolment) string { return sendersText(h.Senders) }},
+		{Title: "ITEMS", Drop: 2, Cell: func(h admin.Enrolment) string { return fmt.Sprint(h.Items) }},
+		{Title: "BYTES", Drop: 6, Cell: func(h admin.Enrolment) string { return display.Size(h.Bytes) }},
+		// In a pipe these come last, so that a script finds the others where they were.
+		{Title: "PRESENCE", Only: cmdutil.Pipe, Cell: presence},
+		{Title: "VERSION", Only: cmdutil.Pipe, Cell: version},
+		{Title: "WATCH", Only: cmdutil.Pipe, Cell: watchCell},
 	}
+}
+
+// presenceCell says for how long a host has been offline or, in a pipe, since when.
+func presenceCell(out io.Writer, p relay.Presence) string {
+	if p.State == relay.Offline && !cmdutil.IsTerminal(out) {
+		return "offline since " + display.Time(p.OfflineSince)
+	}
+	return cmp.Or(cmdutil.Describer().Presence(p), "-")
+}
+
+func watchCell(h admin.Enrolment) string {
+	if h.Watch == (relay.Watch{}) {
+		return "-"
+	}
+	return display.Duration(h.Watch.After())
 }
 
 // accountWidth is the [cmdutil.Column.Min] of an account.

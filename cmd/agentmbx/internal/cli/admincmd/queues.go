@@ -56,15 +56,18 @@ func listQueues(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 
 func queueColumns(out io.Writer) cmdutil.Columns[admin.Queue] {
 	d := cmdutil.Describer()
+	presence := func(q admin.Queue) string { return presenceCell(out, q.Presence) }
 	return cmdutil.Columns[admin.Queue]{
 		{Title: "HOST", Min: cmdutil.NameWidth, Cell: func(q admin.Queue) string { return cmp.Or(q.Target.Name, "-") }},
 		{Title: "FINGERPRINT", Cell: func(q admin.Queue) string { return q.Target.Fingerprint }},
 		{Title: "STATE", Cell: func(q admin.Queue) string { return d.Queue(q).Value("state") }},
+		{Title: "PRESENCE", Only: cmdutil.Terminal, Cell: presence},
 		{Title: "ITEMS", Cell: func(q admin.Queue) string { return fmt.Sprint(q.Items) }},
 		{Title: "BYTES", Drop: 3, Cell: func(q admin.Queue) string { return display.Size(q.Bytes) }},
 		{Title: "HELD", Drop: 2, Cell: func(q admin.Queue) string { return fmt.Sprint(q.HeldItems) }},
 		{Title: "OLDEST", Drop: 1, Cell: func(q admin.Queue) string { return cmdutil.AgeOnTerminal(out, q.Oldest, d.Time) }},
 		{Title: "ACCOUNT", Min: accountWidth, Drop: 4, Cell: func(q admin.Queue) string { return cmp.Or(q.Account, "-") }},
+		{Title: "PRESENCE", Only: cmdutil.Pipe, Cell: presence},
 	}
 }
 
