@@ -74,6 +74,14 @@ groups:
           summary: Mail at {{ $labels.instance }} will expire undelivered in {{ $value | humanizeDuration }}.
           do: Bring the hosts that agentmbx relay status names online, or acknowledge mail-expiring. A longer retention does not save queued mail.
 
+      - alert: AgentmbxHostAway
+        expr: max by (job) (agentmbx_hosts_away) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Watched hosts are offline ({{ $value }}).
+          do: Check the machines that agentmbx relay status names, and their daemons.
+
       - alert: AgentmbxServerErrors
         expr: >-
           sum by (instance, job) (rate(agentmbx_http_requests_total{code=~"5.."}[5m]))

@@ -27,6 +27,7 @@ var intendedBreaks = []intendedBreak{
 		"TestDocumentedDefaults": `^the default of metrics\.serve `,
 		"TestEffectiveDefaults":  `: the default of metrics\.serve `,
 	}},
+	{what: "after a rekey, a relay that no host has returned to is unhealthy", phrase: "key-refused"},
 	{what: "relay init no longer asks about metrics", phrase: "question"},
 	{what: "a relay from relay init or the unit does not start without its store", phrase: "MBX_RELAY_INIT"},
 	{what: "backups fail if the age identity is unusable", phrase: "age identity"},

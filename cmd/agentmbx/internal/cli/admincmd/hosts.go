@@ -79,6 +79,7 @@ func listEnrolments(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 
 func hostColumns(out io.Writer) cmdutil.Columns[admin.Enrolment] {
 	presence := func(h admin.Enrolment) string { return presenceCell(out, h.Presence) }
+	watch := func(h admin.Enrolment) string { return watchCell(h.Watch) }
 	version := func(h admin.Enrolment) string { return cmp.Or(h.Version, "-") }
 	return cmdutil.Columns[admin.Enrolment]{
 		{Title: "HOST", Min: cmdutil.NameWidth, Cell: func(h admin.Enrolment) string { return cmp.Or(h.Name, "-") }},
@@ -86,7 +87,7 @@ func hostColumns(out io.Writer) cmdutil.Columns[admin.Enrolment] {
 		{Title: "STATE", Cell: describe.HostState},
 		{Title: "PRESENCE", Only: cmdutil.Terminal, Cell: presence},
 		{Title: "VERSION", Only: cmdutil.Terminal, Min: len(relay.VersionOlder), Drop: 1, Cell: version},
-		{Title: "WATCH", Only: cmdutil.Terminal, Drop: 3, Cell: watchCell},
+		{Title: "WATCH", Only: cmdutil.Terminal, Drop: 3, Cell: watch},
 		{Title: "ACCOUNT", Min: accountWidth, Drop: 4, Cell: func(h admin.Enrolment) string { return cmp.Or(h.Account, "-") }},
 		{Title: "ENROLLED", Drop: 7, Cell: func(h admin.Enrolment) string { return cmdutil.AgeOrTime(out, h.EnrolledAt) }},
 		{Title: "LAST SEEN", Drop: 5, Cell: func(h admin.Enrolment) string { return cmdutil.AgeOrTime(out, h.LastSeen) }},
@@ -96,7 +97,7 @@ func hostColumns(out io.Writer) cmdutil.Columns[admin.Enrolment] {
 		// In a pipe these come last, so that a script finds the others where they were.
 		{Title: "PRESENCE", Only: cmdutil.Pipe, Cell: presence},
 		{Title: "VERSION", Only: cmdutil.Pipe, Cell: version},
-		{Title: "WATCH", Only: cmdutil.Pipe, Cell: watchCell},
+		{Title: "WATCH", Only: cmdutil.Pipe, Cell: watch},
 	}
 }
 
@@ -108,11 +109,11 @@ func presenceCell(out io.Writer, p relay.Presence) string {
 	return cmp.Or(cmdutil.Describer().Presence(p), "-")
 }
 
-func watchCell(h admin.Enrolment) string {
-	if h.Watch == (relay.Watch{}) {
+func watchCell(w relay.Watch) string {
+	if w == (relay.Watch{}) {
 		return "-"
 	}
-	return display.Duration(h.Watch.After())
+	return display.Duration(w.After())
 }
 
 // accountWidth is the [cmdutil.Column.Min] of an account.

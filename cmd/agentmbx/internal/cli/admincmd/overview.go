@@ -21,10 +21,10 @@ func newAdminOverview(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:        "overview",
 		SuggestFor: []string{"status"},
-		Short:      "Show the relay's problems, health, traffic and queues",
-		Long: `Show the relay's problems, then its status, its traffic, and the fullest and
-longest-waiting queues. The exit code is 0 even if there are problems; for a health
-check, use "agentmbx relay status".`,
+		Short:      "Show the relay's problems, health, hosts and queues",
+		Long: `Show the relay's problems, then its status, its traffic, the offline hosts that are
+watched or have mail waiting, and the fullest queues. The exit code is 0 even if there
+are problems; for a health check, use "agentmbx relay status".`,
 		Example: `  agentmbx relay admin overview --store-dir ./data
   agentmbx relay admin overview --json`,
 	}
@@ -53,17 +53,17 @@ func printOverview(e cmdutil.Streams, v admin.Overview, running, details bool) e
 		return err
 	}
 	w := cmdutil.NewTable(e.Out)
-	for _, part := range []struct {
-		title string
-		list  []admin.Queue
-	}{{"FULLEST", v.Deepest}, {"WAITING LONGEST", v.Longest}} {
-		if len(part.list) == 0 {
-			continue
-		}
-		fmt.Fprintf(w, "\n%s\tFINGERPRINT\tITEMS\tBYTES\tOLDEST\n", part.title)
-		for _, q := range part.list {
-			fmt.Fprintln(w, cmdutil.TableRow(cmp.Or(q.Target.Name, "-"), q.Target.Fingerprint, fmt.Sprint(q.Items), display.Size(q.Bytes), d.Time(q.Oldest)))
-		}
+	if len(v.Away) > 0 {
+		fmt.Fprint(w, "\nOFFLINE\tFINGERPRINT\tITEMS\tWATCH\tSINCE\n")
+	}
+	for _, h := range v.Away {
+		fmt.Fprintln(w, cmdutil.TableRow(h.Name, h.Fingerprint, fmt.Sprint(h.Items), watchCell(h.Watch), d.Time(h.OfflineSince)))
+	}
+	if len(v.Deepest) > 0 {
+		fmt.Fprint(w, "\nFULLEST\tFINGERPRINT\tITEMS\tBYTES\tOLDEST\n")
+	}
+	for _, q := range v.Deepest {
+		fmt.Fprintln(w, cmdutil.TableRow(cmp.Or(q.Target.Name, "-"), q.Target.Fingerprint, fmt.Sprint(q.Items), display.Size(q.Bytes), d.Time(q.Oldest)))
 	}
 	return w.Flush()
 }

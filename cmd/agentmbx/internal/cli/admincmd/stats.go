@@ -22,9 +22,14 @@ func newAdminStats(e cmdutil.Streams) *cobra.Command {
 		Long: `Show how many items were accepted, acked, rejected and expired in each period, the
 peak number of queued items (DEPTH), the peak size of the store (DISK), and the
 share of minutes in which the relay was running (UP). A period in which it was not
-running has no values.
+running has no values: "values" is null in JSON.
 
-The store keeps 49 hours by the minute and 90 days by the hour.`,
+The store keeps 49 hours by the minute and 90 days by the hour, counting only running
+time. Samples are written every 30 seconds and at shutdown, so a crash loses the latest
+counts. On a full disk, up to a day of samples waits in memory.
+
+Requests that are refused as a whole, as in maintenance mode, do not count as rejected.
+They appear only in the metric agentmbx_refusals_total.`,
 		Example: `  agentmbx relay admin stats
   agentmbx relay admin stats --since 30d --json
   agentmbx relay admin stats --since 12h --step 10m`,

@@ -56,6 +56,9 @@ sweeps and admin actions. Each entry is summarised in one line; --json prints it
 The log keeps the last 1000 entries of each kind, and filters search all of them.
 If a recovery has lost entries, the period is named on stderr, or in a page's "log_gaps".
 
+The relay verifies the names of tokens, but not those of users. --host accepts a forgotten
+host's name while the log has its forget entry. For actions on a whole account, use --text.
+
 --follow prints the last entries oldest first, then new ones as they are written, also
 across restarts of the relay. With --json it prints one object per line.
 
