@@ -75,11 +75,11 @@ groups:
           do: Bring the hosts that agentmbx relay status names online, or acknowledge mail-expiring. A longer retention does not save queued mail.
 
       - alert: AgentmbxHostAway
-        expr: max by (job) (agentmbx_hosts_away) > 0
+        expr: agentmbx_hosts_away > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Watched hosts are offline ({{ $value }}).
+          summary: The relay at {{ $labels.instance }} has watched hosts that are offline ({{ $value }}).
           do: Check the machines that agentmbx relay status names, and their daemons.
 
       - alert: AgentmbxServerErrors

@@ -177,22 +177,25 @@ tests:
           - {labels: '{alertname="AgentmbxStoreFull"}', value: 1}
       - {expr: 'ALERTS', eval_time: 65m}
 
-  # Both replicas count the same host.
   - name: a watched host that is offline
     interval: 1m
     input_series:
       - {series: 'agentmbx_hosts_away{job="agentmbx", instance="a"}', values: '0x9 1x10 0x10'}
-      - {series: 'agentmbx_hosts_away{job="agentmbx", instance="b"}', values: '0x9 1x10 0x10'}
+      - {series: 'agentmbx_hosts_away{job="agentmbx", instance="b"}', values: '0x30'}
     alert_rule_test:
       - eval_time: 12m
         alertname: AgentmbxHostAway
         exp_alerts:
-          - exp_labels: {severity: warning, job: agentmbx}
+          - exp_labels: {severity: warning, job: agentmbx, instance: a}
             exp_annotations:
-              summary: Watched hosts are offline (1).
+              summary: The relay at a has watched hosts that are offline (1).
               do: Check the machines that agentmbx relay status names, and their daemons.
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 9m}
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="AgentmbxHostAway", instance="a"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 22m}
 
   # At a, the notice begins at 10m, and a longer retention at 30m changes nothing. At b, the mail has four days left.

@@ -73,6 +73,10 @@ func (r *Relay) Leave(ctx context.Context, caller Caller, challenge string) erro
 		if err != nil {
 			return err
 		}
+		tx.Prefetch(func() {
+			_, _ = tx.Queue(e.Key)
+			_, _ = ReadWatch(tx, e.Key)
+		})
 		switch q, err := tx.Queue(e.Key); {
 		case err != nil:
 			return err
@@ -109,12 +113,14 @@ func (tx *txn) leave(e store.Enrolment) error {
 	// The log keeps each kind separately, so hosts that leave cannot displace other entries.
 	entry := newActionEntry("leave", "host", "the host has left", tx.r.now())
 	entry.Host = &hostEntry{e.Key, e.Key.Fingerprint(), e.Name}
+	if err := tx.endWatch(e.Key); err != nil {
+		return err
+	}
 	if err := tx.recordDeparture(Departure{e, entry.at}); err != nil {
 		return err
 	}
-	errWatch := tx.endWatch(e.Key)
 	errState := tx.removeHostState(e.Key)
 	errSlots := tx.saveSlots(state.Pairing+e.Key.String(), nil)
 	errLog := tx.logAction(entry)
-	return cmp.Or(errWatch, errState, errSlots, errLog)
+	return cmp.Or(errState, errSlots, errLog)
 }

@@ -80,7 +80,7 @@ func (r *Control) SetWatch(ctx context.Context, key wire.PublicKey, w Watch, act
 func checkWatchLimit(v store.Reader) error {
 	list, err := listWatches(v)
 	if len(list) >= maxWatches {
-		return fmt.Errorf("%w: %d hosts are already watched: remove a mark with agentmbx relay admin hosts unwatch", ErrBadAction, maxWatches)
+		return fmt.Errorf("%w: %d hosts are already watched: remove a mark with agentmbx relay admin hosts unwatch NAME", ErrBadAction, maxWatches)
 	}
 	return err
 }

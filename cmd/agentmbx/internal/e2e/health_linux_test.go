@@ -56,6 +56,8 @@ var healthFaults = []healthFault{
 	{name: "a volume that will be too small", condition: "store-will-not-fit", cause: "needs a size of", delay: time.Minute, inject: outgrowVolume},
 	{name: "a sweep that falls behind", condition: "sweep-behind", cause: "grew by 90000 rows", inject: fallBehind},
 	{name: "mail that nobody collects", condition: "mail-expiring", cause: "waits for beta", inject: leaveMailUncollected},
+	{name: "a watched host that has stopped", condition: "host-away", cause: "offline: beta", delay: settleTime + time.Minute, inject: stopWatchedHost},
+	{name: "a rekey that no host confirms", condition: "key-refused", cause: "no host has collected mail", delay: settleTime, inject: rekeyWithoutHosts},
 	{name: "a laptop that no longer downloads", condition: "downloads-stopped", cause: "the last was at", inject: stopDownloading},
 	{name: "deleted store", condition: "store-failing", cause: "moved or deleted", losesStore: true, inject: func(r *watchedRelay) func() {
 		r.serveHosts()
@@ -325,7 +327,7 @@ func blockLog(r *watchedRelay) (repair func()) {
 //test:realclock gate
 func TestHealthMeansWorking(t *testing.T) {
 	if testing.Short() {
-		t.Skip("takes three minutes")
+		t.Skip("takes seven minutes")
 	}
 	t.Parallel()
 	testkit.Program(t)

@@ -59,6 +59,7 @@ var ordinaryEvents = []ordinaryEvent{
 		time.Sleep(15 * time.Second)
 		proxy.open()
 	}},
+	{name: "a host that is offline, but not watched", happen: (*watchedRelay).serveWithAbsentHost},
 	{name: "restarts while mail waits", happen: restartWithWaitingMail},
 	{name: "a network that cannot reach its public address", happen: func(r *watchedRelay) {
 		r.useProxy().close()

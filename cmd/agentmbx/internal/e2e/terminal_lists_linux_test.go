@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
@@ -9,7 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
-// fittedList runs a list on a terminal of 80 columns, checks that it fits and has ages, and returns it with its titles.
+// fittedList runs a list on a terminal of 80 columns, checks that it fits and has no timestamps, and returns it with its titles.
 func fittedList(t *testing.T, lastText string, args ...string) (list, titles string) {
 	t.Helper()
 	list = testkit.WithoutSlowNotices(strings.ReplaceAll(terminalOutput(t, lastText, args...), "\r", ""))
@@ -18,8 +19,8 @@ func fittedList(t *testing.T, lastText string, args ...string) (list, titles str
 			t.Errorf("got the line %q; want at most 80 cells", line)
 		}
 	}
-	if !strings.Contains(list, " ago") {
-		t.Errorf("got\n%s\nwant an age", list)
+	if regexp.MustCompile(`T\d\d:\d\d`).MatchString(list) {
+		t.Errorf("got\n%s\nwant ages in place of timestamps", list)
 	}
 	return list, titlesOf(list)
 }
@@ -44,11 +45,11 @@ func TestHostsFitATerminal(t *testing.T) {
 	wantPull(t, host, p, 0)
 	args := []string{"relay", "admin", "hosts", "--store-dir", dir}
 	list, titles := fittedList(t, "1 host", args...)
-	testkit.Equal(t, "the titles", titles, "HOST FINGERPRINT STATE LAST SEEN ITEMS BYTES")
+	testkit.Equal(t, "the titles", titles, "HOST FINGERPRINT STATE PRESENCE VERSION ITEMS")
 	if !strings.Contains(list, "a-07 ") || strings.Count(list, "…") != 1 {
 		t.Errorf("got\n%s\nwant only the name shortened, in its middle", list)
 	}
-	testkit.Equal(t, "the titles in a pipe", pipedTitles(t, args...), "HOST FINGERPRINT STATE ACCOUNT ENROLLED LAST SEEN SENDERS ITEMS BYTES")
+	testkit.Equal(t, "the titles in a pipe", pipedTitles(t, args...), "HOST FINGERPRINT STATE ACCOUNT ENROLLED LAST SEEN SENDERS ITEMS BYTES PRESENCE VERSION WATCH")
 }
 
 func TestQueuesAndBackupsFitATerminal(t *testing.T) {
@@ -56,8 +57,8 @@ func TestQueuesAndBackupsFitATerminal(t *testing.T) {
 	_, dir, _, _ := serveWithBackup(t)
 	queues := []string{"relay", "admin", "queues", "--store-dir", dir}
 	_, titles := fittedList(t, "1 queue", queues...)
-	testkit.Equal(t, "the titles of queues", titles, "HOST FINGERPRINT STATE ITEMS BYTES HELD OLDEST")
-	testkit.Equal(t, "those in a pipe", pipedTitles(t, queues...), "HOST FINGERPRINT STATE ITEMS BYTES HELD OLDEST ACCOUNT")
+	testkit.Equal(t, "the titles of queues", titles, "HOST FINGERPRINT STATE PRESENCE ITEMS BYTES HELD OLDEST")
+	testkit.Equal(t, "those in a pipe", pipedTitles(t, queues...), "HOST FINGERPRINT STATE ITEMS BYTES HELD OLDEST ACCOUNT PRESENCE")
 
 	code, _, _ := command(t, nil, "relay", "backup", "--store-dir", dir)
 	testkit.Equal(t, "the exit code", code, 0)
