@@ -124,7 +124,7 @@ func TestJourneyDenyACredential(t *testing.T) {
 		t.Error("a denied host was authenticated")
 	}
 	r.press("esc").sees("blocked").press("enter").sees("until 2026-03-05T15:06:07Z", "client id", "laptop-7")
-	r.press("u", "y").sees("✗", "is denied by its client ID").press("esc", "d", "u").sees("client laptop-7").press("y", "esc").sees("live")
+	r.press("u", "y").sees("✗", "is denied by its client ID").press("esc", "d", "u").sees("client laptop-7").press("y", "esc").reads("stolen-laptop unknown")
 	if _, err := r.authenticate(h); err != nil {
 		t.Errorf("got %v; want the host authenticated again", err)
 	}

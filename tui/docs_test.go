@@ -61,6 +61,7 @@ agentmbx relay admin --once                         print the seven tabs as text
 'enter' on an alarm opens the screen that helps, or else its next step. '!' lists the alarms and
 notices from any screen, and 'a' there acknowledges one. On an alert or a log entry, 'n' does what 'enter'
 does on its alarm. Expiring mail opens its queue, and a damaged store opens the [restore](#restore-a-backup).
+After a rekey, 'c' in the list of unconfirmed hosts copies their command.
 
 ## Refreshes and traffic
 
@@ -145,16 +146,16 @@ filter to reach the rest.
 `, "'", "`")
 
 // picturedViews are the titles of the views that docsFile also shows as a screenshot.
-var picturedViews = []string{"1 Overview", "A dialog"}
+var picturedViews = []string{"1 Overview"}
 
 // docsViews lists the views whose keys are in docsFile, each with the keys that lead to it.
 var docsViews = []struct{ title, keys, text string }{
-	{"1 Overview", "1", "What needs you, whether mail is moving, and whether the relay could be recovered. `!` marks an\nalarm. `enter` opens the selected queue, or the screen for the selected entry's next step. `in`\ncounts accepted items and `out` acked ones. `o` shows what `agentmbx relay status --details` prints."},
-	{"2 Queues", "2", "Queued mail by target. `QUOTA` is the share of its limit that a queue uses, and `SEEN` is the time\nsince its host's last request, or `gone` if the host is revoked. Open a queue for its items, and\nan item for its metadata. Bodies are never shown."},
+	{"1 Overview", "1", "What needs you, whether mail is moving, whether the relay could be recovered, and offline hosts that\nare watched or have mail. `!` marks an alarm or a watched host. `enter` opens the selected row. `in`\ncounts accepted items and `out` acked ones. `o` shows what `agentmbx relay status --details` prints."},
+	{"2 Queues", "2", "Queued mail by target. `QUOTA` is the share of its limit that a queue uses, and `gone` means\nthat its host is revoked. Open a queue for its items, and\nan item for its metadata. Bodies are never shown."},
 	{"Items of a queue", "2 enter", ""},
 	{"Senders of a queue", "2 enter o", ""},
 	{"A dialog", "2 enter h", "A dialog applies only to the items that it names, even if the list changes."},
-	{"3 Hosts", "3", "Enrolled hosts. Actions apply to the marked rows, or else the selected one. A block\ncan be lifted; a revocation is permanent."},
+	{"3 Hosts", "3", "Enrolled hosts, with revoked ones last. `o` filters by state or presence, and `/` also finds a version.\n`WATCH` is how long a host may be offline without an alert. Actions apply to the marked rows, or else the selected one. A block\ncan be lifted; a revocation is permanent."},
 	{"The deny list", "3 d", "Blocks by host, client ID, or both."},
 	{"Pending", "w", "Hosts that wait for approval. The header and tab 3 count them, and `w` opens this list."},
 	{"4 Quarantine", "4", "Unconfirmed and failed alerts, held items, and refused pushes. A sender's held items share one\nrow: `l` and `x` apply to all of them, and `enter` lists them. With `MBX_EVIDENCE`, events that\ncannot be projected are listed too. The tab counts these items, alerts and events."},
@@ -219,7 +220,7 @@ func keyLines(list []key.Binding) string {
 
 func TestDocsAreFresh(t *testing.T) {
 	t.Parallel()
-	overview := newBusyShowcase(t).open(t, 100, 23, "1", withColour)
+	overview := newBusyShowcase(t).open(t, 100, 27, "1", withColour)
 	for file, want := range map[string]string{docsFile: docs(t, newShowcase(t)), pictureFile: picture(t, overview, darkPalette)} {
 		if flag.Lookup("update").Value.String() == "true" {
 			testkit.NoError(t, os.WriteFile(file, []byte(want), 0o644))

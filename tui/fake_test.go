@@ -255,7 +255,8 @@ func (f *fakeService) Enrolments(_ context.Context, q admin.EnrolmentFilter) (p 
 		return p, err
 	}
 	return pageOf(filterSlice(f.enrolments, func(e admin.Enrolment) bool {
-		return hasState(e, q.State) && containsFold(q.Text, e.Name, e.Fingerprint, e.Account, e.Org, e.ClientID) && allows(q.Account, e.Account)
+		hasPresence := allows(q.Presence, e.State) && strings.HasPrefix(e.Version, q.Version) && allows(q.Watched, e.Watch != relay.Watch{})
+		return hasPresence && hasState(e, q.State) && containsFold(q.Text, e.Name, e.Fingerprint, e.Account, e.Org, e.ClientID) && allows(q.Account, e.Account)
 	}), q.Paging)
 }
 
@@ -510,6 +511,13 @@ func (f *fakeService) Revoke(_ context.Context, a admin.HostAction) (admin.HostR
 			e.RevokedAt = clock
 		}
 		return closed
+	})
+}
+
+func (f *fakeService) SetWatch(_ context.Context, a admin.WatchAction) (admin.HostResult, error) {
+	return f.applyToHost("watch", a.HostAction, func(e *admin.Enrolment) (changed bool) {
+		changed, e.Watch = e.Watch != a.Watch, a.Watch
+		return changed
 	})
 }
 

@@ -60,6 +60,10 @@ func newFullService(names ...string) *fakeService {
 			e.Denial = &admin.Denial{ID: 5, HostFP: h.Fingerprint, Reason: "floods " + names[i%len(names)], Source: "operator", AddedAt: clock.Add(-2 * time.Hour), Until: clock.Add(22 * time.Hour), InForce: true}
 			f.denials = append(f.denials, *e.Denial)
 		}
+		if !e.IsRevoked() {
+			e.Presence, e.Watch = presenceFixture(i, names[i%len(names)])
+		}
+		f.queues[i].Presence = e.Presence
 		if i%5 == 4 {
 			e.Senders = nil
 		}
@@ -98,6 +102,17 @@ func newFullService(names ...string) *fakeService {
 	}
 	f.overview = fullOverview(f)
 	return f
+}
+
+// presenceFixture makes every third host offline, and every sixth watched too. A host chooses its version's text.
+func presenceFixture(i int, name string) (p relay.Presence, w relay.Watch) {
+	if i%3 != 2 {
+		return relay.Presence{State: relay.Online, Version: "0.13.0+" + name}, w
+	}
+	if i%6 == 5 {
+		w.AfterSeconds = 3600
+	}
+	return relay.Presence{State: relay.Offline, OfflineSince: clock.Add(-time.Duration(i) * 11 * time.Minute), Version: relay.VersionOlder}, w
 }
 
 // logEntryFixture returns a realistic log entry. i selects its kind.
@@ -214,8 +229,10 @@ func fullOverview(f *fakeService) admin.Overview {
 	}
 	v.Activity.TotalAccepted, v.Activity.TotalPulled, v.Activity.TotalAcked = 1_234_567, 1_200_000, 1_199_000
 	v.Deepest = slices.Clone(f.queues[:5])
-	v.Longest = slices.Clone(f.queues[35:])
-	slices.Reverse(v.Longest)
+	v.Hosts = &admin.HostCounts{Online: 26, Watched: 6}
+	for _, e := range []admin.Enrolment{f.enrolments[5], f.enrolments[2]} {
+		v.Away = append(v.Away, admin.AwayHost{Host: e.Host, Presence: e.Presence, Watch: e.Watch, Items: e.Items})
+	}
 	v.Refused = 3
 	v.Drill = &drill.Receipt{V: 1, Type: "relay-drill", At: clock.Add(-3 * 24 * time.Hour), File: "/data/backups/" + backupNamed(67), Passed: false, RPO: 3600, RTO: 1.4, Took: 8, Items: 12000,
 		Checks: []backup.Check{{Name: "integrity", OK: true, Text: "ok"}, {Name: "counts", OK: false, Text: "found 12000, expected 12001"}}}

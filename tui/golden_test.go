@@ -34,7 +34,7 @@ func TestViews(t *testing.T) {
 	for name, keys := range map[string]string{
 		"overview details": "1 o", "help": "3 ?", "command line": "3 :", "item": "2 enter enter", "items marked": "2 enter space j space",
 		"hold": "2 enter space space h", "flood": "2 enter o B", "filter": "2 enter / r e", "host": "3 enter", "blocked host": ":nightly-report-generator",
-		"block": "3 b", "revoke": "3 x", "unblock": ":nightly-report-generator u", "cancelled": "3 x esc", "deny list": "3 d", "deny": "3 d a",
+		"block": "3 b", "watch": "3 W", "revoke": "3 x", "unblock": ":nightly-report-generator u", "cancelled": "3 x esc", "deny list": "3 d", "deny": "3 d a",
 		"alert": "4 enter", "resend": "4 s", "release a sender": "4 j j l", "discard a sender": "4 j j x", "refused push": "4 G enter",
 		"backup": "5 enter", "drill": "5 l", "runs": "6 / b a c enter enter", "log entry": "7 j enter", "approve": "w a",
 		"invites": ":invites", "create an invite": ":invites n", "tokens": ":tokens", "create a token": ":tokens n", "trace": "2 enter t",

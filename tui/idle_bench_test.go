@@ -13,19 +13,22 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// newFleetRelay returns a relay on which every host has mail, and the first has mail from 500 others.
+// newFleetRelay returns a relay on which every host is offline with mail, and the first has mail from 500 others.
 func newFleetRelay(b *testing.B, n int) *realRelay {
 	r := newRealRelayWith(b, func(o *relay.Options) { o.Limits.EnrolPerMinute = int64(n) })
 	hosts := make([]*wiretest.Host, n)
 	for i := range hosts {
 		r.now = r.now.Add(time.Duration(i*7919%1000) * time.Millisecond)
 		hosts[i] = r.enrol(fmt.Sprintf("worker-%05d.example.org", i))
+		r.pullAs("0.13.0", hosts[i])
 		r.sent %= 9000 // an ID has four digits for it
 		r.sendMessage(hosts[i/2], hosts[i])
 		if i < 500 {
 			r.sendMessage(hosts[i], hosts[0])
 		}
 	}
+	r.watch(relay.MinWatchAfter, hosts[n-4:]...)
+	r.serve(15 * time.Minute)
 	for _, job := range []string{admin.JobSweep, admin.JobBackup, admin.JobDrill} { // their results are in the status
 		run := testkit.Must(r.local.StartJob(b.Context(), jobs.Request{Job: job, By: "cli:test"}))
 		testkit.WaitUntil(b, job, func() bool { return testkit.Must(r.local.Run(b.Context(), run.ID)).Outcome != "" })

@@ -92,7 +92,7 @@ func (f keyedHosts) Enrolments(_ context.Context, q admin.EnrolmentFilter) (page
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, e := range f.enrolments {
-		if e.Name <= q.After || !strings.Contains(e.Name, q.Text) {
+		if e.Name <= q.After || !hasState(e, q.State) || !strings.Contains(e.Name, q.Text) {
 			continue
 		}
 		if len(page.Items) == q.Limit {

@@ -94,7 +94,7 @@ func TestJourneyBlock(t *testing.T) {
 	if _, err := r.authenticate(h); err != nil {
 		t.Errorf("got %v; want the host authenticated again", err)
 	}
-	r.press("esc").sees("live")
+	r.press("esc").reads("noisy unknown")
 }
 
 // The operator takes, verifies and drills a backup, and reads the results.

@@ -11,7 +11,7 @@ import (
 // The frames cost no name. These are the longest that 0.9.0 showed whole in 80 columns.
 func TestNamesThatFitIn80Columns(t *testing.T) {
 	t.Parallel()
-	for keys, longest := range map[string]int{"1": 62, "2": 49, "2 enter": 51, "2 enter o": 61, "3": 49, "3 enter": 63, "4": 35} {
+	for keys, longest := range map[string]int{"1": 62, "2": 49, "2 enter": 51, "2 enter o": 61, "3": 49, "3 enter G": 63, "4": 35} {
 		for n := 20; n <= longest; n++ {
 			name := strings.Repeat("abcdefghij", 7)[:n-1] + "Z"
 			f := newFullService(name)
@@ -41,15 +41,15 @@ func TestRelayIsNamed(t *testing.T) {
 	}
 }
 
-func TestQueuesShowQuotaAndLastSeen(t *testing.T) {
+func TestQueuesShowQuotaAndPresence(t *testing.T) {
 	t.Parallel()
 	r := newRealRelay(t)
 	sender, target := r.enrol("sender"), r.enrol("target")
 	r.pull(target, 0)
-	r.now = r.now.Add(3 * time.Hour)
+	r.serve(10 * time.Minute)
 	r.sendMany(sender, target, 9)
 	r.command("quotas").press("a").types("target").press("enter", "enter").types("10").press("enter", "enter", "enter").types("test").press("enter", "y")
-	r.advance(time.Minute).press("2").inOrder("QUOTA", "OLDEST", "SEEN", "!target", "90%", "━━━━─", "1m00s", "3h01m")
+	r.advance(time.Minute).press("2").inOrder("STATE", "QUOTA", "OLDEST", "!target", "offline 11m00s", "90%", "━━━━─", "1m00s")
 }
 
 func TestScreensOfTheCommandsNouns(t *testing.T) {

@@ -21,12 +21,12 @@ func TestPreviewFollowsTheCursorWithoutDelayingIt(t *testing.T) {
 	s.sees(f.enrolments[0].Fingerprint+")", "Accepts mail from")
 
 	calls, load := f.callCount, s.pressLate("j")
-	for range 4 {
+	for range 3 {
 		if s.pressLate("j") != nil {
 			t.Fatal("got a second load; want at most one in flight")
 		}
 	}
-	s.sees("▸  ci-7", "╭─ ci-7 ", "loading …").lacks("Accepts mail from")
+	s.sees("▸ !ci-7", "╭─ ci-7 ", "loading …").lacks("Accepts mail from")
 	testkit.Equal(t, "calls while the cursor moved", f.callCount, calls)
 	s.runCmd(load) // it is for a row that the cursor has left
 	s.sees(f.enrolments[5].Fingerprint+")", "Accepts mail from").lacks(f.enrolments[1].Fingerprint + ")")

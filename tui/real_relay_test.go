@@ -166,6 +166,30 @@ func (r *realRelay) pull(h *wiretest.Host, after int64) (ids []string, last int6
 	return ids, p.LastSeq
 }
 
+// pullAs pulls for hosts that state a version.
+func (r *realRelay) pullAs(version string, hosts ...*wiretest.Host) {
+	r.t.Helper()
+	for _, h := range hosts {
+		testkit.Must(relaytest.Pull(r.t.Context(), r.relay, testkit.Must(r.authenticate(h)), relay.PullQuery{Version: version}))
+	}
+}
+
+// serve lets time pass with regular heartbeats, so that hosts that do not pull go offline.
+func (r *realRelay) serve(d time.Duration) {
+	r.t.Helper()
+	for end := r.now.Add(d); r.now.Before(end); {
+		r.now = r.now.Add(time.Minute)
+		testkit.NoError(r.t, r.relay.WriteHeartbeat(r.t.Context()))
+	}
+}
+
+func (r *realRelay) watch(after time.Duration, hosts ...*wiretest.Host) {
+	r.t.Helper()
+	for _, h := range hosts {
+		testkit.Must(r.relay.SetWatch(r.t.Context(), h.Pub(), relay.Watch{AfterSeconds: int64(after.Seconds())}, relay.Action{Actor: "cli:ops"}))
+	}
+}
+
 func (r *realRelay) ack(h *wiretest.Host, through int64) {
 	r.t.Helper()
 	caller, err := r.authenticate(h)

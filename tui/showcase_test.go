@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -87,13 +88,17 @@ func newBusyShowcase(t *testing.T) showcase {
 		}
 	}
 	pass(2 * time.Hour)
+	r.watch(time.Hour, hosts[0], hosts[2], hosts[4])
+	version, leavesAt := currentVersion(t), map[*wiretest.Host]int{hosts[1]: 19, hosts[3]: 47, hosts[2]: 38}
+	isAway := func(h *wiretest.Host, minute int) bool { return minute >= cmp.Or(leavesAt[h], 60) }
 	for minute := range 60 {
 		from, to := hosts[minute%len(hosts)], hosts[(minute*5+1)%len(hosts)]
 		r.sendMany(from, to, 1+(minute*7)%3+min(minute%30, 30-minute%30)/2)
-		if minute < 54 {
+		if minute < 54 && !isAway(to, minute) {
 			_, last := r.pull(to, 0)
 			r.ack(to, last)
 		}
+		r.pullAs(version, slices.DeleteFunc(slices.Clone(hosts), func(h *wiretest.Host) bool { return isAway(h, minute) })...)
 		pass(time.Minute)
 	}
 	r.tryEnrol(seededHost("studio-2"))
@@ -132,7 +137,7 @@ func newShowcaseWith(t *testing.T, change func(*realRelay)) showcase {
 		dispatcher = alert.New(alert.Options{Store: o.Store.(store.Store), Settings: channels, Now: o.Now})
 		servicetest.ProcessOf(o).Has.Dispatcher = dispatcher
 	})
-	r.addShowcaseHosts()
+	r.addShowcaseHosts(currentVersion(t))
 	r.press("5", "b", "y", "d", "y", "esc")
 	r.command("invites").press("n", "5", "enter", "enter").types("new runners").press("enter", "y", "esc")
 	r.command("tokens").press("n").types("on-call").press("enter", "enter", "enter", "y", "esc")
@@ -166,14 +171,19 @@ func (r *realRelay) enrolShowcaseHosts(names []string) (hosts []*wiretest.Host) 
 	return hosts
 }
 
-// addShowcaseHosts adds hosts with mail, a held flood, a blocked and a revoked host, and two that wait.
-func (r *realRelay) addShowcaseHosts() {
+// addShowcaseHosts adds online, offline and watched hosts with mail, a held flood, a blocked and a revoked host, and two that wait.
+func (r *realRelay) addShowcaseHosts(version string) {
 	hosts := r.enrolShowcaseHosts(showcaseHosts())
+	r.watch(relay.MinWatchAfter, hosts[0], hosts[4], hosts[8])
 	for i, target := range hosts[:24] {
+		r.pullAs(version, target)
 		r.sendMany(hosts[(i+5)%len(hosts)], target, 1+24/(i+1))
 		testkit.NoError(r.t, r.relay.RecordStats(r.t.Context()))
-		r.advance(7 * time.Minute)
+		r.serve(7 * time.Minute)
 	}
+	r.pullAs(version, slices.Concat(hosts[:1], hosts[3:4], hosts[7:20], hosts[24:])...)
+	r.pullAs(relay.VersionOlder, hosts[2])
+	r.advance(0)
 	r.sendMany(hosts[3], hosts[0], 300)
 	r.sendMessage(hosts[1], hosts[0])
 	caller := testkit.Must(r.authenticate(hosts[6]))

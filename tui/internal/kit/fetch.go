@@ -43,8 +43,10 @@ func Convert[T, U any](f Fetch[T], convert func(T) U) Fetch[U] {
 	}
 }
 
-// Concat joins several paged lists into one. Its cursor is the index of a list, a
-// space and that list's own cursor.
+// ConcatCursor returns the cursor of a Concat for a cursor of the list with the given index.
+func ConcatCursor(index int, cursor string) string { return strconv.Itoa(index) + " " + cursor }
+
+// Concat joins several paged lists into one.
 func Concat[T any](lists ...Fetch[T]) Fetch[T] {
 	return func(ctx context.Context, p admin.Paging) (all admin.Page[T], err error) {
 		number, after, _ := strings.Cut(p.After, " ")
@@ -60,7 +62,7 @@ func Concat[T any](lists ...Fetch[T]) Fetch[T] {
 			}
 			all.Items, all.Looked = append(all.Items, page.Items...), all.Looked+page.Looked
 			if page.Next != "" {
-				all.Next = strconv.Itoa(at) + " " + page.Next
+				all.Next = ConcatCursor(at, page.Next)
 				return all, nil
 			}
 		}

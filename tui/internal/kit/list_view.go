@@ -63,11 +63,14 @@ func (m List[T]) View(e Env) string {
 	return widget.Block(lines, e.Width, min(len(lines), e.Height))
 }
 
+// maxSummaryLines limits the lines of one value in a summary. It fits a command with a long URL.
+const maxSummaryLines = 4
+
 // headLines returns the summary and the line on which the filter is edited.
 func (m List[T]) headLines(e Env) (lines []string) {
 	w := e.Inside().Width
 	for _, f := range m.summary {
-		for _, l := range widget.Wrap(f.Value, w, 2) {
+		for _, l := range widget.Wrap(f.Value, w, maxSummaryLines) {
 			lines = append(lines, e.Paint(f.Severity, l))
 		}
 	}

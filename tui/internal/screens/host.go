@@ -37,6 +37,14 @@ func newHost(h admin.Enrolment, typed string) kit.Screen {
 	})
 }
 
+// openHost opens a host of which only the key is known.
+func openHost(e kit.Env, key wire.PublicKey) kit.Effect {
+	return kit.Later(func(ctx context.Context) (kit.Effect, error) {
+		h, err := e.Service.Enrolment(ctx, key)
+		return kit.Effect{Open: newHost(h, "")}, err
+	})
+}
+
 func fetchHost(ctx context.Context, svc admin.API, key wire.PublicKey) (v hostDetails, err error) {
 	if v.Enrolment, err = svc.Enrolment(ctx, key); err != nil {
 		return v, err

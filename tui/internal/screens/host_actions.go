@@ -26,6 +26,8 @@ func hostActions(typed string) []kit.Action[admin.Enrolment] {
 		{Key: keyUnblock, Many: true, Dialog: unblockDialog, Applies: func(h admin.Enrolment) bool { return h.Denial != nil }, WhyNot: whyNotUnblock},
 		{Key: keyRevoke, Many: true, Dialog: revocation{typed: typed}.dialog, Applies: func(h admin.Enrolment) bool { return !h.IsRevoked() || isKey(typed) },
 			WhyNot: func(h admin.Enrolment) string { return hostName(h.Host) + " is already revoked" }},
+		{Key: widget.Bind("watch", "W"), Many: true, Dialog: watchDialog, Applies: canWatch, WhyNot: whyNotWatch},
+		{Key: widget.Bind("unwatch", "W"), Many: true, Dialog: unwatchDialog, Applies: isWatched},
 		{Key: widget.Bind("revoke as stolen", "X"), Many: true, Rare: true, Dialog: revocation{typed: typed, stolen: true}.dialog},
 		kit.Copy(hostID),
 	}
@@ -50,11 +52,11 @@ func hostsOf(list []admin.Enrolment) []admin.Host {
 	return kit.Map(list, func(h admin.Enrolment) admin.Host { return h.Host })
 }
 
-// changeHosts blocks or revokes hosts. verb and past name the change.
-func changeHosts(hosts []admin.Enrolment, verb, past string, change func(wire.PublicKey) (admin.HostResult, error)) (kit.Result, error) {
+// changeHosts applies a change to each host. describeOne words the result for one host, and past for several.
+func changeHosts(hosts []admin.Enrolment, describeOne func(admin.HostResult) string, past string, change func(wire.PublicKey) (admin.HostResult, error)) (kit.Result, error) {
 	if len(hosts) == 1 {
 		r, err := change(hosts[0].Key)
-		return kit.Result{Text: describe.HostChange(r, verb)}, err
+		return kit.Result{Text: describeOne(r)}, err
 	}
 	all, err := workflow.ChangeHosts(hostsOf(hosts), change, nil)
 	return hostsResult(all, past), stoppedAfter(err, all.Done, len(hosts))
@@ -88,7 +90,8 @@ func blockDialog(e kit.Env, hosts []admin.Enrolment) kit.Dialog {
 		Validate:    validWith(parseBlockEnd),
 		Apply: func(ctx context.Context, a admin.Action, f kit.Form) (kit.Result, error) {
 			until, _ := parseBlockEnd(f) // already validated
-			return changeHosts(hosts, "block", "blocked", func(key wire.PublicKey) (admin.HostResult, error) {
+			describeOne := func(r admin.HostResult) string { return describe.HostChange(r, "block") }
+			return changeHosts(hosts, describeOne, "blocked", func(key wire.PublicKey) (admin.HostResult, error) {
 				return e.Service.Block(ctx, admin.BlockAction{HostAction: admin.HostAction{Action: a, Key: key}, Until: until})
 			})
 		},

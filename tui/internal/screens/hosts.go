@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/health"
-	"github.com/agentmbx/agentmbx/admin/workflow"
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
@@ -19,22 +19,43 @@ import (
 
 // hostsView is the operator's choice of which enrolled hosts to list, and in what order.
 type hostsView struct {
-	state    string
-	order    int // index in hostOrders
+	state    string // a key of hostStates
+	order    int    // index in hostOrders
 	reversed bool
 	idleDays int // lists only hosts that have not been seen for this long; 0 is no filter
 }
 
+// Values of hostsView.state, besides the states of the admin API and of presence.
+const (
+	stateWatched     = "watched"
+	stateAway        = "watched and offline"
+	stateUnconfirmed = "unconfirmed"
+)
+
+var hostStates = map[string]admin.EnrolmentFilter{
+	admin.StateAll:     {State: admin.StateAll},
+	admin.StateLive:    {State: admin.StateLive},
+	admin.StateRevoked: {State: admin.StateRevoked},
+	admin.StateBlocked: {State: admin.StateBlocked},
+	relay.Online:       {Presence: relay.Online},
+	relay.Offline:      {Presence: relay.Offline},
+	stateWatched:       {Watched: true},
+	stateAway:          {Watched: true, Presence: relay.Offline},
+	stateUnconfirmed:   {Unconfirmed: true},
+}
+
 var hostColumns = []widget.Column{
-	{Title: "HOST", IsName: true},
+	{Title: "HOST", IsName: true, Min: maxHostName},
 	{Title: "STATE", Tone: stateTone},
-	{Title: "ITEMS", AlignRight: true, Drop: 1},
-	{Title: "LAST SEEN", AlignRight: true},
-	{Title: "FINGERPRINT", Drop: 2},
-	{Title: "ACCOUNT", Drop: 3, IsName: true},
-	{Title: "ORG", Drop: 6, IsName: true},
-	{Title: "BYTES", AlignRight: true, Drop: 4},
-	{Title: "ENROLLED", AlignRight: true, Drop: 5},
+	{Title: "WATCH"},
+	{Title: "VERSION", Drop: 1, Min: len(shortOlderVersion), Abridge: shortVersion},
+	{Title: "ITEMS", AlignRight: true, Drop: 2},
+	{Title: "LAST SEEN", AlignRight: true, Drop: 3},
+	{Title: "FINGERPRINT", Drop: 4},
+	{Title: "ACCOUNT", Drop: 5, IsName: true},
+	{Title: "ORG", Drop: 8, IsName: true},
+	{Title: "BYTES", AlignRight: true, Drop: 6},
+	{Title: "ENROLLED", AlignRight: true, Drop: 7},
 }
 
 // hostOrders are the sort orders that s cycles through. The first is the admin API's.
@@ -46,12 +67,17 @@ var hostOrders = []struct {
 	{"last seen, longest ago first", "LAST SEEN", func(a, b admin.Enrolment) int { return a.LastSeen.Compare(b.LastSeen) }},
 	{"queued items, most first", "ITEMS", func(a, b admin.Enrolment) int { return cmp.Compare(b.Items, a.Items) }},
 	{"enrolment, newest first", "ENROLLED", func(a, b admin.Enrolment) int { return b.EnrolledAt.Compare(a.EnrolledAt) }},
-	{"state", "STATE", func(a, b admin.Enrolment) int { return cmp.Compare(describe.HostState(a), describe.HostState(b)) }},
+	{"state", "STATE", byHostState},
 	{"account", "ACCOUNT", func(a, b admin.Enrolment) int { return cmp.Compare(a.Account, b.Account) }},
 }
 
 func byHostName(a, b admin.Enrolment) int {
 	return cmp.Compare(strings.ToLower(a.Name), strings.ToLower(b.Name))
+}
+
+// byHostState puts blocked hosts first, and then those that have been offline for longest.
+func byHostState(a, b admin.Enrolment) int {
+	return cmp.Or(cmp.Compare(describe.HostState(a), describe.HostState(b)), cmp.Compare(a.State, b.State), a.OfflineSince.Compare(b.OfflineSince))
 }
 
 func hostID(e admin.Enrolment) string { return e.Key.String() }
@@ -60,8 +86,7 @@ func hostID(e admin.Enrolment) string { return e.Key.String() }
 func newHosts() kit.Screen { return kit.NewList(hostsView{state: admin.StateAll}.spec(kit.Env{}), "") }
 
 func (v hostsView) spec(kit.Env) kit.ListSpec[admin.Enrolment] {
-	nextState, nextOrder, reversed, nextIdle := v, v, v, v
-	nextState.state = kit.NextAfter(v.state, admin.StateAll, admin.StateLive, admin.StateRevoked, admin.StateBlocked)
+	nextOrder, reversed, nextIdle := v, v, v
 	nextOrder.order, nextOrder.reversed = (v.order+1)%len(hostOrders), false
 	reversed.reversed = !v.reversed
 	nextIdle.idleDays = kit.NextAfter(v.idleDays, 0, 7, 30, 90, 365)
@@ -74,16 +99,28 @@ func (v hostsView) spec(kit.Env) kit.ListSpec[admin.Enrolment] {
 		Title: "Hosts", Caption: caption, Empty: empty, Columns: v.tableColumns(), Order: v.compareFunc(),
 		Summary: waitingHosts, ID: hostID, Row: hostRow, Open: func(h admin.Enrolment) kit.Screen { return newHost(h, "") }, SearchesTerms: true,
 		Fetch: func(e kit.Env, q kit.Query) kit.Fetch[admin.Enrolment] {
-			return fetchHosts(e.Service, admin.EnrolmentFilter{State: v.state, NotSeenSince: v.idleSince(e.Now)}, q)
+			f := hostStates[v.state]
+			f.NotSeenSince = v.idleSince(e.Now)
+			return hostFetcher{svc: e.Service, filter: f, findsVersions: reportsPresence(e), anyOrder: v.compareFunc() != nil}.fetch(q)
 		},
 		Actions: slices.Concat([]kit.Action[admin.Enrolment]{forget}, hostActions(""), []kit.Action[admin.Enrolment]{denials}),
 		Views: []kit.View[admin.Enrolment]{
 			{Key: keySort, Spec: nextOrder.spec},
-			{Key: keyState, Spec: nextState.spec},
+			{Key: keyState, Spec: v.nextStateSpec},
 			{Key: widget.Bind("reverse order", "S"), Spec: reversed.spec},
 			{Key: widget.Bind("not seen for", "n"), Spec: nextIdle.spec, ClearMarks: true},
 		},
 	}
+}
+
+// nextStateSpec skips the filters that the relay would refuse.
+func (v hostsView) nextStateSpec(e kit.Env) kit.ListSpec[admin.Enrolment] {
+	states := []string{admin.StateAll, admin.StateLive, admin.StateRevoked, admin.StateBlocked}
+	if reportsPresence(e) {
+		states = slices.Insert(states, 1, relay.Online, relay.Offline, stateWatched)
+	}
+	v.state = kit.NextAfter(v.state, states...)
+	return v.spec(e)
 }
 
 // waitingHosts explains the count on the tab, because those hosts are not enrolled and so not listed.
@@ -101,6 +138,8 @@ func (v hostsView) idleSince(now time.Time) time.Time {
 	return now.UTC().AddDate(0, 0, -v.idleDays)
 }
 
+const noHostsText = "no hosts are enrolled yet; :invites makes a link for one"
+
 func (v hostsView) captionTexts() (caption, empty string) {
 	caption = v.state + " hosts by " + hostOrders[v.order].caption
 	if v.reversed {
@@ -110,7 +149,7 @@ func (v hostsView) captionTexts() (caption, empty string) {
 	case v.idleDays != 0:
 		return fmt.Sprintf("not seen for %dd: %s", v.idleDays, caption), fmt.Sprintf("no matching host has been idle for %s", display.Plural(v.idleDays, "day"))
 	case v.state == admin.StateAll:
-		return caption, "no hosts are enrolled yet; :invites makes a link for one"
+		return caption, noHostsText
 	}
 	return caption, "no host is " + v.state
 }
@@ -122,40 +161,35 @@ func (v hostsView) compareFunc() func(a, b admin.Enrolment) int {
 		return nil
 	}
 	return func(a, b admin.Enrolment) int {
+		order := cmp.Or(hostOrders[v.order].compare(a, b), byHostName(a, b))
 		if v.reversed {
-			a, b = b, a
+			order = -order
 		}
-		return cmp.Or(hostOrders[v.order].compare(a, b), byHostName(a, b))
+		return cmp.Or(byRevocation(a, b), order)
 	}
 }
 
-// tableColumns keeps the sort column visible in a narrow window, at the cost of LAST SEEN.
+// tableColumns keeps the columns by which the list is sorted or filtered visible in a narrow window.
 func (v hostsView) tableColumns() []widget.Column {
 	columns := slices.Clone(hostColumns)
-	titled := func(title string) *widget.Column {
-		return &columns[slices.IndexFunc(columns, func(c widget.Column) bool { return c.Title == title })]
-	}
-	if c := titled(hostOrders[v.order].column); c.Drop > 0 {
-		c.Drop, titled("LAST SEEN").Drop = 0, 1
+	for i, c := range columns {
+		isFiltered := c.Title == "LAST SEEN" && v.idleDays != 0
+		if isFiltered || c.Title == hostOrders[v.order].column {
+			columns[i].Drop = 0
+		}
 	}
 	return columns
 }
 
-// fetchHosts lists the hosts that match f and the terms of q.
-func fetchHosts(svc admin.API, f admin.EnrolmentFilter, q kit.Query) kit.Fetch[admin.Enrolment] {
-	return refine(func(ctx context.Context, p admin.Paging) (admin.Page[admin.Enrolment], error) {
-		f.Paging, f.Text = p, q.Search()
-		return workflow.ListHosts(ctx, svc, f)
-	}, q, func(h admin.Enrolment) []string {
-		return []string{h.Name, h.Fingerprint, h.Key.String(), h.Account, h.Org, h.ClientID}
-	})
-}
-
 func hostRow(e kit.Env, h admin.Enrolment) widget.Row {
 	state, size := describe.HostState(h), ""
+	if state == admin.StateLive {
+		state = cmp.Or(e.Describer().Presence(h.Presence), state)
+	}
 	if h.Items > 0 {
 		size = display.Size(h.Bytes)
 	}
-	return widget.Row{Faint: state == admin.StateRevoked, Alarm: state == admin.StateBlocked,
-		Cells: []string{hostName(h.Host), state, countIfAny(h.Items), e.Ago(h.LastSeen), h.Fingerprint, h.Account, h.Org, size, e.Ago(h.EnrolledAt)}}
+	isAway := isWatched(h) && h.State == relay.Offline
+	return widget.Row{Faint: state == admin.StateRevoked, Alarm: state == admin.StateBlocked || isAway,
+		Cells: []string{hostName(h.Host), state, watchText(h.Watch), h.Version, countIfAny(h.Items), e.Ago(h.LastSeen), h.Fingerprint, h.Account, h.Org, size, e.Ago(h.EnrolledAt)}}
 }

@@ -23,7 +23,7 @@ func newMove(filter string) kit.Screen {
 		},
 		Fetch: func(e kit.Env, q kit.Query) kit.Fetch[admin.Enrolment] {
 			return func(ctx context.Context, p admin.Paging) (page admin.Page[admin.Enrolment], err error) {
-				page, err = fetchHosts(e.Service, admin.EnrolmentFilter{NotMoved: true}, q)(ctx, p)
+				page, err = hostFetcher{svc: e.Service, filter: admin.EnrolmentFilter{NotMoved: true}, findsVersions: reportsPresence(e)}.fetch(q)(ctx, p)
 				if errors.Is(err, errkind.ErrNotFound) { // no URL is announced
 					err = nil
 				}

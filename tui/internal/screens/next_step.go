@@ -48,6 +48,8 @@ func targetOf(e kit.Env, c admin.Condition) (_ kit.Effect, ok bool) {
 		return open(newAccounts(""))
 	case health.ScreenAlerts:
 		return open(newAlerts(c.Subject))
+	case health.ScreenAwayHosts:
+		return open(newAwayHosts())
 	case health.ScreenBackupRuns:
 		return open(newRuns(admin.JobBackup))
 	case health.ScreenBackups:
@@ -70,6 +72,8 @@ func targetOf(e kit.Env, c admin.Condition) (_ kit.Effect, ok bool) {
 		return open(newRuns(admin.JobSweep))
 	case health.ScreenTokens:
 		return open(newTokens(""))
+	case health.ScreenUnconfirmedHosts:
+		return open(newUnconfirmedHosts(c.ID))
 	case health.ScreenUnresolvedAlerts:
 		return open(newQuarantine(kindAlert))
 	case health.ScreenUnreviewedHosts:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 
 	tea "github.com/charmbracelet/bubbletea"
 	"github.com/dustin/go-humanize"
@@ -90,32 +91,25 @@ type overview struct {
 	selected int // index in links
 }
 
-// links lists what needs the operator, and then the queues.
+// links lists what needs the operator, and then the queues and the hosts.
 func (m overview) links() (links []kit.Link) {
 	for _, n := range m.needs() {
 		links = append(links, n.Link)
 	}
-	for i, queues := range m.queueLists() {
-		for _, q := range queues {
-			links = append(links, kit.Link{ID: fmt.Sprint(i, queueID(q)), Open: kit.Effect{Open: openQueue(q)}})
-		}
+	for _, q := range m.data.Deepest {
+		links = append(links, kit.Link{ID: "queue " + queueID(q), Open: kit.Effect{Open: openQueue(q)}})
+	}
+	for _, h := range m.data.Away {
+		links = append(links, kit.Link{ID: "host " + h.Key.String(), Open: openHost(m.Env, h.Key)})
 	}
 	return links
 }
 
-// From this size, there is space for higher charts and a second list of queues.
+// From this size, there is space for higher charts, and for the hosts beside the queues.
 const (
 	wideOverview = 130
 	highOverview = 30
 )
-
-// queueLists returns the longest queues and, in a wide window, those with the oldest mail.
-func (m overview) queueLists() [][]admin.Queue {
-	if m.Width < wideOverview {
-		return [][]admin.Queue{m.data.Deepest}
-	}
-	return [][]admin.Queue{m.data.Deepest, m.data.Longest}
-}
 
 // minTableHeight is that of a panel with a heading and two rows.
 const minTableHeight = widget.PanelLines + 3
@@ -129,13 +123,17 @@ func (m overview) drawPanels() []string {
 	lines := m.drawNeeds(m.Height - middle - minTableHeight)
 	lines = append(lines, widget.Beside(m.drawMail(left, middle), m.drawRecovery(m.Width-left, middle))...)
 	rest := max(minTableHeight, m.Height-len(lines))
-	queues := max(minTableHeight, widget.PanelLines+1+len(m.data.Deepest))
-	active := m.jobTable(slices.DeleteFunc(slices.Clone(m.data.Jobs), func(j jobs.State) bool { return j.Last == nil && j.Running == nil }))
-	if rest-queues < minTableHeight || len(active.Rows) == 0 {
-		return append(lines, m.drawQueues(rest)...)
+	queues, hosts := m.listHeights()
+	lists := max(minTableHeight, queues, hosts)
+	if m.Width < wideOverview {
+		lists = queues + hosts
 	}
-	queues = max(queues, rest-widget.PanelLines-1-len(active.Rows))
-	return slices.Concat(lines, m.drawQueues(queues), m.drawTable(m.Panel("Jobs"), active, m.Width, rest-queues, ""))
+	active := m.jobTable(slices.DeleteFunc(slices.Clone(m.data.Jobs), func(j jobs.State) bool { return j.Last == nil && j.Running == nil }))
+	if rest-lists < minTableHeight || len(active.Rows) == 0 {
+		return append(lines, m.drawLists(rest)...)
+	}
+	lists = max(lists, rest-widget.PanelLines-1-len(active.Rows))
+	return slices.Concat(lines, m.drawLists(lists), m.drawTable(m.Panel("Jobs"), active, m.Width, rest-lists, ""))
 }
 
 // drawOnlyNeeds replaces the other panels, whose figures are missing, with the reason.
@@ -153,15 +151,26 @@ func (m overview) leftWidth() int {
 	return m.Width * 11 / 20
 }
 
-// drawQueues draws the panels of queueLists side by side.
-func (m overview) drawQueues(h int) []string {
-	lists, selected := m.queueLists(), m.selected-len(m.needs())
-	if len(lists) == 1 {
-		return m.drawTable(m.Panel("Longest queues"), m.queueTable(lists[0], selected), m.Width, h, "nothing is queued")
+// listHeights returns the heights at which the panels of queues and of hosts show all their rows.
+func (m overview) listHeights() (queues, hosts int) {
+	return widget.PanelLines + 1 + len(m.data.Deepest), widget.PanelLines + 1 + len(m.data.Away)
+}
+
+// drawLists draws the longest queues and the hosts. A narrow window has one above the other, so
+// that names stay whole, unless the needs leave too few lines for that.
+func (m overview) drawLists(h int) []string {
+	selected := m.selected - len(m.needs())
+	drawQueues := func(w, h int) []string {
+		return m.drawTable(m.Panel("Longest queues"), m.queueTable(selected), w, h, "nothing is queued")
 	}
-	return widget.Beside(
-		m.drawTable(m.Panel("Longest queues"), m.queueTable(lists[0], selected), m.leftWidth(), h, "nothing is queued"),
-		m.drawTable(m.Panel("Oldest mail"), m.queueTable(lists[1], selected-len(lists[0])), m.Width-m.leftWidth(), h, "nothing is queued"))
+	selectedHost := selected - len(m.data.Deepest)
+	queues, hosts := m.listHeights()
+	if m.Width >= wideOverview || h < min(queues, minTableHeight)+min(hosts, minTableHeight) {
+		return widget.Beside(drawQueues(m.leftWidth(), h), m.drawHosts(selectedHost, m.Width-m.leftWidth(), h))
+	}
+	spare := max(0, h-queues-hosts)
+	hosts = min(hosts+spare/2, max(h/2, h-queues))
+	return append(drawQueues(m.Width, h-hosts), m.drawHosts(selectedHost, m.Width, hosts)...)
 }
 
 func (m overview) drawTable(p widget.Panel, t widget.Table, w, h int, empty string) []string {
@@ -169,17 +178,16 @@ func (m overview) drawTable(p widget.Panel, t widget.Table, w, h int, empty stri
 	return p.Draw(t.Lines(w, h-widget.PanelLines, empty), w, h)
 }
 
-func (m overview) queueTable(list []admin.Queue, selected int) widget.Table {
-	t := widget.Table{Theme: m.Theme, Columns: queueColumns}
-	for _, q := range list {
-		row := queueRow(m.Env, q)
-		row.ID = queueID(q)
-		t.Rows = append(t.Rows, row)
+func (m overview) queueTable(selected int) widget.Table {
+	return m.linkTable(queueColumns, kit.Map(m.data.Deepest, func(q admin.Queue) widget.Row { return queueRow(m.Env, q) }), selected)
+}
+
+// linkTable returns a table in which the row at an index is selected, if there is such a row.
+func (m overview) linkTable(columns []widget.Column, rows []widget.Row, selected int) widget.Table {
+	for i := range rows {
+		rows[i].ID = strconv.Itoa(i)
 	}
-	if selected >= 0 && selected < len(list) {
-		t.Selected = t.Rows[selected].ID
-	}
-	return t
+	return widget.Table{Theme: m.Theme, Columns: columns, Rows: rows, Selected: strconv.Itoa(selected)}
 }
 
 func (m overview) jobTable(list []jobs.State) widget.Table {
@@ -220,8 +228,8 @@ func (m overview) snapshotLines() (lines []string) {
 			lines = slices.Concat(lines, []string{"", title}, t.Lines(m.Width, 1+len(t.Rows), ""))
 		}
 	}
-	add("Longest queues", m.queueTable(m.data.Deepest, -1))
-	add("Oldest mail", m.queueTable(m.data.Longest, -1))
+	add("Longest queues", m.queueTable(-1))
+	add("Offline hosts", m.awayTable(-1))
 	add("Jobs", m.jobTable(m.data.Jobs))
 	return lines
 }

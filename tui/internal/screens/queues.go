@@ -46,13 +46,13 @@ const maxHostName = 63
 
 var queueColumns = []widget.Column{
 	{Title: "HOST", IsName: true, Min: maxHostName},
+	{Title: "STATE", Drop: 1, Tone: stateTone},
 	{Title: "ITEMS", AlignRight: true},
 	{Title: "HELD", AlignRight: true, Drop: 4},
 	{Title: "BYTES", AlignRight: true, Drop: 5},
 	{Title: "QUOTA", AlignRight: true, Drop: 2},
 	{Title: "", Drop: 3, Tone: func(string) widget.Tone { return widget.Chart }},
 	{Title: "OLDEST", AlignRight: true},
-	{Title: "SEEN", AlignRight: true, Drop: 1},
 	{Title: "FINGERPRINT", Drop: 6},
 	{Title: "ACCOUNT", Drop: 7, IsName: true},
 }
@@ -70,19 +70,26 @@ var queueOrders = map[store.QueueOrder]string{
 // thinGauge keeps the gauges of adjacent rows from merging into one block.
 var thinGauge = strings.NewReplacer("█", "━", "░", "─")
 
-func queueRow(e kit.Env, q admin.Queue) widget.Row {
-	seen := e.Age(q.LastSeen)
-	if !q.Live { // a column of its own would leave no space for the quota
-		seen = e.RowDescriber().Queue(q).Value("state")
+// queueState describes a queue's host. A relay that reports no presence gives only its last request.
+func queueState(e kit.Env, q admin.Queue) string {
+	switch {
+	case !q.Live:
+		return e.RowDescriber().Queue(q).Value("state")
+	case q.State == "" && !q.LastSeen.IsZero():
+		return "seen " + e.Ago(q.LastSeen)
 	}
+	return e.Describer().Presence(q.Presence)
+}
+
+func queueRow(e kit.Env, q admin.Queue) widget.Row {
 	percent, gauge := fmt.Sprintf("%d%%", q.Percent), ""
 	if q.Percent > 0 {
 		gauge = thinGauge.Replace(widget.Gauge(float64(q.Percent)/100, 5))
 	}
 	usage := relay.QuotaUsage{Kind: relay.QuotaOfHost, Percent: q.Percent}
 	usage.Host.Live = q.Live
-	return widget.Row{Alarm: !q.Live || usage.NearlyFull(), Cells: []string{hostName(q.Target), humanize.Comma(q.Items), countIfAny(q.HeldItems), display.Size(q.Bytes),
-		percent, gauge, e.Age(q.Oldest), seen, q.Target.Fingerprint, q.Account}}
+	return widget.Row{Alarm: !q.Live || usage.NearlyFull(), Cells: []string{hostName(q.Target), queueState(e, q), humanize.Comma(q.Items), countIfAny(q.HeldItems), display.Size(q.Bytes),
+		percent, gauge, e.Age(q.Oldest), q.Target.Fingerprint, q.Account}}
 }
 
 // queueSummary describes a host's queue in two lines.
@@ -97,12 +104,7 @@ func queueSummary(target admin.Host) func(context.Context, kit.Env) (describe.Fa
 		if q.Account != "" {
 			host += ", account " + q.Account
 		}
-		if !q.Live {
-			host += ", " + e.RowDescriber().Queue(q).Value("state")
-		}
-		if !q.LastSeen.IsZero() {
-			host += ", last seen " + e.Ago(q.LastSeen)
-		}
+		host = kit.Join(", ", host, queueState(e, q))
 		if q.HeldItems > 0 {
 			contents += ", " + humanize.Comma(q.HeldItems) + " held in Quarantine (4)"
 		}

@@ -55,7 +55,8 @@ func (v revocation) dialog(e kit.Env, hosts []admin.Enrolment) kit.Dialog {
 		Reason:      kit.RequiredReason,
 		Apply: func(ctx context.Context, a admin.Action, _ kit.Form) (kit.Result, error) {
 			var lines []string
-			r, err := changeHosts(hosts, "revoke", "revoked", func(key wire.PublicKey) (admin.HostResult, error) {
+			describeOne := func(r admin.HostResult) string { return describe.HostChange(r, "revoke") }
+			r, err := changeHosts(hosts, describeOne, "revoked", func(key wire.PublicKey) (admin.HostResult, error) {
 				done, notes, err := v.revoke(ctx, e.Service, a, key)
 				for _, note := range notes {
 					lines = append(lines, display.Agree(len(hosts), note, hostName(done.Enrolment.Host)+": "+note))

@@ -62,7 +62,7 @@ func searchHosts(ctx context.Context, svc admin.API, text string) ([]admin.Enrol
 	if err != nil || len(hosts) > 0 {
 		return hosts, err
 	}
-	page, err := kit.FetchRows(ctx, fetchHosts(svc, admin.EnrolmentFilter{State: admin.StateAll}, kit.Query{Terms: []string{text}}), "", 2, searchCalls)
+	page, err := kit.FetchRows(ctx, hostFetcher{svc: svc, filter: hostStates[admin.StateAll], anyOrder: true}.fetch(kit.Query{Terms: []string{text}}), "", 2, searchCalls)
 	return page.Items, err
 }
 
