@@ -76,6 +76,8 @@ type TracedItem struct {
 	Recipient      string     `json:"recipient,omitempty"`    // for a receipt, the mailbox that it reports on
 	TargetState    string     `json:"target_state,omitempty"` // live, blocked, revoked, "signed out" or "not enrolled"
 	TargetLastSeen time.Time  `json:"target_last_seen,omitzero"`
+	// TargetOfflineSince is zero unless the target is offline.
+	TargetOfflineSince time.Time `json:"target_offline_since,omitzero"`
 }
 
 // MessageFilter selects messages. Sender and Target are like [LogFilter.Host]. The period

@@ -127,7 +127,7 @@ func (snap *snapshot) tracedItem(id string, sender, target wire.PublicKey) (it a
 		return it, err
 	}
 	host, err := snap.enrolmentView(*e)
-	it.TargetLastSeen = host.LastSeen
+	it.TargetLastSeen, it.TargetOfflineSince = host.LastSeen, host.OfflineSince
 	switch {
 	case !e.Live():
 		it.TargetState = admin.StateRevoked

@@ -57,6 +57,9 @@ func positionText(it admin.TracedItem) string {
 }
 
 func lastSeenText(it admin.TracedItem, now time.Time) string {
+	if !it.TargetOfflineSince.IsZero() { // it may still make other requests
+		return "offline for " + display.Approx(max(now.Sub(it.TargetOfflineSince), 0))
+	}
 	if it.TargetLastSeen.IsZero() {
 		return "never seen"
 	}

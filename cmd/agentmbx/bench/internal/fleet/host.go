@@ -97,7 +97,7 @@ func signal(c chan struct{}) {
 }
 
 func (h *host) start(ctx context.Context, url string, transport http.RoundTripper, delay time.Duration) (err error) {
-	if h.api, err = client.New(url, client.Options{Transport: countingTransport{h.fleet, transport}}); err != nil {
+	if h.api, err = client.New(url, client.Options{Transport: countingTransport{h.fleet, transport}, Version: "0.13.0"}); err != nil {
 		return err
 	}
 	h.fleet.running.Go(func() {
