@@ -113,6 +113,11 @@ func (p *PresenceReader) LastRekey() (time.Time, error) {
 	return at, err
 }
 
+// IsKeyInUse reports whether any host has pulled since the relay got the key with the given fingerprint.
+func (p *PresenceReader) IsKeyInUse(fingerprint string) bool {
+	return p.summary.PulledKey == fingerprint || p.r.presence.AnyPulled()
+}
+
 // IsUnconfirmed reports whether a live host enrolled before the rekey at the given time, and has not pulled since.
 func (p *PresenceReader) IsUnconfirmed(e store.Enrolment, rekey time.Time) (bool, error) {
 	if !e.Live() || !e.EnrolledAt.Before(rekey) || p.r.presence.HasPulled(e.Key) { // no process outlives a rekey

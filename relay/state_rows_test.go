@@ -138,7 +138,7 @@ func TestPurgeFollowsTheStateRules(t *testing.T) {
 	live.Name = "secret-3"
 	testkit.Succeeds(t, "rename", r.TryEnrol(live, "", "acme"))
 	r.reject(forgotten)
-	for _, name := range []string{state.LegacyHost + key, state.Pairing + key, state.PurgeCursor + "acme", state.FormerNames + forgotten.Pub().String()} {
+	for _, name := range []string{state.LegacyHost + key, state.Pairing + key, state.Presence + key, state.PurgeCursor + "acme", state.FormerNames + forgotten.Pub().String()} {
 		r.setState(name, strconv.Quote(key))
 	}
 	// A purge is an access change, so it rewrites that row.

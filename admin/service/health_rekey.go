@@ -32,11 +32,10 @@ func init() {
 //
 // Surveys share a rekeyScan, so it is never modified.
 type rekeyScan struct {
-	epoch        string
-	found        []store.Enrolment // at most one more than a condition names
-	last         *store.Enrolment
-	finished     bool
-	anyConfirmed bool
+	epoch    string
+	found    []store.Enrolment // at most one more than a condition names
+	last     *store.Enrolment
+	finished bool
 }
 
 func (s *survey) checkRekey(r store.Reader) error {
@@ -71,10 +70,8 @@ func (s *survey) checkRekey(r store.Reader) error {
 		return nil
 	}
 	s.add(s.describeUnconfirmed(scan.found))
-	online, _ := p.CountOnline()
 	hadTime := p.IsSettled() || s.ledger.IsOpen(health.KeyRefused.If(true))
-	noneOnline := online == 0 || !p.IsSettled() // until then, the count has hosts from before the start
-	s.add(health.KeyRefused.If(hadTime && noneOnline && !scan.anyConfirmed))
+	s.add(health.KeyRefused.If(hadTime && !p.IsKeyInUse(s.Fingerprint)))
 	return nil
 }
 
@@ -123,8 +120,6 @@ func (scan *rekeyScan) examine(r store.Reader, p *relay.PresenceReader, rekey ti
 		isListed := slices.ContainsFunc(scan.found, func(other store.Enrolment) bool { return other.Key == e.Key })
 		if unconfirmed && !isListed {
 			scan.found = append(scan.found, e)
-		} else if !unconfirmed && e.Live() {
-			scan.anyConfirmed = true
 		}
 	}
 	return len(list), nil

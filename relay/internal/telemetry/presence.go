@@ -17,12 +17,14 @@ const OnlineWithin = 5 * time.Minute
 // Only one goroutine at a time may call Save.
 type Presence struct {
 	env    *Env
+	key    string        // the fingerprint of the relay's key
 	maxGap time.Duration // a longer pause between two saves is an outage or a clock jump
 	since  time.Time     // for a store without a PresenceSummary
 
 	mu        sync.Mutex
 	hosts     map[wire.PublicKey]trackedHost
-	online    int       // hosts for which isCounted is true
+	online    int // hosts for which isCounted is true
+	anyPulled bool
 	resumedAt time.Time // when hosts were last known or suspected to be kept out
 	savedAt   time.Time
 	adoptedIn string // the epoch and the other replicas at the last adoption; "" before the first
@@ -34,6 +36,7 @@ type Presence struct {
 type trackedHost struct {
 	PresenceRow
 	adopted  bool // it has not pulled from this process
+	misdated bool // it was adopted offline, because its row has a time in the future
 	unsaved  bool // the store may disagree
 	doubtful bool // its enrolment may have ended, or its key may have been rotated
 }
@@ -41,8 +44,8 @@ type trackedHost struct {
 func (h trackedHost) isCounted() bool { return h.Online && !h.doubtful }
 
 // NewPresence returns the presence of a process that starts now.
-func NewPresence(env *Env, now time.Time, maxGap time.Duration) *Presence {
-	return &Presence{env: env, maxGap: maxGap, since: now, hosts: map[wire.PublicKey]trackedHost{}, resumedAt: now, savedAt: now}
+func NewPresence(env *Env, key string, now time.Time, maxGap time.Duration) *Presence {
+	return &Presence{env: env, key: key, maxGap: maxGap, since: now, hosts: map[wire.PublicKey]trackedHost{}, resumedAt: now, savedAt: now}
 }
 
 // SetLastServed says when a relay last served the store. Call it before any other method.
@@ -73,6 +76,7 @@ func (p *Presence) remove(key wire.PublicKey) {
 func (p *Presence) Record(key wire.PublicKey, version string, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.anyPulled = true
 	was := p.hosts[key]
 	changed := !was.Online || was.adopted || was.Version != version
 	p.put(key, trackedHost{PresenceRow: PresenceRow{Online: true, At: now, Version: version}, unsaved: was.unsaved || changed})
@@ -125,6 +129,13 @@ func (p *Presence) HasPulled(key wire.PublicKey) bool {
 	return tracked && !h.adopted
 }
 
+// AnyPulled reports whether any host has pulled from this process.
+func (p *Presence) AnyPulled() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.anyPulled
+}
+
 // CountOnline returns the number of hosts that are online, given the number in the store's summary.
 func (p *Presence) CountOnline(stored int64) int64 {
 	p.mu.Lock()
@@ -142,6 +153,9 @@ func (p *Presence) expire(now time.Time) {
 	if p.hasPaused(now) || p.resumedAt.After(now) {
 		p.resumedAt = now
 		p.markAllUnsaved() // another replica may have adopted them, and found them offline
+		if p.adoptedIn != "" {
+			p.adoptedIn = "paused" // a replica may have come and gone, or the clock may have been set back
+		}
 	}
 	settled := now.Sub(p.resumedAt) >= OnlineWithin
 	for key, h := range p.hosts {

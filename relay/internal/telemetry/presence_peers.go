@@ -87,7 +87,8 @@ func (p *Presence) readPeers(v store.Reader) (peerHosts, error) {
 	now, err := v.Now()
 	for _, e := range entries {
 		var ids []byte
-		if e.Key == p.env.Process || !e.Expires.After(now) || json.Unmarshal(e.Value, &ids) != nil {
+		isCurrent := e.Expires.After(now) && e.Expires.Sub(now) <= 2*presenceLife // the clock may have been set back
+		if e.Key == p.env.Process || !isCurrent || json.Unmarshal(e.Value, &ids) != nil {
 			continue
 		}
 		peers.processes = append(peers.processes, e.Key)

@@ -35,6 +35,8 @@ func ReadPresence(v store.Reader, key wire.PublicKey) (PresenceRow, error) {
 type PresenceSummary struct {
 	Since  time.Time `json:"since"` // when a release that kept no presence last served the store
 	Online int64     `json:"online"`
+	// PulledKey is the fingerprint that the relay's key had when a host last pulled.
+	PulledKey string `json:"pulled_key,omitempty"`
 }
 
 // ReadSummary returns the store's summary, or the one that the first save starts with.
@@ -99,12 +101,20 @@ func (p *Presence) saveAll(ctx context.Context, epoch string, now time.Time) err
 			return err
 		}
 	}
-	online := p.countWith(peers)
-	if stored && online == summary.Online {
+	next := summary
+	next.Online = p.countWith(peers)
+	if p.AnyPulled() {
+		next.PulledKey = p.key
+	}
+	if stored && next == summary {
 		return nil
 	}
 	return p.update(ctx, func(tx store.Tx) error {
-		return store.SetStateJSON(tx, state.PresenceSummary, PresenceSummary{summary.Since, online})
+		current, _, err := p.ReadSummary(tx)
+		if current.PulledKey == p.key { // another replica may just have stored it
+			next.PulledKey = p.key
+		}
+		return cmp.Or(err, store.SetStateJSON(tx, state.PresenceSummary, next))
 	})
 }
 
@@ -124,13 +134,14 @@ func (p *Presence) update(ctx context.Context, write func(store.Tx) error) error
 }
 
 // adopt takes over the hosts that the store has as online, and that no process has in its memory. There
-// can be such hosts only after a start, a new epoch or a change of the replicas.
+// can be such hosts only after a start, a pause, a new epoch or a change of the replicas. It also corrects the
+// offline hosts whose time is in the future, which would otherwise never have been away for long.
 func (p *Presence) adopt(ctx context.Context, epoch string, peers peerHosts, now time.Time) error {
 	situation := epoch + " " + strings.Join(peers.processes, " ")
 	if situation == p.adoptedIn { // only Save writes it
 		return nil
 	}
-	orphans := map[wire.PublicKey]string{} // their versions
+	orphans := map[wire.PublicKey]trackedHost{}
 	for after, more := state.Presence, true; more; {
 		var rows []store.StateRow
 		err := p.env.View(ctx, func(v store.Reader) (err error) {
@@ -143,10 +154,15 @@ func (p *Presence) adopt(ctx context.Context, epoch string, peers peerHosts, now
 		for _, stored := range rows {
 			var row PresenceRow // a malformed one counts as missing
 			key, err := wire.ParsePublicKey(strings.TrimPrefix(stored.Name, state.Presence))
-			if err == nil && json.Unmarshal(stored.Value, &row) == nil && row.Online && !peers.has(key) {
-				orphans[key] = row.Version
-			}
 			after = stored.Name
+			if err != nil || json.Unmarshal(stored.Value, &row) != nil || peers.has(key) {
+				continue
+			}
+			misdated := !row.Online && row.At.Sub(now) > OnlineWithin
+			if row.Online || misdated {
+				row.At = now
+				orphans[key] = trackedHost{PresenceRow: row, adopted: true, misdated: misdated, unsaved: misdated}
+			}
 		}
 		more = len(rows) > 0
 	}
@@ -155,9 +171,9 @@ func (p *Presence) adopt(ctx context.Context, epoch string, peers peerHosts, now
 	if p.adoptedIn != "" { // the database may have lost commits
 		p.markAllUnsaved()
 	}
-	for key, version := range orphans {
+	for key, h := range orphans {
 		if _, tracked := p.hosts[key]; !tracked {
-			p.put(key, trackedHost{PresenceRow: PresenceRow{Online: true, At: now, Version: version}, adopted: true})
+			p.put(key, h)
 		}
 	}
 	p.adoptedIn = situation
@@ -268,8 +284,13 @@ func (c *presenceChange) compare(v store.Reader, rekey time.Time, peers peerHost
 	case !row.At.After(rekey): // the clock of the rekey's machine was ahead
 		row.At = rekey.Add(time.Millisecond)
 	}
+	if stored.Online && !c.Online { // another replica may have seen a later version
+		row.Version = stored.Version
+	}
 	c.row = &row
 	switch {
+	case c.misdated:
+		c.write = !stored.Online && stored.At.After(row.At)
 	case c.adopted: // only the process that serves a host knows more than the store
 		c.write = !c.Online && stored.Online && !peers.has(c.key)
 	case c.Online:
