@@ -52,21 +52,28 @@ func (r *Control) SetWatch(ctx context.Context, key wire.PublicKey, w Watch, act
 			return false, err
 		}
 		e, errEnrolment := liveEnrolment(tx, key, fmt.Errorf("%w: the host %s is not enrolled, or was revoked: see agentmbx relay admin hosts", store.ErrNotFound, key.Fingerprint()))
-		was, errWatch := ReadWatch(tx, key)
+		stored, errWatch := tx.Policy(state.PolicyWatch, key.String())
 		if w == (Watch{}) {
 			errEnrolment = ignoreNotFound(errEnrolment)
 		}
-		if err := cmp.Or(errEnrolment, errWatch); err != nil {
+		if err := cmp.Or(errEnrolment, ignoreNotFound(errWatch)); err != nil {
 			return false, err
 		}
-		if changed = w != was; !changed {
+		isMarked := errWatch == nil
+		if isMarked {
+			was, malformed := decodePolicy[Watch](stored)
+			changed = w != was || malformed != nil
+		} else {
+			changed = w != (Watch{})
+		}
+		if !changed {
 			return false, nil
 		}
 		entry.Host = &hostEntry{key, key.Fingerprint(), e.Name}
 		if w == (Watch{}) {
 			return true, tx.removePolicy(state.PolicyWatch, key.String())
 		}
-		if was == (Watch{}) {
+		if !isMarked {
 			if err := checkWatchLimit(tx); err != nil {
 				return false, err
 			}
