@@ -328,6 +328,10 @@ func (f *fake) ChangeMailBatch(ctx context.Context, a admin.MailBatchAction) (re
 	return f.respond[relay.MailBatch](ctx, "ChangeMailBatch", a)
 }
 
+func (f *fake) SetWatch(ctx context.Context, a admin.WatchAction) (admin.HostResult, error) {
+	return f.respond[admin.HostResult](ctx, "SetWatch", a)
+}
+
 func (f *fake) SetQuota(ctx context.Context, a admin.SetQuotaAction) (admin.QuotaResult, error) {
 	return f.respond[admin.QuotaResult](ctx, "SetQuota", a)
 }

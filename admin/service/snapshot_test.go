@@ -50,6 +50,8 @@ func (f *fakeStore) Seen(wire.PublicKey) (time.Time, error)             { return
 func (f *fakeStore) SenderCount(wire.PublicKey) (int, bool, error)      { return 0, false, nil }
 func (f *fakeStore) QueueUsage(wire.PublicKey) (u store.Usage, _ error) { return u, nil }
 
+func (f *fakeStore) State(string) ([]byte, error) { return nil, store.ErrNotFound }
+
 func (f *fakeStore) Prefetch(func()) {}
 func (f *fakeStore) Policy(_, _ string) (store.Policy, error) {
 	return store.Policy{}, store.ErrNotFound

@@ -49,6 +49,7 @@ func TestCostDoesNotGrowWithTheStore(t *testing.T) {
 		"name":               func(x *tx) error { _, err := x.LiveByName("h999", limit); return err },
 		"account":            func(x *tx) error { _, err := x.AccountQueues("acme", storetest.Key("relay")); return err },
 		"state":              func(x *tx) error { _, err := x.StateNames("index/50", "index/50", 500); return err },
+		"states":             func(x *tx) error { _, err := x.States("index/50", "index/50", 500); return err },
 		"log":                func(x *tx) error { _, err := x.Log("op0", 0, 1); return err },
 		"expired":            func(x *tx) error { _, err := x.Expired(at, later, limit); return err },
 		"expiry scan": func(x *tx) error {

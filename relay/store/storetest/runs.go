@@ -251,6 +251,16 @@ var runTests = []subtest{
 		wantState("forgotten and reopened", "a", "")
 		wantState("forgotten and reopened", "b", `[2, "zwei"]`)
 	}},
+	{"state is listed by prefix, in pages", func(h *Harness) {
+		for i, name := range []string{"p/b", "p.", "p/a", "p0", "p/c", "P/a"} {
+			h.Write(func(tx store.Tx) error { return tx.SetState(name, fmt.Appendf(nil, `{"n": %d}`, i)) })
+		}
+		for after, wanted := range map[string]string{"p/": `[{p/a {"n": 2}} {p/b {"n": 0}}]`, "p/b": `[{p/c {"n": 4}}]`, "p/c": "[]"} {
+			rows, err := store.View(h.Context(), h.Store, func(r store.Reader) ([]store.StateRow, error) { return r.States("p/", after, 2) })
+			want(h, "the rows after "+after, fmt.Sprintf("%s", rows), wanted)
+			wantErr(h, "the rows after "+after, err, nil)
+		}
+	}},
 	{"state that is no JSON is refused, and what was there stays", func(h *Harness) {
 		h.Write(func(tx store.Tx) error { return tx.SetState("a", []byte("1")) })
 		for _, bad := range []string{"", "{", "nul", `{"a": 1} x`, "{'a': 1}", "{a: 1}", "[1,]", "{}\x00x"} {
