@@ -85,7 +85,13 @@ func (s *survey) checkWatched(r store.Reader, watched []relay.WatchedHost, settl
 	}
 	c := health.HostAway.Because("", describeAway(away))
 	if coversFresh && len(fresh) > 0 {
-		covered, c.RepeatAt = away, s.l.now()
+		covered = away
+		if isOpen { // an alert that bypasses the store would otherwise repeat at every check
+			c.RepeatAt = s.l.now()
+		}
+	}
+	if !settled { // a reminder waits, because its hosts may have returned meanwhile
+		c.AlertAt = s.l.now().Add(health.CheckEvery)
 	}
 	for _, h := range covered {
 		s.baselines.AwayHosts = append(s.baselines.AwayHosts, h.Key.String())
