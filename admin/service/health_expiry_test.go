@@ -171,7 +171,7 @@ func TestExpiredMailIsNotResolvedAsDelivered(t *testing.T) {
 	r.wait(time.Minute)
 	testkit.Must(r.Relay.Sweep(t.Context()))
 	r.monitor()
-	r.wantAlerts(t, "expired", expiringAlert, expiringEnded+": resolved after 1m15s: uncollected mail is close to its expiry; the mail has expired, or was collected")
+	r.wantAlerts(t, "expired", expiringAlert, expiringEnded+": resolved after 1m15s: uncollected mail is close to its expiry; 1 message expired meanwhile")
 }
 
 func TestAcknowledgementCoversOnlyTheReportedMail(t *testing.T) {

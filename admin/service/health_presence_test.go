@@ -173,7 +173,8 @@ func TestReplicaThatRecordsNoPresenceExcusesHosts(t *testing.T) {
 				return tx.RemoveEntry(store.EntryReplica, "old")
 			}
 			errReport := store.PutEntry(tx, "replica-health", "old", map[string]time.Time{"at": f.clock.Now().Add(time.Hour)}, time.Hour)
-			return errors.Join(errReport, store.PutEntry(tx, store.EntryReplica, "old", admin.Replica{Name: "old", Version: "0.12.0"}, time.Hour))
+			entry := store.Entry{Kind: store.EntryReplica, Key: "old", Value: []byte(`{"name":"old","version":"0.12.0"}`), Expires: f.clock.Now().Add(time.Hour)}
+			return errors.Join(errReport, tx.PutEntry(entry))
 		})
 	})
 }
