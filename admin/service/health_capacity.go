@@ -90,7 +90,10 @@ func (s *survey) checkQuotas(r store.Reader, list []relay.QuotaUsage) error {
 	c := health.QueueFull.When(cause)
 	c.AlertText = alertText
 	for _, u := range fresh[:min(len(fresh), max(0, maxAlertedQueues-len(old)))] {
-		covered, c.RepeatAt = append(covered, u.Name()), s.l.now()
+		covered = append(covered, u.Name())
+		if s.ledger.IsOpen(c) { // an alert that bypasses the store would otherwise repeat at every check
+			c.RepeatAt = s.l.now()
+		}
 	}
 	s.baselines.FullQueues = slices.Sorted(slices.Values(covered))
 	s.add(c)

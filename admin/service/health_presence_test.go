@@ -114,18 +114,23 @@ func TestReminderWaitsForHostsToReturn(t *testing.T) {
 	})
 }
 
-// An alert that bypasses the store leaves no list of the hosts that it covers.
-func TestDirectAlertOfAHostIsNotRepeated(t *testing.T) {
+// An alert that bypasses the store leaves no list of the hosts or queues that it covers.
+func TestDirectAlertIsNotRepeated(t *testing.T) {
 	t.Parallel()
 	f, sent := newFleet(t, ""), new([]store.Alert)
 	f.change = func(o *service.Options) {
 		servicetest.ProcessOf(o).Has.Dispatcher = directRecorder{idleDispatcher{alert.New(alert.Options{})}, sent}
 	}
 	f.restart(0)
-	f.halt(f.addServers("server")[0])
+	server := f.addServers("server")[0]
+	f.halt(server)
 	service.ReportHealth(f.leader().Local, health.SchedulerFailing, errUnreachable)
+	f.send(f.enrol("sender"), server, 9)
+	f.leader().setQuota(relay.QuotaSubject{Host: server.Pub()}, 10)
 	f.run(20 * time.Minute)
-	testkit.Equal(t, "the alerts", len(slices.DeleteFunc(*sent, func(a store.Alert) bool { return a.Kind != hostAway })), 1)
+	for _, kind := range []string{hostAway, "queue-full"} {
+		testkit.Equal(t, "the alerts of "+kind, len(slices.DeleteFunc(slices.Clone(*sent), func(a store.Alert) bool { return a.Kind != kind })), 1)
+	}
 }
 
 // directRecorder is a dispatcher that keeps the alerts that bypass the store.
