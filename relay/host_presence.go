@@ -42,7 +42,8 @@ type PresenceReader struct {
 	v       store.Reader
 	now     time.Time
 	summary telemetry.PresenceSummary
-	stopped bool // no running relay keeps the rows current
+	rekey   *time.Time // see readRekey
+	stopped bool       // no running relay keeps the rows current
 }
 
 // NewPresenceReader returns a reader that is valid for as long as v.
@@ -60,7 +61,11 @@ func (r *Control) NewPresenceReader(v store.Reader) (*PresenceReader, error) {
 
 // CountOnline returns the number of hosts that are online, unless the relay is stopped. It takes constant time.
 func (p *PresenceReader) CountOnline() (n int64, known bool) {
-	return p.r.presence.CountOnline(p.summary.Online), !p.stopped
+	stored := p.summary.Online
+	if !p.r.detached && p.summary.PulledKey != p.r.pub.Fingerprint() { // it is from before a rekey
+		stored = 0
+	}
+	return p.r.presence.CountOnline(stored), !p.stopped
 }
 
 // IsSettled reports whether hosts have had five minutes to return since this process's start or last outage.
@@ -73,7 +78,7 @@ func (p *PresenceReader) Presence(e store.Enrolment) (_ Presence, err error) {
 	}
 	row, known := p.r.presence.Recent(e.Key)
 	if !known {
-		if row, err = telemetry.ReadPresence(p.v, e.Key); err != nil {
+		if row, err = p.readRow(e.Key); err != nil {
 			return Presence{}, err
 		}
 	}
@@ -86,6 +91,28 @@ func (p *PresenceReader) Presence(e store.Enrolment) (_ Presence, err error) {
 		return Presence{State: PresenceUnknown, Version: row.Version}, nil
 	}
 	return Presence{State: Online, Version: row.Version}, nil
+}
+
+// readRow returns a host's stored row. No host stays online through a rekey, because each refuses the new key at first.
+func (p *PresenceReader) readRow(key wire.PublicKey) (telemetry.PresenceRow, error) {
+	row, err := telemetry.ReadPresence(p.v, key)
+	if err != nil || !row.Online {
+		return row, err
+	}
+	rekey, err := p.readRekey()
+	return row.EndAtRekey(rekey), err
+}
+
+// readRekey returns the time of the last rekey. It keeps no error, because a prefetch fails at first.
+func (p *PresenceReader) readRekey() (time.Time, error) {
+	if p.rekey != nil {
+		return *p.rekey, nil
+	}
+	at, err := telemetry.LastRekey(p.v)
+	if err == nil {
+		p.rekey = &at
+	}
+	return at, err
 }
 
 // estimatePresence describes a host without a recorded pull. It has either never pulled, or only from an earlier release.
@@ -106,7 +133,7 @@ func (p *PresenceReader) estimatePresence(e store.Enrolment) (Presence, error) {
 // LastRekey returns when the relay's key was last changed. It returns zero if it never was, or if
 // hosts may have pulled since then from a release that did not record that.
 func (p *PresenceReader) LastRekey() (time.Time, error) {
-	at, err := telemetry.LastRekey(p.v)
+	at, err := p.readRekey()
 	if at.Before(p.summary.Since) {
 		return time.Time{}, err
 	}

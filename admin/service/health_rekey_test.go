@@ -61,6 +61,14 @@ func (f *fleet) wantUnconfirmed(when string, refused bool, hosts ...*machine) {
 	}
 }
 
+func (f *fleet) wantNoneOnline(when string) {
+	f.t.Helper()
+	for _, r := range f.nodes {
+		testkit.Equal(f.t, when+": the online hosts", r.hostNames(admin.EnrolmentFilter{Presence: relay.Online}), "")
+		testkit.Equal(f.t, when+": their number", testkit.Must(r.Status(f.t.Context())).Hosts.Online, 0)
+	}
+}
+
 func TestRekeyListsHostsUntilTheyCollectMail(t *testing.T) {
 	onFleets(t, func(t *testing.T, f *fleet) {
 		asleep, never, online, revoked := f.enrol("asleep"), f.enrol("never"), f.enrol("online"), f.enrol("revoked")
@@ -70,7 +78,9 @@ func TestRekeyListsHostsUntilTheyCollectMail(t *testing.T) {
 		f.rekey()
 		f.revoke(revoked)
 		f.wantUnconfirmed("at once", false, asleep, never, online)
+		f.wantNoneOnline("at once")
 		f.run(time.Minute)
+		f.wantNoneOnline("after a heartbeat")
 		f.restart(time.Minute)
 		f.run(6 * time.Minute)
 		f.wantUnconfirmed("settled", true, asleep, never, online)

@@ -26,6 +26,14 @@ type PresenceRow struct {
 	Version string    `json:"version"`
 }
 
+// EndAtRekey returns the row as offline since a rekey, if its host was online then and has not pulled since.
+func (row PresenceRow) EndAtRekey(rekey time.Time) PresenceRow {
+	if row.Online && !row.At.After(rekey) {
+		row.Online, row.At = false, rekey
+	}
+	return row
+}
+
 // ReadPresence returns a host's stored row. Its At is zero if there is none.
 func ReadPresence(v store.Reader, key wire.PublicKey) (PresenceRow, error) {
 	return store.StateJSON[PresenceRow](v, state.Presence+key.String())
@@ -144,7 +152,11 @@ func (p *Presence) adopt(ctx context.Context, epoch string, peers peerHosts, now
 	orphans := map[wire.PublicKey]trackedHost{}
 	for after, more := state.Presence, true; more; {
 		var rows []store.StateRow
+		var rekey time.Time
 		err := p.env.View(ctx, func(v store.Reader) (err error) {
+			if rekey, err = LastRekey(v); err != nil {
+				return err
+			}
 			rows, err = v.States(state.Presence, after, 4*presenceBatch)
 			return err
 		})
@@ -158,10 +170,8 @@ func (p *Presence) adopt(ctx context.Context, epoch string, peers peerHosts, now
 			if err != nil || json.Unmarshal(stored.Value, &row) != nil || peers.has(key) {
 				continue
 			}
-			misdated := !row.Online && row.At.Sub(now) > OnlineWithin
-			if row.Online || misdated {
-				row.At = now
-				orphans[key] = trackedHost{PresenceRow: row, adopted: true, misdated: misdated, unsaved: misdated}
+			if h, needed := adoptRow(row, rekey, now); needed {
+				orphans[key] = h
 			}
 		}
 		more = len(rows) > 0
@@ -178,6 +188,16 @@ func (p *Presence) adopt(ctx context.Context, epoch string, peers peerHosts, now
 	}
 	p.adoptedIn = situation
 	return nil
+}
+
+// adoptRow returns a stored host for the memory, unless it is offline and its row is right.
+func adoptRow(row PresenceRow, rekey, now time.Time) (_ trackedHost, needed bool) {
+	if ended := row.EndAtRekey(rekey); ended != row {
+		return trackedHost{PresenceRow: ended, adopted: true, unsaved: true}, true
+	}
+	misdated := !row.Online && row.At.Sub(now) > OnlineWithin
+	row.At = now
+	return trackedHost{PresenceRow: row, adopted: true, misdated: misdated, unsaved: misdated}, row.Online || misdated
 }
 
 // presenceChange is a host whose row may have to be written.
