@@ -167,37 +167,33 @@ func (r *Relay) savePresence(ctx context.Context) error {
 	return r.presence.Save(ctx, beat.epoch, r.now())
 }
 
-// hostStateRows are the kinds of state row that follow a host's rotation, and end with its enrolment.
-var hostStateRows = []string{state.LegacyHost, state.Presence}
-
+// removeHostState removes the state rows that end with a host's enrolment.
 func (tx *txn) removeHostState(key wire.PublicKey) error {
-	for _, kind := range hostStateRows {
-		if err := tx.SetState(kind+key.String(), nil); err != nil {
-			return err
-		}
-	}
-	return nil
+	errLegacy := tx.SetState(state.LegacyHost+key.String(), nil)
+	errPresence := tx.SetState(state.Presence+key.String(), nil)
+	return cmp.Or(errLegacy, errPresence)
 }
 
-// moveHostState gives a rotated host's rows to its new key.
+// moveHostState gives a rotated host's state rows to its new key. If that key has already pulled, it keeps its own presence.
 func (tx *txn) moveHostState(from, to wire.PublicKey) error {
-	store.PrefetchEach(tx, hostStateRows, func(kind string) { _, _ = tx.State(kind + from.String()) })
-	values := map[string][]byte{} // all are read first, because a write drops what was prefetched
-	for _, kind := range hostStateRows {
-		value, err := store.State(tx, kind+from.String())
-		if err != nil {
-			return err
-		}
-		if value != nil {
-			values[kind] = value
-		}
+	var legacy, presence, own []byte
+	read := func() error {
+		var errs [3]error
+		legacy, errs[0] = store.State(tx, state.LegacyHost+from.String())
+		presence, errs[1] = store.State(tx, state.Presence+from.String())
+		own, errs[2] = store.State(tx, state.Presence+to.String())
+		return cmp.Or(errs[:]...)
 	}
-	for kind, value := range values {
-		errCopy := tx.SetState(kind+to.String(), value)
-		errRemove := tx.SetState(kind+from.String(), nil)
-		if err := cmp.Or(errCopy, errRemove); err != nil {
-			return err
-		}
+	tx.Prefetch(func() { _ = read() })
+	if err := read(); err != nil || len(legacy)+len(presence) == 0 {
+		return err
 	}
-	return nil
+	var errLegacy, errPresence error
+	if legacy != nil {
+		errLegacy = tx.SetState(state.LegacyHost+to.String(), legacy)
+	}
+	if own == nil {
+		errPresence = tx.SetState(state.Presence+to.String(), presence)
+	}
+	return cmp.Or(errLegacy, errPresence, tx.removeHostState(from))
 }

@@ -376,6 +376,19 @@ func TestPresenceFollowsARotation(t *testing.T) {
 	})
 }
 
+func TestRotationIntoAnOnlineKeyKeepsItOnline(t *testing.T) {
+	onProcesses(t, func(t *testing.T, all processes, a, b *rig) {
+		old, next := a.Enrol("ann"), a.Enrol("next")
+		all.run(time.Minute, old)
+		all.run(7*time.Minute, next)
+		testkit.Must(a.rotate(old, next))
+		b.pullWith("0.13.0", next)
+		beatAll(all...)
+		row := testkit.Must(store.View(t.Context(), a.Store, func(v store.Reader) ([]byte, error) { return v.State(state.Presence + next.Pub().String()) }))
+		testkit.Contains(t, "the stored row", string(row), `"online":true`)
+	})
+}
+
 func TestLargeFleetIsAdoptedAfterARestart(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
