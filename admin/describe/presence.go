@@ -32,6 +32,14 @@ func presenceSeverity(h admin.Enrolment) health.Severity {
 	return ""
 }
 
+// Watch says how long a watched host may be offline. It is "" for any other host.
+func Watch(w relay.Watch) string {
+	if w == (relay.Watch{}) {
+		return ""
+	}
+	return display.Duration(w.After())
+}
+
 // HostCounts says how many hosts are enrolled and, if the relay reports it, how many are online and watched.
 func HostCounts(st admin.Status) string {
 	enrolled := fmt.Sprintf("%d enrolled", st.Totals.Enrolments)

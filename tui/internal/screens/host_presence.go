@@ -32,14 +32,6 @@ func shortVersion(version string) string {
 
 func isWatched(h admin.Enrolment) bool { return h.Watch != relay.Watch{} }
 
-// watchText says how long a watched host may be offline. It is "" for any other host.
-func watchText(w relay.Watch) string {
-	if w == (relay.Watch{}) {
-		return ""
-	}
-	return display.Duration(w.After())
-}
-
 func canWatch(h admin.Enrolment) bool { return h.State != "" && !isWatched(h) }
 
 func whyNotWatch(h admin.Enrolment) string {

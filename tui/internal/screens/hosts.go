@@ -191,5 +191,5 @@ func hostRow(e kit.Env, h admin.Enrolment) widget.Row {
 	}
 	isAway := isWatched(h) && h.State == relay.Offline
 	return widget.Row{Faint: state == admin.StateRevoked, Alarm: state == admin.StateBlocked || isAway,
-		Cells: []string{hostName(h.Host), state, watchText(h.Watch), h.Version, countIfAny(h.Items), e.Ago(h.LastSeen), h.Fingerprint, h.Account, h.Org, size, e.Ago(h.EnrolledAt)}}
+		Cells: []string{hostName(h.Host), state, describe.Watch(h.Watch), h.Version, countIfAny(h.Items), e.Ago(h.LastSeen), h.Fingerprint, h.Account, h.Org, size, e.Ago(h.EnrolledAt)}}
 }

@@ -4,6 +4,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/tui/internal/kit"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
@@ -47,6 +48,6 @@ func (m overview) drawHosts(selected, w, h int) []string {
 
 func (m overview) awayTable(selected int) widget.Table {
 	return m.linkTable(awayColumns, kit.Map(m.data.Away, func(h admin.AwayHost) widget.Row {
-		return widget.Row{Alarm: h.Watch != relay.Watch{}, Cells: []string{hostName(h.Host), watchText(h.Watch), countIfAny(h.Items), m.Age(h.OfflineSince)}}
+		return widget.Row{Alarm: h.Watch != relay.Watch{}, Cells: []string{hostName(h.Host), describe.Watch(h.Watch), countIfAny(h.Items), m.Age(h.OfflineSince)}}
 	}), selected)
 }

@@ -109,12 +109,7 @@ func presenceCell(out io.Writer, p relay.Presence) string {
 	return cmp.Or(cmdutil.Describer().Presence(p), "-")
 }
 
-func watchCell(w relay.Watch) string {
-	if w == (relay.Watch{}) {
-		return "-"
-	}
-	return display.Duration(w.After())
-}
+func watchCell(w relay.Watch) string { return cmp.Or(describe.Watch(w), "-") }
 
 // accountWidth is the [cmdutil.Column.Min] of an account.
 const accountWidth = 12
