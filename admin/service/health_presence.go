@@ -84,6 +84,9 @@ func (s *survey) checkWatched(r store.Reader, watched []relay.WatchedHost, settl
 		return s.describeReturn(r, isOpen, watched)
 	}
 	c := health.HostAway.Because("", describeAway(away))
+	for _, h := range away {
+		c.Since = earliest(c.Since, h.Presence.OfflineSince)
+	}
 	if coversFresh && len(fresh) > 0 {
 		covered = away
 		if isOpen { // an alert that bypasses the store would otherwise repeat at every check

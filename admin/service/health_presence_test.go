@@ -56,7 +56,7 @@ func TestWatchedHostAlertsOnceAndResolves(t *testing.T) {
 		f.wantAlerts(hostAway, "after a restart")
 		server.running = true
 		f.run(2 * time.Minute)
-		f.wantAlerts(hostAway, "on its return", "; "+server.label()+" is online again")
+		f.wantAlerts(hostAway, "on its return", "resolved after 1h31m30s: a watched host is offline; "+server.label()+" is online again")
 	})
 }
 
