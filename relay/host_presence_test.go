@@ -384,8 +384,11 @@ func TestRotationIntoAnOnlineKeyKeepsItOnline(t *testing.T) {
 		testkit.Must(a.rotate(old, next))
 		b.pullWith("0.13.0", next)
 		beatAll(all...)
-		row := testkit.Must(store.View(t.Context(), a.Store, func(v store.Reader) ([]byte, error) { return v.State(state.Presence + next.Pub().String()) }))
-		testkit.Contains(t, "the stored row", string(row), `"online":true`)
+		a.View(func(v store.Reader) error {
+			row, err := v.State(state.Presence + next.Pub().String())
+			testkit.Contains(t, "the stored row", string(row), `"online":true`)
+			return err
+		})
 	})
 }
 
