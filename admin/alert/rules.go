@@ -17,7 +17,7 @@ type Rule struct {
 	Kinds    []string      // empty matches every kind
 	Channels []string      // channel names; empty matches every channel
 	Quiet    Quiet         // deliveries wait until this period ends
-	Repeat   time.Duration // after an alert is sent, others of its kind and subject are collected for this long and sent together
+	Repeat   time.Duration // after an alert is sent, others of its kind and subject are collected for this long and sent together; 0 selects the default
 }
 
 // Bounds of Rule.Repeat.
@@ -27,10 +27,18 @@ const (
 	maxRepeat     = 7 * 24 * time.Hour // must be less than finishedRetention
 )
 
+// defaultRepeatOf returns the Repeat of a rule that sets none.
+func defaultRepeatOf(kind string) time.Duration {
+	if kind == KindHostAway { // each is about a further host, and the operator has chosen how long that may wait
+		return minRepeat
+	}
+	return defaultRepeat
+}
+
 // ruleFor returns the first rule that matches a kind and a channel.
 func (s Settings) ruleFor(kind, channel string) (Rule, bool) {
 	if len(s.Rules) == 0 {
-		return Rule{Repeat: defaultRepeat}, true
+		return Rule{Repeat: defaultRepeatOf(kind)}, true
 	}
 	names := func(list []string, name string) bool { return len(list) == 0 || slices.Contains(list, name) }
 	i := slices.IndexFunc(s.Rules, func(r Rule) bool { return names(r.Kinds, kind) && names(r.Channels, channel) })
@@ -38,7 +46,7 @@ func (s Settings) ruleFor(kind, channel string) (Rule, bool) {
 		return Rule{}, false
 	}
 	r := s.Rules[i]
-	r.Repeat = cmp.Or(r.Repeat, defaultRepeat)
+	r.Repeat = cmp.Or(r.Repeat, defaultRepeatOf(kind))
 	return r, true
 }
 

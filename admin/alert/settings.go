@@ -106,7 +106,7 @@ func parseRule(value jsontext.Value, channels []string) (Rule, error) {
 	if err := decodeSettings(value, &raw, knownKeysOnly); err != nil {
 		return Rule{}, err
 	}
-	r := Rule{Kinds: raw.Kinds, Channels: raw.Channels, Repeat: defaultRepeat}
+	r := Rule{Kinds: raw.Kinds, Channels: raw.Channels}
 	for i, kind := range raw.Kinds {
 		r.Kinds[i] = strings.ReplaceAll(strings.ToLower(input.Trim(kind)), "_", "-")
 		if !isRuleKind(r.Kinds[i]) {

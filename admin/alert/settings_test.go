@@ -20,7 +20,7 @@ func TestParseSettings(t *testing.T) {
 		"rules":[{"kinds":["backup-failed","drill-failed"],"channels":["ops"],"quiet":"22:00-07:00","repeat":"90m"},{}],"best_effort":true}`), alert.ChannelOptions{})
 	testkit.NoError(t, err)
 	testkit.Equal(t, "channels", s.Channels[0].Name()+" "+s.Channels[1].Name(), "mail ops")
-	testkit.EqualPrinted(t, "rules", s.Rules, []alert.Rule{{Kinds: []string{"backup-failed", "drill-failed"}, Channels: []string{"ops"}, Quiet: night, Repeat: 90 * time.Minute}, {Repeat: time.Hour}})
+	testkit.EqualPrinted(t, "rules", s.Rules, []alert.Rule{{Kinds: []string{"backup-failed", "drill-failed"}, Channels: []string{"ops"}, Quiet: night, Repeat: 90 * time.Minute}, {}})
 	testkit.Equal(t, "best effort", s.BestEffort, true)
 	for _, none := range []string{"", "{}", `{"channels":null,"rules":null}`, `{"channels":[],"rules":{}}`} {
 		s, err := alert.ParseSettings([]byte(none), alert.ChannelOptions{})
@@ -105,7 +105,8 @@ func FuzzParseSettings(f *testing.F) {
 					t.Errorf("rule: got a channel %q; want one of the settings", name)
 				}
 			}
-			if r.Repeat < time.Minute || r.Repeat > 168*time.Hour || r.Quiet.From < 0 || r.Quiet.To < 0 || r.Quiet.From >= 24*time.Hour || r.Quiet.To >= 24*time.Hour {
+			tooOften := r.Repeat != 0 && r.Repeat < time.Minute
+			if tooOften || r.Repeat > 168*time.Hour || r.Quiet.From < 0 || r.Quiet.To < 0 || r.Quiet.From >= 24*time.Hour || r.Quiet.To >= 24*time.Hour {
 				t.Errorf("rule: got %+v; want times within their bounds", r)
 			}
 		}
