@@ -82,9 +82,12 @@ func (p *PresenceReader) Presence(e store.Enrolment) (_ Presence, err error) {
 			return Presence{}, err
 		}
 	}
+	isOutdated := row.At.Before(p.summary.Since) && !p.summary.Since.After(p.now) // unless the clock was set back
 	switch {
 	case row.At.IsZero():
-		return p.estimatePresence(e)
+		return p.estimatePresence(e, VersionUnknown)
+	case !row.Online && isOutdated:
+		return p.estimatePresence(e, row.Version)
 	case !row.Online:
 		return Presence{Offline, earlierOf(row.At, p.now), row.Version}, nil
 	case p.stopped:
@@ -115,19 +118,20 @@ func (p *PresenceReader) readRekey() (time.Time, error) {
 	return at, err
 }
 
-// estimatePresence describes a host without a recorded pull. It has either never pulled, or only from an earlier release.
-func (p *PresenceReader) estimatePresence(e store.Enrolment) (Presence, error) {
+// estimatePresence describes a host whose last pull may not be recorded, because 0.12.0 has served it, or
+// that has never pulled.
+func (p *PresenceReader) estimatePresence(e store.Enrolment, version string) (Presence, error) {
 	seen, err := p.r.LastSeen(p.v, e.Key)
 	since := earlierOf(seen, p.summary.Since) // a later request was no pull
 	if e.EnrolledAt.After(since) {
 		since = e.EnrolledAt
 	}
 	wasActive := since.Add(telemetry.SeenEvery + telemetry.OnlineWithin).After(p.summary.Since)
-	mayReturn := wasActive && !p.IsSettled()
+	mayReturn := wasActive && !p.summary.Complete && !p.IsSettled()
 	if mayReturn || p.now.Sub(since) < telemetry.OnlineWithin {
-		return Presence{State: PresenceUnknown, Version: VersionUnknown}, err
+		return Presence{State: PresenceUnknown, Version: version}, err
 	}
-	return Presence{Offline, since, VersionUnknown}, err
+	return Presence{Offline, since, version}, err
 }
 
 // LastRekey returns when the relay's key was last changed. It returns zero if it never was, or if
@@ -157,6 +161,14 @@ func (p *PresenceReader) IsUnconfirmed(e store.Enrolment, rekey time.Time) (bool
 // ExcuseHosts keeps the online hosts online for the next five minutes. Call it regularly while they may be
 // unable to reach the relay, or may pull from a replica that does not record it.
 func (r *Control) ExcuseHosts() { r.presence.Excuse(r.now()) }
+
+// startPresence must precede the first heartbeat, which hides which release last served the store, and when.
+func (r *Relay) startPresence(v store.Reader, in store.Info) error {
+	lastServed, errServed := store.LastServed(v, in)
+	u, errUptime := store.StateJSON[uptime](v, state.Uptime)
+	r.presence.SetLastServed(lastServed, u.HasPresence)
+	return cmp.Or(errServed, errUptime)
+}
 
 // savePresence follows a heartbeat.
 func (r *Relay) savePresence(ctx context.Context) error {

@@ -284,6 +284,9 @@ func TestPresenceAfterAnUpgrade(t *testing.T) {
 	all.wantState("after its first pull", active, relay.Online)
 	all.wantOfflineSince("not returned", stopped, t0.Add(2*time.Hour))
 	testkit.Equal(t, "the version", r.presenceOf(stopped).Version, relay.VersionUnknown)
+	all.run(time.Minute, active)
+	r.restart()
+	all.wantOfflineSince("after a restart", stopped, t0.Add(2*time.Hour))
 }
 
 func TestStoppedRelayShowsNoHostAsOnline(t *testing.T) {

@@ -3,6 +3,7 @@ package relay
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -21,9 +22,15 @@ const (
 	maxWatches    = 1000 // each check reads them all
 )
 
-// Watch marks a host that should always be online. Its JSON is a stored format.
+// Watch marks a host that should always be online.
 type Watch struct {
 	AfterSeconds int64 `json:"after_seconds"` // how long it may be offline
+}
+
+// storedWatch is the value of a state.PolicyWatch. Its JSON is a stored format.
+type storedWatch struct {
+	Watch
+	Name string `json:"name"` // for when a restore has lost the enrolment
 }
 
 // After returns how long the host may be offline.
@@ -79,7 +86,7 @@ func (r *Control) SetWatch(ctx context.Context, key wire.PublicKey, w Watch, act
 			}
 		}
 		entry.Change = w
-		return true, tx.setPolicy(state.PolicyWatch, key.String(), w)
+		return true, tx.setPolicy(state.PolicyWatch, key.String(), storedWatch{w, e.Name})
 	})
 	return changed && err == nil, err
 }
@@ -103,7 +110,8 @@ func (tx *txn) endWatch(key wire.PublicKey) error {
 // WatchedHost is a host with a mark.
 type WatchedHost struct {
 	Key      wire.PublicKey
-	Name     string // "" if it is online
+	Name     string // for an online host, as it was when the mark was set
+	IsLost   bool   // a restore has lost its enrolment, and it has not enrolled again
 	Watch    Watch
 	MarkedAt time.Time
 	Presence Presence
@@ -113,14 +121,14 @@ func listWatches(v store.Reader) (list []WatchedHost, _ error) {
 	var malformed error
 	err := v.Policies(state.PolicyWatch, "", func(p store.Policy) bool {
 		key, errKey := wire.ParsePublicKey(p.Subject)
-		w, errValue := decodePolicy[Watch](p)
-		list, malformed = append(list, WatchedHost{Key: key, Watch: w, MarkedAt: p.ChangedAt}), cmp.Or(errKey, errValue)
+		w, errValue := decodePolicy[storedWatch](p)
+		list, malformed = append(list, WatchedHost{Key: key, Name: w.Name, Watch: w.Watch, MarkedAt: p.ChangedAt}), cmp.Or(errKey, errValue)
 		return malformed == nil
 	})
 	return list, cmp.Or(err, malformed)
 }
 
-// Watched returns the live hosts that have a mark, in the order of their keys.
+// Watched returns the live and the lost hosts that have a mark, in the order of their keys.
 func (p *PresenceReader) Watched() ([]WatchedHost, error) {
 	list, err := listWatches(p.v)
 	if err != nil {
@@ -143,8 +151,15 @@ func (p *PresenceReader) addPresence(h WatchedHost) (WatchedHost, error) {
 		return h, nil
 	}
 	e, err := p.v.Enrolment(h.Key)
+	if errors.Is(err, store.ErrNotFound) {
+		_, hasEnded, err := accountOfKey(p.v, h.Key)
+		if !hasEnded {
+			h.IsLost, h.Presence.State = true, PresenceUnknown
+		}
+		return h, err
+	}
 	if err != nil {
-		return h, ignoreNotFound(err)
+		return h, err
 	}
 	h.Name = e.Name
 	h.Presence, err = p.Presence(e)

@@ -40,7 +40,7 @@ func (d Describer) Host(h admin.Enrolment) (list Facts) {
 	list.addAs(presenceSeverity(h), "presence", d.presence(h.Presence))
 	list.add("version", h.Version)
 	if h.Watch.AfterSeconds > 0 {
-		list.add("watched", "an alert follows if it is offline for "+display.Duration(h.Watch.After()))
+		list.add("watched", "an alert follows if it is offline for "+Watch(h.Watch))
 	}
 	if h.Denial != nil {
 		list.addAs(health.Critical, "blocked", Denial(*h.Denial))

@@ -2,6 +2,7 @@ package describe
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/health"
@@ -37,6 +38,9 @@ func Watch(w relay.Watch) string {
 	if w == (relay.Watch{}) {
 		return ""
 	}
+	if day := 24 * time.Hour; w.After()%day == 0 {
+		return fmt.Sprintf("%dd", w.After()/day)
+	}
 	return display.Duration(w.After())
 }
 
@@ -52,7 +56,7 @@ func HostCounts(st admin.Status) string {
 // WatchChange describes the result of setting or removing a host's mark.
 func WatchChange(r admin.HostResult, w relay.Watch) string {
 	host, removes := HostLabel(r.Enrolment.Host), w == (relay.Watch{})
-	alert := "; an alert follows if it is offline for " + display.Duration(w.After())
+	alert := "; an alert follows if it is offline for " + Watch(w)
 	switch {
 	case removes && !r.Changed:
 		return host + " is not watched"

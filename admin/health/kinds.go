@@ -91,10 +91,10 @@ var (
 		Screen: ScreenUnconfirmedHosts, Hint: "these hosts get no mail until their owners confirm the new key",
 		Acknowledge: acknowledgeRekey})
 	KeyRefused = declare(Kind{ID: "key-refused", Severity: Warning, Shared: true, Private: true, HostCaused: true,
-		Summary: "no host has collected mail since the relay's key was changed", Ended: "a host has collected mail, or you acknowledged the condition",
-		Next:   "send their owners the command that agentmbx relay status shows, or run agentmbx relay admin conditions acknowledge key-refused",
-		Docs:   "docs/operate/relay-key.md#confirm-the-new-key",
-		Screen: ScreenUnconfirmedHosts, Hint: "these hosts get no mail until their owners confirm the new key",
+		Summary: "no host has collected mail since the relay's key was changed",
+		Next:    "have a host's owner confirm the new key, or run agentmbx relay admin conditions acknowledge key-refused",
+		Docs:    "docs/operate/relay-key.md#confirm-the-new-key",
+		Screen:  ScreenUnconfirmedHosts, Hint: "these hosts get no mail until their owners confirm the new key",
 		Acknowledge: acknowledgeRekey})
 	Certificate = declare(Kind{ID: "certificate", Severity: Warning, Alert: alert.KindCertificate, AlertAfter: promptly,
 		Summary: "the TLS certificate expires soon", Next: "replace its files", Docs: "docs/deploy/proxy.md#tls-without-a-proxy"})

@@ -42,7 +42,7 @@ func (s *survey) checkPresence(r store.Reader) error {
 		return err
 	}
 	s.Hosts = &admin.HostCounts{Online: min(online, s.Totals.Enrolments), Watched: len(watched)}
-	return s.checkWatched(r, watched, p.IsSettled())
+	return s.checkWatched(r, p, watched)
 }
 
 // mayMissPulls reports whether a host that is running may seem absent: it cannot reach the relay, or its
@@ -57,17 +57,18 @@ func (s *survey) mayMissPulls() bool {
 
 // checkWatched finds the condition HostAway. Its hosts share one alert, which repeats early only for a further
 // host. A host that the alert covers stays away until it is online, whatever happens to the relay.
-func (s *survey) checkWatched(r store.Reader, watched []relay.WatchedHost, settled bool) error {
-	isOpen := s.ledger.IsOpen(health.HostAway.If(true))
+func (s *survey) checkWatched(r store.Reader, p *relay.PresenceReader, watched []relay.WatchedHost) error {
+	isOpen, settled := s.ledger.IsOpen(health.HostAway.If(true)), p.IsSettled()
 	var fresh, covered []relay.WatchedHost
 	coversFresh := !isOpen // the first alert waits by itself
 	slices.SortFunc(watched, byLongestOffline)
 	for _, h := range watched {
+		isAbsent := h.Presence.State == relay.Offline || h.IsLost
 		switch {
 		case h.Presence.State == relay.Online || s.inherited.includes(h.MarkedAt):
 		case isOpen && slices.Contains(s.ledger.AwayHosts, h.Key.String()):
 			covered = append(covered, h)
-		case settled && h.Presence.State == relay.Offline:
+		case settled && isAbsent:
 			overdue, errOverdue := s.isOfflineFor(r, h, h.Watch.After())
 			gathered, errGathered := s.isOfflineFor(r, h, h.Watch.After()+health.HostAway.AlertAfter)
 			if err := cmp.Or(errOverdue, errGathered); err != nil {
@@ -81,9 +82,16 @@ func (s *survey) checkWatched(r store.Reader, watched []relay.WatchedHost, settl
 	away := slices.Concat(fresh, covered)
 	s.Hosts.Away, s.baselines.AwayHosts = len(away), nil
 	if len(away) == 0 {
-		return s.describeReturn(r, isOpen, watched)
+		if isOpen {
+			s.describeReturn(watched)
+		}
+		return nil
 	}
-	c := health.HostAway.Because("", describeAway(away))
+	names, err := s.describeAway(r, p, away)
+	if err != nil {
+		return err
+	}
+	c := health.HostAway.Because("", names)
 	for _, h := range away {
 		c.Since = earliest(c.Since, h.Presence.OfflineSince)
 	}
@@ -106,47 +114,64 @@ func (s *survey) checkWatched(r store.Reader, watched []relay.WatchedHost, settl
 
 // isOfflineFor leaves out the relay's own outages, and the time before a restore.
 func (s *survey) isOfflineFor(r store.Reader, h relay.WatchedHost, d time.Duration) (bool, error) {
-	since := s.l.now().Add(-d)
-	if h.Presence.OfflineSince.After(since) {
+	since, cutoff := cmp.Or(h.Presence.OfflineSince, h.MarkedAt), s.l.now().Add(-d)
+	if since.After(cutoff) {
 		return false, nil
 	}
-	since, err := s.l.o.Relay.AbsenceCutoff(r, since)
-	return !h.Presence.OfflineSince.After(since), err
+	cutoff, err := s.l.o.Relay.AbsenceCutoff(r, cutoff)
+	return !since.After(cutoff), err
 }
 
-func describeAway(hosts []relay.WatchedHost) string {
-	var names []string
-	for _, h := range hosts {
-		name := labelHost(h.Name, h.Key)
+func (s *survey) describeAway(r store.Reader, p *relay.PresenceReader, hosts []relay.WatchedHost) (string, error) {
+	names := make([]string, len(hosts))
+	for i, h := range hosts[:min(len(hosts), maxNamedHosts)] {
+		names[i] = labelHost(h.Name, h.Key)
 		if h.Presence.State == relay.Offline {
-			name += " since " + display.Time(h.Presence.OfflineSince)
+			names[i] += " since " + display.Time(h.Presence.OfflineSince)
 		}
-		names = append(names, name)
+		cause, err := s.explainAbsence(r, p, h)
+		if err != nil {
+			return "", err
+		}
+		if cause != "" {
+			names[i] += " (" + cause + ")"
+		}
 	}
-	return joinHosts(names, maxNamedHosts)
+	return joinHosts(names, maxNamedHosts), nil
+}
+
+// explainAbsence returns "" unless the relay knows why a host does not pull.
+func (s *survey) explainAbsence(r store.Reader, p *relay.PresenceReader, h relay.WatchedHost) (string, error) {
+	if h.IsLost {
+		return "a restore lost its enrolment, so name it by its key, " + h.Key.String(), nil
+	}
+	e, errEnrolment := r.Enrolment(h.Key)
+	rekey, errRekey := p.LastRekey()
+	unconfirmed, errConfirmed := p.IsUnconfirmed(e, rekey)
+	_, errDenied := r.Denied(h.Key.Fingerprint(), e.ClientID, s.l.now())
+	switch err := cmp.Or(errEnrolment, errRekey, errConfirmed, translateNotFound(errDenied, nil)); {
+	case err != nil:
+		return "", err
+	case errDenied == nil:
+		return "it is blocked", nil
+	case unconfirmed:
+		return "it has not confirmed the relay's new key", nil
+	}
+	return "", nil
 }
 
 // describeReturn says what has become of the hosts of an open alert, which stay covered until it is resolved.
-func (s *survey) describeReturn(r store.Reader, isOpen bool, watched []relay.WatchedHost) error {
-	if !isOpen {
-		return nil
-	}
+func (s *survey) describeReturn(watched []relay.WatchedHost) {
 	s.baselines.AwayHosts = s.ledger.AwayHosts
 	var returned []string
 	for _, h := range watched {
-		if h.Presence.State != relay.Online || !slices.Contains(s.ledger.AwayHosts, h.Key.String()) {
-			continue
+		if h.Presence.State == relay.Online && slices.Contains(s.ledger.AwayHosts, h.Key.String()) {
+			returned = append(returned, labelHost(h.Name, h.Key))
 		}
-		e, err := r.Enrolment(h.Key)
-		if err != nil {
-			return translateNotFound(err, nil)
-		}
-		returned = append(returned, labelHost(e.Name, e.Key))
 	}
 	if len(returned) > 0 {
 		s.endNotes[health.HostAway] = joinHosts(returned, maxNamedHosts) + display.Agree(len(returned), " is", " are") + " online again"
 	}
-	return nil
 }
 
 func labelHost(name string, key wire.PublicKey) string {

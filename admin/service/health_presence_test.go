@@ -269,3 +269,32 @@ func TestEndOfTheExpiryNoticeCountsExpiredMessages(t *testing.T) {
 		(&fleet{t: t, nodes: []*rig{r}}).wantAlerts(mailExpiring, "ended", want)
 	}
 }
+
+func TestWatchedHostThatARestoreLostAlerts(t *testing.T) {
+	onFleets(t, func(t *testing.T, f *fleet) {
+		backup := f.backUp()
+		server := f.addServers("server")[0]
+		f.halt(server)
+		f.restore(backup, false)
+		f.start()
+		f.run(9 * time.Minute)
+		f.wantAlerts(hostAway, "before its time")
+		f.run(4 * time.Minute)
+		f.wantAlerts(hostAway, "after its time", server.label()+" (a restore lost its enrolment, so name it by its key, "+server.Pub().String()+")")
+		f.watch(server, 0)
+		f.run(2 * time.Minute)
+		f.wantAlerts(hostAway, "without its mark", "resolved")
+	})
+}
+
+func TestAlertSaysWhyAHostCannotPull(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, "")
+	servers := f.addServers("blocked", "refusing")
+	f.rekey()
+	testkit.Must(f.leader().Block(t.Context(), admin.BlockAction{Actor: "ann", Reason: "a test", Key: servers[0].Pub()}))
+	f.run(13 * time.Minute)
+	text := f.leader().conditionText(hostAway)
+	testkit.Contains(t, "the notice", text, " (it is blocked), "+servers[1].label())
+	testkit.Contains(t, "the notice", text, " (it has not confirmed the relay's new key)")
+}

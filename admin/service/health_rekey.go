@@ -71,7 +71,9 @@ func (s *survey) checkRekey(r store.Reader) error {
 	}
 	s.add(s.describeUnconfirmed(scan.found))
 	hadTime := p.IsSettled() || s.ledger.IsOpen(health.KeyRefused.If(true))
-	s.add(health.KeyRefused.If(hadTime && !p.IsKeyInUse(s.Fingerprint)))
+	if hadTime && !p.IsKeyInUse(s.Fingerprint) {
+		s.add(health.KeyRefused.When(health.KeyRefused.Summary + "; on each host, " + s.adviseConfirming()))
+	}
 	return nil
 }
 
@@ -134,8 +136,15 @@ func (s *survey) describeUnconfirmed(hosts []store.Enrolment) health.Condition {
 	if len(hosts) > len(names) {
 		list += " and others, which agentmbx relay admin hosts --unconfirmed lists"
 	}
-	command := admin.ConfirmKeyCommand(cmp.Or(s.findSetup(), &admin.Setup{}).PublicURL, s.Fingerprint)
-	return health.KeyUnconfirmed.When(fmt.Sprintf("%s: %s; on each of them, run: %s", health.KeyUnconfirmed.Summary, list, command))
+	return health.KeyUnconfirmed.When(fmt.Sprintf("%s: %s; on each of them, %s", health.KeyUnconfirmed.Summary, list, s.adviseConfirming()))
+}
+
+func (s *survey) adviseConfirming() string {
+	url, advice := cmp.Or(s.findSetup(), &admin.Setup{}).PublicURL, "run: "
+	if url == "" {
+		advice = "run this with the relay's URL: "
+	}
+	return advice + admin.ConfirmKeyCommand(url, s.Fingerprint)
 }
 
 // acknowledgeRekey ends the conditions KeyUnconfirmed and KeyRefused until the next rekey.

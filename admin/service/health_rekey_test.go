@@ -1,6 +1,7 @@
 package service_test
 
 import (
+	"bytes"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -56,7 +57,7 @@ func (f *fleet) wantUnconfirmed(when string, refused bool, hosts ...*machine) {
 			testkit.Equal(f.t, when+": the notice", r.conditionText(keyUnconfirmed), "")
 			continue
 		}
-		command := "; on each of them, run: agentmbx relay set URL --key " + f.key.Public().Fingerprint()
+		command := "; on each of them, run this with the relay's URL: agentmbx relay set URL --key " + f.key.Public().Fingerprint()
 		testkit.Contains(f.t, when+": the notice", r.conditionText(keyUnconfirmed), ": "+strings.Join(labels, ", ")+command)
 	}
 }
@@ -195,13 +196,16 @@ func TestRekeyOfALargeFleet(t *testing.T) {
 	f.wantAlerts("key-", "while it searches again")
 }
 
-func TestRekeyBeforeTheUpgradeRaisesNothing(t *testing.T) {
+func TestRekeyThatAnEarlierReleaseServedRaisesNothing(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "")
 	f.enrol("laptop")
+	f.run(time.Minute)
 	f.rekey()
 	f.run(time.Minute)
-	f.leader().Update(func(tx store.Tx) error { return tx.SetState(state.PresenceSummary, nil) }) // as 0.12.0 leaves the store
+	f.leader().Update(func(tx store.Tx) error { // as 0.12.0 rewrites the row after a rollback
+		return tx.SetState(state.Uptime, bytes.Replace(testkit.Must(tx.State(state.Uptime)), []byte(`,"has_presence":true`), nil, 1))
+	})
 	f.stop(true)
 	f.start()
 	f.run(10 * time.Minute)

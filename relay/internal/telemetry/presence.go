@@ -19,7 +19,9 @@ type Presence struct {
 	env    *Env
 	key    string        // the fingerprint of the relay's key
 	maxGap time.Duration // a longer pause between two saves is an outage or a clock jump
-	since  time.Time     // for a store without a PresenceSummary
+	since  time.Time     // for a new PresenceSummary
+	// restarts means that the stored summary is void, unless a replica has replaced it since.
+	restarts bool
 
 	mu        sync.Mutex
 	hosts     map[wire.PublicKey]trackedHost
@@ -48,8 +50,9 @@ func NewPresence(env *Env, key string, now time.Time, maxGap time.Duration) *Pre
 	return &Presence{env: env, key: key, maxGap: maxGap, since: now, hosts: map[wire.PublicKey]trackedHost{}, resumedAt: now, savedAt: now}
 }
 
-// SetLastServed says when a relay last served the store. Call it before any other method.
-func (p *Presence) SetLastServed(at time.Time) {
+// SetLastServed says when a relay last served the store, and whether that recorded presence. Call it before any other method.
+func (p *Presence) SetLastServed(at time.Time, recorded bool) {
+	p.restarts = !recorded
 	if !at.IsZero() && at.Before(p.since) {
 		p.since = at
 	}

@@ -43,6 +43,8 @@ func ReadPresence(v store.Reader, key wire.PublicKey) (PresenceRow, error) {
 type PresenceSummary struct {
 	Since  time.Time `json:"since"` // when a release that kept no presence last served the store
 	Online int64     `json:"online"`
+	// Complete means that hosts have had OnlineWithin to make a recorded pull since then.
+	Complete bool `json:"complete,omitempty"`
 	// PulledKey is the fingerprint that the relay's key had when a host last pulled.
 	PulledKey string `json:"pulled_key,omitempty"`
 }
@@ -50,7 +52,8 @@ type PresenceSummary struct {
 // ReadSummary returns the store's summary, or the one that the first save starts with.
 func (p *Presence) ReadSummary(v store.Reader) (_ PresenceSummary, stored bool, _ error) {
 	s, err := store.StateJSON[PresenceSummary](v, state.PresenceSummary)
-	if s.Since.IsZero() {
+	isVoid := p.restarts && s.Since.Before(p.since)
+	if s.Since.IsZero() || isVoid {
 		return PresenceSummary{Since: p.since}, false, err
 	}
 	return s, true, err
@@ -110,7 +113,7 @@ func (p *Presence) saveAll(ctx context.Context, epoch string, now time.Time) err
 		}
 	}
 	next := summary
-	next.Online = p.countWith(peers)
+	next.Online, next.Complete = p.countWith(peers), summary.Complete || p.IsSettled(now)
 	if p.AnyPulled() {
 		next.PulledKey = p.key
 	}

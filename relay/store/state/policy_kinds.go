@@ -41,7 +41,7 @@ const (
 	PolicyReview = "review"
 	// PolicyHostQuota is a relay.Quota.
 	PolicyHostQuota = "host-quota"
-	// PolicyWatch is a relay.Watch. Leaving and revoking remove it too.
+	// PolicyWatch is a relay.storedWatch. Leaving and revoking remove it too.
 	PolicyWatch = "watch"
 	// PolicyDenialHistory is a relay.denialHistory.
 	PolicyDenialHistory = "denial-history"

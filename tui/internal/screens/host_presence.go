@@ -102,7 +102,7 @@ func newAwayHosts() kit.Screen { return kit.NewList(conditionHosts("Away", state
 // newUnconfirmedHosts lists the hosts that have not collected mail since a rekey, with the command that they need.
 func newUnconfirmedHosts(conditionID string) kit.Screen {
 	spec := conditionHosts("Unconfirmed", stateUnconfirmed)
-	spec.Caption, spec.Empty = "hosts without mail since the rekey", "every host has confirmed the relay's key"
+	spec.Caption, spec.Empty = "hosts that have not confirmed the key", "every host has confirmed the relay's key"
 	spec.Summary = func(_ context.Context, e kit.Env) (describe.Facts, error) {
 		return describe.Facts{fact("", "On each of these hosts, run:"), {Value: confirmKeyCommand(e), Severity: health.Warning}}, nil
 	}

@@ -57,7 +57,9 @@ func newAdminUnwatch(e cmdutil.Streams) *cobra.Command {
 func setsWatch(e cmdutil.Streams, cmd *cobra.Command, bulk hostsAction, w *relay.Watch) *cobra.Command {
 	f, piped := cmdutil.BindAction(cmd, false), bindPipedHosts(e, cmd)
 	bulk.find = func(ctx context.Context, e cmdutil.Streams, svc admin.API, text string) (admin.Enrolment, error) {
-		return finder(e, svc).Find(ctx, text)
+		hosts := finder(e, svc)
+		hosts.AnyKey = true // a restore may have lost the enrolment of a watched host
+		return hosts.Find(ctx, text)
 	}
 	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
 		set := func(key wire.PublicKey) (admin.HostResult, error) {
