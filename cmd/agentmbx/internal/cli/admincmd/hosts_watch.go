@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
+	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/util/display"
@@ -20,7 +21,7 @@ func newAdminWatch(e cmdutil.Streams) *cobra.Command {
 		Use:   "watch {HOST | -}",
 		Short: "Alert if a host stays offline",
 		Long: `Mark a host that should always be online. If it is offline for longer than --after, the
-notice host-away names it and alerts. The relay stays healthy. The relay's own outages do
+notice ` + health.HostAway.ID + ` names it and alerts. The relay stays healthy. The relay's own outages do
 not count as time offline.
 
 Repeat the command to change the time. The mark follows a key rotation, and survives a
