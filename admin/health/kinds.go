@@ -81,7 +81,7 @@ var (
 		Acknowledge: "This ends the notice for these hosts until the reported mail has gone. That mail still expires."})
 	HostAway = declare(Kind{ID: "host-away", Severity: Notice, Shared: true, Private: true, HostCaused: true, InStatus: true, Alert: alert.KindHostAway,
 		AlertAfter: time.Minute, // so that hosts that go together share the alert
-		Summary:    "a watched host is offline", Ended: "it is online again, or is no longer watched",
+		Summary:    "a watched host is offline", Ended: "it has returned or left, or you have revoked it, or changed or removed its mark",
 		Next: "check the machine and its daemon, or end the watch with agentmbx relay admin hosts unwatch NAME", Docs: "docs/operate/monitor.md#watch-a-host",
 		Screen: ScreenAwayHosts, Hint: "check the machine and its daemon; W ends the watch"})
 	KeyUnconfirmed = declare(Kind{ID: "key-unconfirmed", Severity: Notice, Shared: true, Private: true, HostCaused: true, InStatus: true, AlertAfter: time.Hour,

@@ -56,7 +56,7 @@ func (s *survey) mayMissPulls() bool {
 }
 
 // checkWatched finds the condition HostAway. Its hosts share one alert, which repeats early only for a further
-// host. A host that the alert covers stays away until it is online, whatever happens to the relay.
+// host. A host that the alert covers stays away until it is online or has a new mark, whatever happens to the relay.
 func (s *survey) checkWatched(r store.Reader, p *relay.PresenceReader, watched []relay.WatchedHost) error {
 	isOpen, settled := s.ledger.IsOpen(health.HostAway.If(true)), p.IsSettled()
 	var fresh, covered []relay.WatchedHost
@@ -64,8 +64,10 @@ func (s *survey) checkWatched(r store.Reader, p *relay.PresenceReader, watched [
 	slices.SortFunc(watched, byLongestOffline)
 	for _, h := range watched {
 		isAbsent := h.Presence.State == relay.Offline || h.IsLost
+		since := h.Presence.OfflineSince
+		wasGivenTime := h.MarkedAt.After(since) && s.l.now().Sub(since) < h.Watch.After() // perhaps after its alert
 		switch {
-		case h.Presence.State == relay.Online || s.inherited.includes(h.MarkedAt):
+		case h.Presence.State == relay.Online || wasGivenTime || s.inherited.includes(h.MarkedAt):
 		case isOpen && slices.Contains(s.ledger.AwayHosts, h.Key.String()):
 			covered = append(covered, h)
 		case settled && isAbsent:

@@ -298,3 +298,17 @@ func TestAlertSaysWhyAHostCannotPull(t *testing.T) {
 	testkit.Contains(t, "the notice", text, " (it is blocked), "+servers[1].label())
 	testkit.Contains(t, "the notice", text, " (it has not confirmed the relay's new key)")
 }
+
+func TestLongerTimeEndsTheAlertUntilItHasPassed(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, "")
+	server := f.addServers("server")[0]
+	f.halt(server)
+	f.run(12 * time.Minute)
+	f.wantAlerts(hostAway, "stopped", server.label())
+	f.watch(server, 30*time.Minute)
+	f.run(15 * time.Minute)
+	f.wantAlerts(hostAway, "with more time", "changed or removed its mark")
+	f.run(5 * time.Minute)
+	f.wantAlerts(hostAway, "after that time", server.label())
+}
