@@ -65,6 +65,10 @@ settings=$DOCS_ROOT/var/lib/agentmbx-relay/agentmbx.yaml
 echo "$DOCS_SETTINGS" >>"$settings"`},
 	}},
 	{page: "docs/operate/monitor.md", scenes: []scene{
+		{"Watch a host", "the host studio has enrolled", `
+"$DOCS_BINARY" init --name studio --home ~/studio
+agentmbx relay admin invites create --link=false | "$DOCS_BINARY" relay set https://relay.example --invite - --home ~/studio
+"$DOCS_BINARY" daemon --once --no-lan --home ~/studio`},
 		{"Notice a dead relay", "the operator has created a check", `PING_URL="$DOCS_RECEIVER/ping?status=up&msg=OK"`},
 		{"What happened last night?", "the heartbeat URL and the metrics token are in effect", `
 agentmbx relay status >status.txt

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
@@ -17,8 +18,8 @@ func (r *watchedRelay) serveWithAbsentHost() {
 	r.serveHosts()
 	r.pullAsBeta()
 	r.Stop()
-	server.Exec(r.t, server.AdminDSN(name), fmt.Sprintf(`UPDATE agentmbx_relay.state SET value = '{"at":%q,"version":"unknown"}' WHERE name LIKE 'presence/%%'`,
-		time.Now().Add(-time.Hour).UTC().Format(time.RFC3339)))
+	server.Exec(r.t, server.AdminDSN(name), fmt.Sprintf(`UPDATE agentmbx_relay.state SET value = '{"at":%q,"version":"unknown"}' WHERE name LIKE 'presence/%%';
+		UPDATE agentmbx_relay.state SET value = '{"since":%[1]q}' WHERE name = 'presence-summary'`, time.Now().Add(-time.Hour).UTC().Format(time.RFC3339)))
 	r.serve()
 	r.run("admin", "hosts", "show", "beta").want(r.t, 0, "offline since")
 }
@@ -38,6 +39,7 @@ func rekeyWithoutHosts(r *watchedRelay) (repair func()) {
 	r.serveHosts()
 	r.pullAsBeta()
 	r.Stop()
+	r.env = append(r.env, "MBX_RELAY_KEY="+strings.TrimSpace(runProgram(r.t, nil, "relay", "keygen").out))
 	r.run("rekey", "--confirm", r.key.Fingerprint(), "--reason", "stolen").want(r.t, 0, "")
 	r.serve()
 	return r.pullAsBeta
