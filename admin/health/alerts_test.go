@@ -307,6 +307,8 @@ func TestHeartbeatStopsOnlyIfNothingElseReports(t *testing.T) {
 		r.channels = func(store.Alert) []string { return nil }
 		r.find(time.Minute, BackupFolder)
 		r.wantHeartbeat("with a warning and no channel", false)
+		r.find(time.Minute, KeyRefused)
+		r.wantHeartbeat("while every host refuses the key, and no channel", false)
 		r.find(time.Minute, QueueFull, MemoryShort, EnrolmentPending, Backlog, DiskLow, BackupSpace, EvidencePoison)
 		r.wantHeartbeat("with all that a host can cause, and no channel", true)
 

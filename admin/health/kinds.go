@@ -90,7 +90,7 @@ var (
 		Docs:   "docs/operate/relay-key.md#confirm-the-new-key",
 		Screen: ScreenUnconfirmedHosts, Hint: "these hosts get no mail until their owners confirm the new key",
 		Acknowledge: acknowledgeRekey})
-	KeyRefused = declare(Kind{ID: "key-refused", Severity: Warning, Shared: true, Private: true, HostCaused: true,
+	KeyRefused = declare(Kind{ID: "key-refused", Severity: Warning, Shared: true, Private: true,
 		Summary: "no host has collected mail since the relay's key was changed",
 		Next:    "have a host's owner confirm the new key, or run agentmbx relay admin conditions acknowledge key-refused",
 		Docs:    "docs/operate/relay-key.md#confirm-the-new-key",
