@@ -162,7 +162,7 @@ func (s *survey) explainAbsence(r store.Reader, p *relay.PresenceReader, h relay
 	return "", nil
 }
 
-// describeReturn says what has become of the hosts of an open alert, which stay covered until it is resolved.
+// describeReturn names the returned hosts for the resolution of an open alert. The alert covers them until then.
 func (s *survey) describeReturn(watched []relay.WatchedHost) {
 	s.baselines.AwayHosts = s.ledger.AwayHosts
 	var returned []string

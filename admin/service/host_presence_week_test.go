@@ -96,7 +96,7 @@ type actor struct {
 
 func (a *actor) isServer() bool { return a.sleep == 0 }
 
-// reportedHosts is what the operator has been told, as far as the store can know.
+// reportedHosts models the alert for watched hosts, as the store has recorded it.
 type reportedHosts struct {
 	open  bool
 	at    time.Time // of the last alert
@@ -391,7 +391,7 @@ func (w *week) tick() {
 	}
 }
 
-// checkAlerts requires that each alert is true, and is news or a daily reminder.
+// checkAlerts requires that each alert is correct, and either reports a further outage or is a daily reminder.
 func (w *week) checkAlerts() {
 	for _, sent := range w.takeAlerts(alert.KindHostAway) {
 		w.note("%s: %s", sent.Kind, sent.Text)
@@ -462,7 +462,7 @@ func (w *week) checkDeadlines() {
 	if w.since(w.reported.at) > oneDay+alertSlack && slices.ContainsFunc(away, isLongAway) {
 		w.fail("got no reminder")
 	}
-	for _, a := range returned { // the alert goes on without it, so its next outage is news
+	for _, a := range returned { // the open alert no longer covers this host, so its next outage alerts again
 		if w.since(a.changedAt) < 5*time.Minute || slices.ContainsFunc(away, isLongAway) {
 			delete(w.reported.hosts, a)
 		}

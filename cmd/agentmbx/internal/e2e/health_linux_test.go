@@ -327,7 +327,7 @@ func blockLog(r *watchedRelay) (repair func()) {
 //test:realclock gate
 func TestHealthMeansWorking(t *testing.T) {
 	if testing.Short() {
-		t.Skip("takes seven minutes")
+		t.Skip("waits seven minutes for real timers, so only the full run includes it")
 	}
 	t.Parallel()
 	testkit.Program(t)

@@ -22,7 +22,12 @@ func fittedList(t *testing.T, lastText string, args ...string) (list, titles str
 	if regexp.MustCompile(`T\d\d:\d\d`).MatchString(list) {
 		t.Errorf("got\n%s\nwant ages in place of timestamps", list)
 	}
-	return list, titlesOf(list)
+	titles = titlesOf(list)
+	lacksTimes := strings.HasSuffix(titles, "VERSION ITEMS") // a long host name leaves no space for them
+	if !lacksTimes && !strings.Contains(list, " ago") {
+		t.Errorf("got\n%s\nwant an age", list)
+	}
+	return list, titles
 }
 
 func titlesOf(list string) string {
