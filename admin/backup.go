@@ -11,7 +11,7 @@ import (
 // BackupReader has the reads that concern backups.
 type BackupReader interface {
 	// Backups lists the backups in the folder, then those in the bucket, each newest
-	// first.
+	// first. Those from before a rekey follow, and have FormerKey.
 	Backups(ctx context.Context) ([]backup.Entry, error)
 	// ReplacedStores lists the stores that restores and migrations have left on this process's
 	// disk, newest first.
@@ -27,6 +27,10 @@ type BackupWriter interface {
 	RemoveBackups(ctx context.Context, a RemoveBackupsAction) ([]backup.Decision, error)
 	// PruneReplaced removes replaced stores, except one that a pending restore needs.
 	PruneReplaced(ctx context.Context, a PruneReplacedAction) ([]backup.Decision, error)
+	// PruneOldKeys deletes the backups that old keys protect, in the backup folder and the bucket. It returns
+	// errkind.ErrRefused unless a backup under the current keys has passed a drill. A backup that it cannot
+	// delete is no error, but a decision without Remove.
+	PruneOldKeys(ctx context.Context, a PruneOldKeysAction) (OldKeysResult, error)
 	// DownloadBackup writes a backup to w as it is stored. The caller compares it with the size and
 	// SHA-256 that Backups lists. It is no read, because a backup has every host's sealed mail and metadata.
 	DownloadBackup(ctx context.Context, a DownloadAction, w io.Writer) error
@@ -57,6 +61,27 @@ type PruneReplacedAction struct {
 	// call stays. Any other name is ignored.
 	Names  []string `json:"names"`
 	DryRun bool     `json:"dry_run,omitempty"`
+}
+
+// PruneOldKeysAction selects the backups of old keys to delete.
+type PruneOldKeysAction struct {
+	Action
+	// Paths are those that a dry run has listed and the operator has confirmed. No other backup is deleted.
+	Paths []string `json:"paths,omitempty"`
+	// Identity is the text of an age identity file. It shows the keys of backups from before 0.13.0, if
+	// the relay's own identities do not. It is neither stored nor logged.
+	Identity string `json:"identity,omitempty"`
+	DryRun   bool   `json:"dry_run,omitempty"`
+}
+
+// OldKeysResult is the result of PruneOldKeys.
+type OldKeysResult struct {
+	// Decisions has each copy that old keys protect or may protect, and each place that could not be listed.
+	Decisions []backup.Decision `json:"decisions"`
+	// Drilled is the path or URL of the backup under the current keys that has passed a drill.
+	Drilled string `json:"drilled"`
+	// Notes name other files that old keys may protect, and that the action leaves alone.
+	Notes []string `json:"notes,omitempty"`
 }
 
 // BackupArgs are the arguments of [JobBackup] and [JobBackupFile]. File is an absolute
@@ -128,6 +153,10 @@ func (readOnly) RemoveBackups(context.Context, RemoveBackupsAction) ([]backup.De
 
 func (readOnly) PruneReplaced(context.Context, PruneReplacedAction) ([]backup.Decision, error) {
 	return nil, refuseWrite("remove replaced stores")
+}
+
+func (readOnly) PruneOldKeys(context.Context, PruneOldKeysAction) (OldKeysResult, error) {
+	return OldKeysResult{}, refuseWrite("delete the backups of old keys")
 }
 
 func (readOnly) DownloadBackup(context.Context, DownloadAction, io.Writer) error {

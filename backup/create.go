@@ -37,7 +37,7 @@ func (f *Folder) Create(ctx context.Context, src Source, file string, progress f
 	job := &createJob{Folder: f, src: src, progress: progress, writeDir: f.Dir}
 	job.manifest = Manifest{V: 1, Type: manifestType, At: began.UTC().Truncate(time.Millisecond), RelayKey: f.Key.String(),
 		Fingerprint: f.Key.Fingerprint(), Version: f.Version, Encrypted: len(f.Recipients) > 0, Redacted: f.Redact, Unscheduled: f.Unscheduled, AfterRestore: f.AfterRestore,
-		NewHosts: f.NewHosts, StoreRestored: f.StoreRestored}
+		NewHosts: f.NewHosts, StoreRestored: f.StoreRestored, RecipientIDs: recipientIDs(f.Recipients)}
 	defer func() {
 		if err != nil {
 			err = explainDiskFull(errors.Join(f.explainNotWritable(err, job.writeDir), job.removeCreated()), job.writeDir)

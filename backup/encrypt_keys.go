@@ -59,6 +59,23 @@ func recipientWords(s string) (words []string) {
 
 // ReadIdentities reads a file with one age identity per line.
 func ReadIdentities(path string) ([]age.Identity, error) {
+	b, err := readIdentityFile(path)
+	if err != nil {
+		return nil, err
+	}
+	return ParseIdentities(path, b)
+}
+
+// ReadIdentityText checks an identity file, and returns its [IdentityText].
+func ReadIdentityText(path string) (string, error) {
+	b, err := readIdentityFile(path)
+	if err == nil {
+		_, err = ParseIdentities(path, b)
+	}
+	return IdentityText(b), err
+}
+
+func readIdentityFile(path string) ([]byte, error) {
 	f, err := safefile.Open(path) // the operator chose the path, so links and pipes are allowed
 	if err != nil {
 		return nil, fmt.Errorf("read the age identities: %w", err)
@@ -71,7 +88,7 @@ func ReadIdentities(path string) ([]age.Identity, error) {
 	if len(b) > maxIdentityFileBytes {
 		return nil, fmt.Errorf("%s is not an age identity file: it is larger than %d bytes", path, maxIdentityFileBytes)
 	}
-	return ParseIdentities(path, b)
+	return b, nil
 }
 
 // identityVariable holds the identities in a relay's environment file.

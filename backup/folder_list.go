@@ -25,8 +25,11 @@ type Entry struct {
 	Problem  string        `json:"problem,omitempty"`
 	// FailedAt is when it failed a verification or a drill; zero if it has not.
 	FailedAt time.Time `json:"failed_at,omitzero"`
+	// FormerKey is set for a backup from before a rekey; see [AdoptFormer]. It is never "latest".
+	FormerKey bool `json:"former_key,omitempty"`
 
-	size int64 // the file's actual size
+	size  int64  // the file's actual size
+	asOwn *Entry // for a backup of another key, how it is listed if that key was the relay's
 }
 
 // isFailed reports whether e is a numbered backup of this relay that has failed a check.
@@ -106,13 +109,21 @@ func (f *Folder) readEntry(name string) (e Entry, ok bool) {
 		e.Receipt.File, e.Receipt.N = path, numberInName(name)
 		return e, true
 	}
-	e = Entry{Receipt: r, Path: path, Age: f.now().Sub(r.At)}
+	e = f.describeFile(path, r)
+	if r.key != f.Key && filepath.Base(r.File) == name {
+		return Entry{Receipt: r, Path: path, Age: e.Age, Problem: "it belongs to another relay, " + r.Fingerprint, asOwn: new(e)}, true
+	}
+	return e, true
+}
+
+// describeFile compares the file at path with its manifest, whichever key that has.
+func (f *Folder) describeFile(path string, r Manifest) Entry {
+	name := filepath.Base(path)
+	e := Entry{Receipt: r, Path: path, Age: f.now().Sub(r.At)}
 	st, err := os.Lstat(path)
 	switch {
 	case filepath.Base(r.File) != name:
 		e.Problem = fmt.Sprintf("its manifest describes another file, %.100q", filepath.Base(r.File))
-	case r.key != f.Key:
-		e.Problem = "it belongs to another relay, " + r.Fingerprint
 	case r.N != numberInName(name):
 		e.Problem = fmt.Sprintf("its manifest has the number %d, which differs from its name", r.N)
 	case errors.Is(err, fs.ErrNotExist):
@@ -135,5 +146,5 @@ func (f *Folder) readEntry(name string) (e Entry, ok bool) {
 			e.Problem = "failed a check at " + failure.At.Format(time.RFC3339) + ": " + failure.Fault
 		}
 	}
-	return e, true
+	return e
 }

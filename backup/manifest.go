@@ -33,6 +33,8 @@ type Manifest struct {
 	PlainSHA256 string `json:"plain_sha256,omitempty"`
 	SortBytes   int64  `json:"sort_bytes,omitempty"` // temporary disk space that a verification needs
 	Redacted    bool   `json:"redacted,omitempty"`   // see Folder.Redact
+	// RecipientIDs are hashes of the age recipients; see [AgeKeys]. Manifests from before 0.13.0 lack them.
+	RecipientIDs []string `json:"recipient_ids,omitempty"`
 	// Unscheduled is set unless the backup was due by the schedule; see [Retention]. Manifests
 	// from before 0.10.0 lack it, and so count as scheduled.
 	Unscheduled bool `json:"unscheduled,omitempty"`

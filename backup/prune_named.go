@@ -28,7 +28,7 @@ func (f *Folder) RemoveNamed(ctx context.Context, names []string, dryRun bool) (
 		case !slices.ContainsFunc(list, hasName):
 			return nil, fmt.Errorf("no backup %.100q in %s: %w; list the backups with agentmbx relay backups", name, f.Dir, fs.ErrNotExist)
 		case !slices.ContainsFunc(removable, hasName):
-			return nil, fmt.Errorf("%w: %s was kept, and nothing was removed: only this relay's numbered backups can be removed, and never the newest good one", ErrRefused, name)
+			return nil, fmt.Errorf("%w: %s was kept, and nothing was removed: only this relay's numbered backups can be removed, and never the newest good one or one from before a rekey", ErrRefused, name)
 		}
 	}
 	for _, e := range removable {

@@ -392,6 +392,10 @@ func (f *fake) PlanJob(ctx context.Context, q jobs.Request) (admin.Plan, error) 
 	return f.respond[admin.Plan](ctx, "PlanJob", q)
 }
 
+func (f *fake) PruneOldKeys(ctx context.Context, a admin.PruneOldKeysAction) (admin.OldKeysResult, error) {
+	return f.respond[admin.OldKeysResult](ctx, "PruneOldKeys", a)
+}
+
 func (f *fake) RemoveBackups(ctx context.Context, a admin.RemoveBackupsAction) ([]backup.Decision, error) {
 	return f.respond[[]backup.Decision](ctx, "RemoveBackups", a)
 }

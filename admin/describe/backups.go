@@ -21,7 +21,7 @@ type Backup struct {
 
 // GroupBackups returns the backups of a list, newest first. The folder and the bucket number their
 // backups separately, so copies are matched by their content. The local backups keep their order,
-// which does not depend on the clock.
+// which does not depend on the clock. Those from before a rekey come last.
 func GroupBackups(list []backup.Entry) (backups []Backup) {
 	for _, e := range list {
 		m := e.Receipt
@@ -37,13 +37,21 @@ func GroupBackups(list []backup.Entry) (backups []Backup) {
 		case m.File == "" && m.At.IsZero(): // a location that cannot be listed
 			at = 0
 		case PlaceOf(e) != PlaceLocal:
-			for at > 0 && !backups[at-1].Manifest().At.IsZero() && backups[at-1].Manifest().At.Before(m.At) {
+			for at > 0 && backups[at-1].belongsAfter(e) {
 				at--
 			}
 		}
 		backups = slices.Insert(backups, at, Backup{[]backup.Entry{e}})
 	}
 	return backups
+}
+
+// belongsAfter reports whether b is listed after e, which is in another location.
+func (b Backup) belongsAfter(e backup.Entry) bool {
+	if b.Copies[0].FormerKey != e.FormerKey {
+		return !e.FormerKey
+	}
+	return !b.Manifest().At.IsZero() && b.Manifest().At.Before(e.Receipt.At)
 }
 
 // Path returns the path or URL of the first copy.
@@ -90,7 +98,7 @@ func (b Backup) IsOnAnotherReplica() bool {
 	return !b.IsRestorable() && slices.Contains(b.Places(), PlaceReplica)
 }
 
-// Status sums up the copies. It is "verified" or "after restore" only if all of them are good.
+// Status sums up the copies. It is "verified", "before rekey" or "after restore" only if all of them are good.
 func (b Backup) Status() string {
 	switch {
 	case b.IsDamaged() && b.IsRestorable():
@@ -101,6 +109,8 @@ func (b Backup) Status() string {
 		return "foreign"
 	case slices.ContainsFunc(b.Copies, isForeign):
 		return "foreign copy"
+	case b.Copies[0].FormerKey:
+		return "before rekey"
 	case b.Manifest().AfterRestore:
 		return "after restore"
 	}

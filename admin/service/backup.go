@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/service/internal/backupjobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/restore"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
@@ -133,6 +134,36 @@ func (l *Local) RemoveBackups(ctx context.Context, a admin.RemoveBackupsAction) 
 		return nil, fmt.Errorf("%w: name the backups to remove", errkind.ErrBadRequest)
 	}
 	return l.backups.RemoveNamed(ctx, a.Names, a.DryRun, a.Actor, a.Reason)
+}
+
+// PruneOldKeys implements [APIWriter].
+func (l *Local) PruneOldKeys(ctx context.Context, a admin.PruneOldKeysAction) (result admin.OldKeysResult, err error) {
+	if err := a.Validate(reasonOptional); err != nil {
+		return result, err
+	}
+	if err := l.checkBucketWritable(ctx); err != nil {
+		return result, err
+	}
+	err = l.parts.Restores.withPendingSource(func(source string) (err error) {
+		result, err = l.backups.PruneOldKeys(ctx, a, source)
+		return err
+	})
+	for _, p := range l.peersForBackups(ctx) {
+		result.Notes = append(result.Notes, "the replica "+p.Name+" has its own backup folder: run this command there too")
+	}
+	return result, err
+}
+
+// checkBucketWritable refuses if the store has off-site backups that these settings cannot delete.
+func (l *Local) checkBucketWritable(ctx context.Context) error {
+	if l.o.ReadOnlyBucket != "" {
+		return fmt.Errorf("%w: MBX_BACKUP_READ_ONLY is set, so nothing was deleted, neither in %s nor in the backup folder", errkind.ErrRefused, l.o.ReadOnlyBucket)
+	}
+	use, err := store.View(ctx, l.o.Store, l.readBucketUse)
+	if err == nil && use != "" && !l.hasBucket() {
+		return fmt.Errorf("%w: this store has used a bucket, so nothing was deleted: set MBX_BACKUP_URL and the bucket's credentials", errkind.ErrRefused)
+	}
+	return err
 }
 
 // Reclaimer returns the means by which [Process.PlanRestore] drops local copies of backups for actor.

@@ -50,8 +50,11 @@ func (l *Local) DownloadBackup(ctx context.Context, a admin.DownloadAction, w io
 	if response, ok := w.(interface{ SetLength(int64) }); ok && e.Verified {
 		response.SetLength(e.Receipt.Bytes - a.Offset)
 	}
-	if err := l.backups.Download(ctx, e.Path, a.Offset, w); err != nil || !e.Verified {
+	if err := l.backups.Download(ctx, e.Path, a.Offset, w); err != nil {
 		return err
+	}
+	if !e.Verified || e.FormerKey { // it is no recent copy
+		return nil
 	}
 	if err := l.recordDownload(ctx); err != nil {
 		l.log.Error("cannot record that the download has finished", "actor", a.Actor, "file", e.Path, "err", err)

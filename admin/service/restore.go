@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 
@@ -76,10 +77,10 @@ func (l *Local) findRestorable(ctx context.Context, name string) (string, error)
 		return "", err
 	}
 	found, err := restore.Find(list, name)
-	if filepath.Base(found.Path) == filepath.Base(name) {
+	if filepath.Base(found.Path) == filepath.Base(name) || errors.Is(err, errkind.ErrBadRequest) {
 		return found.Path, err
 	}
-	// Only the restore can tell this relay's earlier key from another relay's.
+	// If the store is damaged, only the restore can tell this relay's earlier key from another relay's.
 	for _, e := range list {
 		named := e.Path == name || filepath.Base(e.Path) == name
 		hasOtherKey := !e.Receipt.Key().IsZero() && e.Receipt.Key() != l.o.Backups.Key

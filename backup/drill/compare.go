@@ -35,6 +35,9 @@ func (d *drill) compareContents(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if d.report.Info.RelayKey != d.Key.Public() {
+		d.acceptNewSignatures(got)
+	}
 	for _, part := range comparedParts {
 		if part == sqlite.PartDedup {
 			d.dedupCheckIndex = len(d.receipt.Checks)
@@ -54,6 +57,16 @@ func (d *drill) compareContents(ctx context.Context) error {
 		return errStop
 	}
 	return nil
+}
+
+// acceptNewSignatures compares only the number of items in a backup from before a rekey, because
+// its restore signs the relay's own notices again.
+func (d *drill) acceptNewSignatures(got sqlite.Contents) {
+	for _, part := range []string{sqlite.PartItems, sqlite.PartHeld} {
+		if d.report.Read.Parts[part].Rows == got.Parts[part].Rows {
+			d.report.Read.Parts[part] = got.Parts[part]
+		}
+	}
 }
 
 func samePart(want, got sqlite.Part) (same bool, text string) {

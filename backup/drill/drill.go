@@ -37,6 +37,7 @@ type Options struct {
 	TakenAt    time.Time // time of a copy without a manifest; zero means the time in the file
 	Scratch    string    // private folder in which to create the scratch folder
 	Key        wire.PrivateKey
+	FormerKeys []string // see backup.VerifyOptions
 	Limits     relay.Limits
 	Identities []age.Identity
 	Version    string

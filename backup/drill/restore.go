@@ -18,7 +18,7 @@ import (
 func (d *drill) verifyBackup(ctx context.Context) error {
 	key := d.Key.Public()
 	rep, err := backup.Verify(ctx, d.File, backup.VerifyOptions{
-		Name: d.Name, Key: key, Identities: d.Identities, Scratch: d.scratchDir, Progress: d.Progress, Now: d.Now,
+		Name: d.Name, Key: key, FormerKeys: d.FormerKeys, Identities: d.Identities, Scratch: d.scratchDir, Progress: d.Progress, Now: d.Now,
 	})
 	if err != nil {
 		return err
@@ -50,6 +50,7 @@ func (d *drill) restoreBackup(ctx context.Context) (err error) {
 		return err
 	}
 	d.restored, err = restore.File(ctx, d.File, restore.Options{
+		PrivateKey: d.Key, FormerKey: d.report.Info.RelayKey.Fingerprint(), // verifyBackup has accepted that key
 		CopyOf: d.Name, Verified: &d.report, StoreDir: dir, Key: d.Key.Public(), Lock: d.lock, Identities: d.Identities, Actor: "drill",
 		Version: d.Version, Log: slog.New(slog.DiscardHandler), // a "store restored" log line would alarm the operator
 		Now: d.Now, Progress: d.Progress, Free: d.Free,

@@ -66,6 +66,29 @@ func (c Catalog) ResolveURL(ctx context.Context, url string, key wire.PublicKey)
 // List lists the backups that are left when the store is gone: those in the backup
 // folder, and those of every relay in the bucket. Without a key, the local ones are foreign.
 func (c Catalog) List(ctx context.Context, key wire.PublicKey) ([]backup.Entry, error) {
+	return c.listAll(ctx, key, nil)
+}
+
+// ListAs is like [Catalog.List], but also recognises the backups from before a rekey, if the bucket
+// has a record of it. The key may be zero.
+func (c Catalog) ListAs(ctx context.Context, key wire.PrivateKey, warn func(string)) ([]backup.Entry, error) {
+	list, err := c.List(ctx, key.Public())
+	bucket := c.Offsite(key.Public())
+	if err != nil || bucket == nil || key.IsZero() || !slices.ContainsFunc(list, func(e backup.Entry) bool { return !e.Ours }) {
+		return list, err
+	}
+	former, err := bucket.FormerKeys(ctx, key)
+	if err != nil {
+		warn("any backups from before a rekey are listed as another relay's: " + display.OneLine(err))
+	}
+	if len(former) == 0 {
+		return list, nil
+	}
+	list, err = c.listAll(ctx, key.Public(), former)
+	return backup.AdoptFormer(list, former), err
+}
+
+func (c Catalog) listAll(ctx context.Context, key wire.PublicKey, former []string) ([]backup.Entry, error) {
 	list, err := c.ListFolder(ctx, key)
 	at, ok := c.Bucket()
 	if err != nil || !ok {
@@ -79,6 +102,10 @@ func (c Catalog) List(ctx context.Context, key wire.PublicKey) ([]backup.Entry, 
 		remote, err := f.ListAll(ctx)
 		if err != nil {
 			return nil, err
+		}
+		if slices.Contains(former, f.Fingerprint()) {
+			list = append(list, offsite.FormerEntries(remote, time.Now())...)
+			continue
 		}
 		for _, e := range offsite.Entries(remote, time.Now()) {
 			if !key.IsZero() && f.Fingerprint() != key.Fingerprint() {

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -13,7 +14,8 @@ import (
 
 // Find returns the entry that has name as its path, URL or file name. It prefers a
 // verified one, and then a local one. A folder and the bucket number their backups separately,
-// so a file name also finds the bucket's only backup of that second. The error is errkind.ErrNotFound.
+// so a file name also finds the bucket's only backup of that second. The error is errkind.ErrNotFound,
+// or errkind.ErrBadRequest if backups of two keys have the name.
 //
 // Unless a backup has that name, [Latest] finds the newest one. That has another error
 // if the list is incomplete, or the newest backup cannot be read from here.
@@ -25,6 +27,8 @@ func Find(list []backup.Entry, name string) (found backup.Entry, err error) {
 		usable := e.Ours && e.Receipt.SHA256 != ""
 		mayConcernIt := named || e.Receipt.File == "" // an unreadable location may have the backup
 		switch {
+		case usable && named && found.Path != "" && e.Receipt.RelayKey != found.Receipt.RelayKey: // numbers restart under a new key
+			return backup.Entry{}, fmt.Errorf("%w: two backups have that name: use %s or %s", errkind.ErrBadRequest, found.Path, e.Path)
 		case usable && named && isPreferred(e, found):
 			found = e
 		case usable && offsite.IsURL(e.Path) && backupNumber().ReplaceAllString(filepath.Base(e.Path), "") == backupNumber().ReplaceAllString(name, ""):
@@ -37,11 +41,16 @@ func Find(list []backup.Entry, name string) (found backup.Entry, err error) {
 	case found.Path != "":
 		return found, nil
 	case IsLatest(name):
-		return findLatest(list)
+		return findLatest(ofCurrentKey(list))
 	case len(copies) == 1:
 		return copies[0], nil
 	}
 	return found, fmt.Errorf("%w: this relay has no backup %.200q: %s", errkind.ErrNotFound, name, hint)
+}
+
+// ofCurrentKey returns list without the backups from before a rekey.
+func ofCurrentKey(list []backup.Entry) []backup.Entry {
+	return slices.DeleteFunc(slices.Clone(list), func(e backup.Entry) bool { return e.FormerKey })
 }
 
 // isPreferred reports whether e is a better match than found, which is zero if there is none yet.
@@ -62,7 +71,7 @@ func FindAny(list []backup.Entry, name string) (backup.Entry, error) {
 		return e, err
 	}
 	named := slices.DeleteFunc(slices.Clone(list), func(e backup.Entry) bool { return !offsite.IsURL(e.Path) || filepath.Base(e.Path) != name })
-	if len(named) == 1 {
+	if len(named) == 1 && !errors.Is(err, errkind.ErrBadRequest) {
 		return named[0], nil
 	}
 	return e, err

@@ -162,7 +162,7 @@ func SkipWarnings(list []backup.Entry, name string, found backup.Entry) (warning
 	if !MeansLatest(name, found.Path) {
 		return nil
 	}
-	for _, e := range skippedBackups(list, found) {
+	for _, e := range skippedBackups(ofCurrentKey(list), found) {
 		warnings = append(warnings, describeSkipped(e.Path))
 	}
 	return warnings

@@ -153,6 +153,10 @@ func backupLines(e kit.Env, d kit.Detail[backupRow]) []string {
 		}
 		facts = slices.Insert(facts, 1+i, fact(label, other.Path))
 	}
+	if r.Copies[0].FormerKey {
+		facts = slices.DeleteFunc(facts, func(f describe.Fact) bool { return f.Label == "relay key" })
+		facts = append(facts, fact("relay key", m.Fingerprint+", from before a rekey; a restore keeps the current key"))
+	}
 	if r.drill != nil {
 		facts = append(facts, alarmIf(!r.drill.Passed, "drilled", e.Ago(r.drill.At)+", "+r.drill.Verdict()))
 	}

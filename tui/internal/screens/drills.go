@@ -159,7 +159,7 @@ func drillDialog(e kit.Env, selected []backupRow) kit.Dialog {
 
 // defaultDrillFile returns the newest verified backup: the off-site copy, if there is one.
 func defaultDrillFile(list []backup.Entry) string {
-	good := slices.DeleteFunc(slices.Clone(list), func(e backup.Entry) bool { return !e.Verified })
+	good := slices.DeleteFunc(slices.Clone(list), func(e backup.Entry) bool { return !e.Verified || e.FormerKey })
 	if e, ok := kit.FindByID(good, describe.PlaceBucket, describe.PlaceOf); ok {
 		return e.Path
 	}

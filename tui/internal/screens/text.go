@@ -48,7 +48,7 @@ func countIfAny(n int64) string {
 // stateTones has the tones of the words in a column of states.
 var stateTones = map[string]widget.Tone{
 	"live": widget.Good, "online": widget.Good, "ok": widget.Good, "verified": widget.Good, "passed": widget.Good, "delivered": widget.Good, "active": widget.Good,
-	"pending": widget.Warn, "running": widget.Warn, "held": widget.Warn, "hash only": widget.Warn, "after restore": widget.Warn, "foreign copy": widget.Warn,
+	"pending": widget.Warn, "running": widget.Warn, "held": widget.Warn, "hash only": widget.Warn, "after restore": widget.Warn, "before rekey": widget.Warn, "foreign copy": widget.Warn,
 	"FAILED": widget.Alarm, "no": widget.Faint, "replaced": widget.Chart,
 }
 

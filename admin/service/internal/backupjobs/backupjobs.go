@@ -74,6 +74,7 @@ type Manager struct {
 	uploading    atomic.Bool                // a run of JobBackup has written its file
 	spaceHold    spaceHold
 	filesInUse   filesInUse
+	former       formerKeys
 }
 
 // New returns a Manager. It performs no I/O.

@@ -3,6 +3,7 @@ package backupjobs
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
@@ -10,53 +11,57 @@ import (
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
-// findOffsite returns a backup in the relay's own folder by its URL or name, or the
-// newest verified one for "". The relay does not use its credentials for other URLs.
-func (m *Manager) findOffsite(ctx context.Context, source string) (offsite.Backup, error) {
+// findOffsite returns a backup by its URL or name, or the newest verified one for "". A URL may be
+// in the relay's own folder or a former key's. The relay does not use its credentials for any other.
+func (m *Manager) findOffsite(ctx context.Context, source string) (folder *offsite.Folder, b offsite.Backup, err error) {
 	if m.Bucket == nil {
-		return offsite.Backup{}, fmt.Errorf("%w: this relay has no bucket: set MBX_BACKUP_URL", errkind.ErrBadRequest)
+		return nil, b, fmt.Errorf("%w: this relay has no bucket: set MBX_BACKUP_URL", errkind.ErrBadRequest)
 	}
+	folder = m.Bucket
 	if offsite.IsURL(source) {
 		at, err := offsite.ParseURL(source)
 		if err != nil {
-			return offsite.Backup{}, fmt.Errorf("%w: %w", errkind.ErrBadRequest, err)
+			return nil, b, fmt.Errorf("%w: %w", errkind.ErrBadRequest, err)
 		}
-		folder, name, err := m.Bucket.Client().Resolve(ctx, at, m.Folder.Key)
+		named, name, err := m.Bucket.Client().Resolve(ctx, at, m.Folder.Key)
 		if err != nil {
-			return offsite.Backup{}, fmt.Errorf("look up %s: %w", at, err)
+			return nil, b, fmt.Errorf("look up %s: %w", at, err)
 		}
-		source = name
-		if folder.URL() != m.Bucket.URL() {
-			return offsite.Backup{}, fmt.Errorf("%w: %s is not in this relay's folder, %s", errkind.ErrBadRequest, at, m.Bucket.URL())
+		own := append(m.formerFolders(m.FormerKeys(ctx)), m.Bucket)
+		i := slices.IndexFunc(own, func(f *offsite.Folder) bool { return f.URL() == named.URL() })
+		if i < 0 {
+			return nil, b, fmt.Errorf("%w: %s is not in this relay's folder, %s", errkind.ErrBadRequest, at, m.Bucket.URL())
 		}
+		folder, source = own[i], name
 	}
-	return m.Bucket.Find(ctx, source)
+	b, err = folder.Find(ctx, source)
+	return folder, b, err
 }
 
 func (m *Manager) verifyOffsite(ctx context.Context, source string, opts backup.VerifyOptions) (backup.Report, error) {
-	b, err := m.findOffsite(ctx, source)
+	folder, b, err := m.findOffsite(ctx, source)
 	if err != nil {
 		return backup.Report{}, err
 	}
 	opts.Scratch = m.Folder.Scratch(2 * b.Receipt.Bytes)
 	advisor := m.advisor()
 	advisor.FreeForCopies(ctx, opts.Scratch, 2, b.Receipt)
-	report, err := m.Bucket.Verify(ctx, b, opts)
+	report, err := folder.Verify(ctx, b, opts)
 	m.markOffsite(ctx, b, report, err)
-	report.MarkCleared = report.Good && m.Bucket.Cleared(ctx, b)
+	report.MarkCleared = report.Good && folder.Cleared(ctx, b)
 	return report, advisor.Explain(err)
 }
 
 // drillOffsite drills the backup at source, or the newest verified one for "".
 func (m *Manager) drillOffsite(ctx context.Context, source string, o drill.Options, space *backup.Reclaimer) (drill.Receipt, error) {
-	b, err := m.findOffsite(ctx, source)
+	folder, b, err := m.findOffsite(ctx, source)
 	if err != nil {
 		return drill.Receipt{}, err
 	}
 	if b.Foreign {
 		return drill.Receipt{}, fmt.Errorf("%w: another relay with this key wrote %s: drill it on that relay", errkind.ErrBadRequest, b.Path)
 	}
-	for _, e := range m.folderWorker.scanNow(ctx, m.FolderTimeout).list {
+	for _, e := range backup.AdoptFormer(m.folderWorker.scanNow(ctx, m.FolderTimeout).list, o.FormerKeys) {
 		if e.Verified && e.Receipt.SHA256 == b.Receipt.SHA256 {
 			o.File = e.Path
 		}
@@ -77,8 +82,8 @@ func (m *Manager) drillOffsite(ctx context.Context, source string, o drill.Optio
 		m.markOffsite(ctx, b, r, err)
 		return nil
 	}
-	r, err := drill.RunOffsite(ctx, m.Bucket, b, o)
-	if err == nil && r.Passed && m.copiesMail() {
+	r, err := drill.RunOffsite(ctx, folder, b, o)
+	if err == nil && r.Passed && folder == m.Bucket && m.copiesMail() {
 		err = m.bucketWorker.drillMail(ctx, &r, b, o)
 	}
 	return r, err

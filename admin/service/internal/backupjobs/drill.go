@@ -76,7 +76,7 @@ func (m *Manager) runDrill(ctx context.Context, t *jobs.Task, a admin.DrillArgs,
 	if err != nil {
 		return o, err
 	}
-	opts := drill.Options{Name: label, Key: m.Key, Limits: m.Relay.Limits(), Identities: ids, Version: m.Version, Log: m.Log, Now: m.Now, Progress: t.Progress}
+	opts := drill.Options{Name: label, Key: m.Key, FormerKeys: m.FormerKeys(ctx), Limits: m.Relay.Limits(), Identities: ids, Version: m.Version, Log: m.Log, Now: m.Now, Progress: t.Progress}
 	space := m.Reclaimer(t.AskedBy)
 	defer func() { o.removed, err = space.Dropped(), space.Explain(err) }()
 	var r drill.Receipt

@@ -46,7 +46,7 @@ func (m *Manager) planDrill(ctx context.Context, q jobs.Request) (effect string,
 		return "", err
 	}
 	if m.bucketWorker != nil {
-		if _, err = m.findOffsite(ctx, ""); errors.Is(err, fs.ErrNotExist) {
+		if _, _, err = m.findOffsite(ctx, ""); errors.Is(err, fs.ErrNotExist) {
 			err = fmt.Errorf("%w: %w", errkind.ErrNotFound, err)
 		}
 		return testRestore, err

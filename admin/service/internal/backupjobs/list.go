@@ -3,7 +3,9 @@ package backupjobs
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
@@ -43,8 +45,15 @@ func NewestVerified(list []backup.Entry) *backup.Entry {
 	return nil
 }
 
-// List returns the backups in the folder, then those in the bucket; see service.Local.Backups.
+// List returns the backups in the folder, then those in the bucket, and then those of former
+// keys; see service.Local.Backups.
 func (m *Manager) List(ctx context.Context) ([]backup.Entry, error) {
+	former := m.FormerKeys(ctx)
+	list, err := m.listLocations(ctx, former)
+	return backup.AdoptFormer(list, former), err
+}
+
+func (m *Manager) listLocations(ctx context.Context, former []string) ([]backup.Entry, error) {
 	v := m.folderWorker.scanNow(ctx, listTimeouts*m.FolderTimeout)
 	switch {
 	case v.err != nil && m.bucketWorker == nil:
@@ -59,7 +68,7 @@ func (m *Manager) List(ctx context.Context) ([]backup.Entry, error) {
 		m.bucketWorker.requestAudit()
 		return append(v.list, backup.Entry{Path: m.Bucket.URL(), Ours: true, Problem: err.Error()}), nil
 	}
-	return append(v.list, offsite.Entries(list, m.now())...), nil
+	return slices.Concat(v.list, offsite.Entries(list, m.now()), m.listFormer(ctx, former)), nil
 }
 
 // EachLocation calls visit with the backups in each location, newest first. For the bucket,
@@ -71,6 +80,14 @@ func (m *Manager) EachLocation(ctx context.Context, visit func([]backup.Entry, e
 	visit(m.Folder.UpgradeCopies())
 	if m.bucketWorker != nil {
 		visit(m.bucketWorker.listEntries(ctx))
+		for _, e := range m.listFormer(ctx, m.FormerKeys(ctx)) {
+			e.Ours = false // retention never removes it
+			if e.Receipt.File == "" {
+				visit(nil, errors.New(e.Problem))
+			} else {
+				visit([]backup.Entry{e}, nil)
+			}
+		}
 	}
 }
 
@@ -90,6 +107,7 @@ func (b *bucket) listEntries(ctx context.Context) (entries []backup.Entry, err e
 // Prune removes the backups that retention does not keep, in the folder and in the bucket.
 func (m *Manager) Prune(ctx context.Context, dryRun bool, actor, reason string) ([]backup.Decision, error) {
 	done, err := m.folderWorker.pruneBackups(ctx, dryRun, actor, reason)
+	done = backup.ExplainFormer(done, m.FormerKeys(ctx))
 	if err == nil && m.bucketWorker != nil {
 		var more []backup.Decision
 		more, err = m.bucketWorker.pruneBackups(ctx, dryRun, actor, reason)
@@ -104,14 +122,14 @@ func (m *Manager) Prune(ctx context.Context, dryRun bool, actor, reason string) 
 // Download writes the backup at a path or URL from [Manager.List] to w, from offset on.
 func (m *Manager) Download(ctx context.Context, path string, offset int64, w io.Writer) error {
 	if offsite.IsURL(path) {
-		b, err := m.findOffsite(ctx, path)
+		folder, b, err := m.findOffsite(ctx, path)
 		if err != nil {
 			return err
 		}
 		if offset > 0 {
-			return m.Bucket.DownloadRest(ctx, b, offset, w)
+			return folder.DownloadRest(ctx, b, offset, w)
 		}
-		return m.Bucket.Download(ctx, b, w, nil)
+		return folder.Download(ctx, b, w, nil)
 	}
 	file, err := safefile.Open(path)
 	if err != nil {

@@ -62,11 +62,15 @@ func (e *env) addEvidence(tx store.Tx, at time.Time, entry any) error {
 
 // logPrune records the backups that a prune has removed, if there are any.
 func (e *env) logPrune(ctx context.Context, done []backup.Decision, actor, reason string) error {
-	removed := backup.RemovedPaths(done)
-	if len(removed) == 0 {
+	if len(backup.RemovedPaths(done)) == 0 {
 		return nil
 	}
-	return e.appendLog(ctx, "backup-prune", map[string]any{
-		"v": 1, "type": "relay-backup-prune", "actor": actor, "reason": reason, "removed": removed, "kept": len(done) - len(removed),
-	})
+	return e.appendLog(ctx, opPrune, pruneLogEntry(done, actor, reason))
+}
+
+const opPrune = "backup-prune"
+
+func pruneLogEntry(done []backup.Decision, actor, reason string) map[string]any {
+	removed := backup.RemovedPaths(done)
+	return map[string]any{"v": 1, "type": "relay-backup-prune", "actor": actor, "reason": reason, "removed": removed, "kept": len(done) - len(removed)}
 }

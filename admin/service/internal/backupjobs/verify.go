@@ -39,8 +39,7 @@ func (m *Manager) verifyBackup(ctx context.Context, t *jobs.Task, a admin.Verify
 	if offsite.IsURL(path) {
 		verify = m.verifyOffsite
 	}
-	access, _ := m.Source.RevocationRecord(ctx) // without it, only the current key is accepted
-	report, err := verify(ctx, path, backup.VerifyOptions{Key: m.Folder.Key, FormerKeys: access.FormerKeys, Identities: ids, Progress: t.Progress, Now: m.Now})
+	report, err := verify(ctx, path, backup.VerifyOptions{Key: m.Folder.Key, FormerKeys: m.FormerKeys(ctx), Identities: ids, Progress: t.Progress, Now: m.Now})
 	if len(report.Checks) > 0 && !errors.Is(err, backup.ErrUnchecked) {
 		o.result = report
 	}

@@ -3,6 +3,7 @@ package backupcmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 func NewBackups(e cmdutil.Streams) *cobra.Command {
@@ -31,6 +33,7 @@ its NAME. STATUS is one of:
 
   verified       every copy is good
   after restore  the same, and it is a copy of a restored store
+  before rekey   the same, and it has a former relay key; it is never "latest"
   BAD COPY       one copy is damaged, and another is good
   foreign copy   one copy is not this relay's, and another is good
   INVALID        it is damaged
@@ -38,7 +41,8 @@ its NAME. STATUS is one of:
 
 In a pipe, each copy is a row: first the folder's, then the bucket's. The order follows
 their numbers, not the clock. The folder and the bucket number their backups separately,
-so one backup may have two numbers.
+so one backup may have two numbers. Backups from before a rekey come last, and have
+their own numbers.
 
 Stores that a restore has replaced, and copies from before a migration, are listed
 afterwards on standard error. --replaced lists only those, also as JSON.`,
@@ -78,8 +82,9 @@ func BindList(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 func listBackups(ctx context.Context, e cmdutil.Streams, target *connect.Target, s config.Settings) (list []backup.Entry, err error) {
 	if !target.Remote() {
 		if exists, err := storage.Locate(s).Available(ctx); err == nil && !exists {
+			warn := func(text string) { cmdutil.WarnEvenIfQuiet(e, text) }
 			key, _, _ := storage.ReadKey(s, storage.KeyExisting) // without a key, local backups are listed as foreign
-			if list, err = s.Catalog().List(ctx, key.Public()); err != nil || len(list) > 0 || s.BackupURL != "" {
+			if list, err = s.Catalog().ListAs(ctx, key, warn); err != nil || len(list) > 0 || s.BackupURL != "" {
 				return list, classify.Admin(err)
 			}
 		}
@@ -146,20 +151,50 @@ folder. Their copies in a bucket stay.
 
 --replaced removes no backup. It asks for confirmation, and removes the stores that
 restores have replaced and the copies from before migrations. You can then no longer go
-back to them. NAMEs select some of them. A file that a pending restore needs is kept.`,
+back to them. NAMEs select some of them. A file that a pending restore needs is kept.
+
+--old-keys asks for confirmation, and deletes the backups of former relay keys and those
+encrypted to an age key that is no longer a recipient. It covers the backup folder and
+the bucket, with its old versions. Revocation records and waiting mail stay.
+
+  - It refuses until a backup under the current keys has passed a drill that restored
+    it: the off-site copy, if there is a bucket.
+  - Only an identity shows the age key of a backup from before 0.13.0. If the relay has
+    none, add --identity.
+  - It keeps a backup if it cannot tell its key, if another store or relay may need it,
+    or if a restore does. It says why, and exits with 3 unless it is a dry run.
+  - It names the encrypted copies from before a migration, and leaves them to --replaced.
+  - After an interruption, run it again.`,
 		Example: `  agentmbx relay backups prune --dry-run
   agentmbx relay backups prune --store-dir ./data --json
   agentmbx relay backups prune NAME NAME
-  agentmbx relay backups prune --replaced`,
+  agentmbx relay backups prune --replaced
+  agentmbx relay backups prune --old-keys --dry-run`,
 		Args: cobra.ArbitraryArgs,
 	}
 	target := connect.Bind(cmd, "backup-dir")
 	replaced := cmd.Flags().Bool("replaced", false, "remove replaced stores and copies from before a migration instead")
+	oldKeys := cmd.Flags().Bool("old-keys", false, "delete the backups that replaced keys protect instead")
+	var identity string
+	cmdutil.File.FlagVar(cmd, &identity, "identity", "", "with --old-keys, an age identity `file` on this machine")
+	cmdutil.Check(cmd, func(names []string) error {
+		switch {
+		case *oldKeys && *replaced:
+			return errkind.Usage(errors.New("use either --old-keys or --replaced"))
+		case *oldKeys && len(names) > 0:
+			return errkind.Usage(errors.New("--old-keys takes no NAME"))
+		case !*oldKeys && identity != "":
+			return errkind.Usage(errors.New("--identity requires --old-keys"))
+		}
+		return nil
+	})
 	flags := cmdutil.BindAction(cmd, false)
-	cmd.Flag("yes").Usage = "with NAMEs or --replaced, do not ask for confirmation"
+	cmd.Flag("yes").Usage = "with NAMEs, --replaced or --old-keys, do not ask for confirmation"
 	return target.SettingsBuilder(e).Action(flags, func(ctx context.Context, s config.Settings, names []string) (_ *cmdutil.Result, err error) {
 		var list []backup.Decision
 		switch {
+		case *oldKeys:
+			return pruneOldKeys(ctx, e, target, s, identity, flags)
 		case *replaced:
 			list, err = pruneReplaced(ctx, e, target, s, names, flags)
 		case len(names) > 0:

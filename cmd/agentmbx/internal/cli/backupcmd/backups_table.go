@@ -59,6 +59,9 @@ func printBackups(e cmdutil.Streams, list []backup.Entry) error {
 		if b.Receipt.AfterRestore { // scripts read the columns
 			fmt.Fprintf(e.Err, "note: %s was taken after a restore\n", displayName(b.Path))
 		}
+		if b.FormerKey && b.Verified {
+			fmt.Fprintf(e.Err, "note: %s was taken before a rekey\n", displayName(b.Path))
+		}
 	}
 	if err := backupColumns(e, d).Print(e.Out, copies); err != nil {
 		return err
