@@ -3,6 +3,7 @@
 package powercut
 
 import (
+	"cmp"
 	"strings"
 	"syscall"
 )
@@ -16,6 +17,8 @@ type procedure struct {
 	// rewind starts every attempt from the disk as it was before the first. It suits
 	// commands whose only effects are on the disk.
 	rewind bool
+	// syncs, if set, replaces anySync, to leave out the steps that other tests cover.
+	syncs string
 	// prepare, if set, runs before each attempt.
 	prepare func()
 	// run runs the command to its end, and returns what it reported, or "".
@@ -31,6 +34,7 @@ type procedure struct {
 // sync of a folder, a database or the store's WAL, and fails or kills the procedure at a
 // sample of all steps.
 func (m *machine) sweep(p procedure) {
+	p.syncs = cmp.Or(p.syncs, anySync)
 	var start *disk
 	if p.rewind {
 		start = m.powerOff()
@@ -56,7 +60,7 @@ func (m *machine) sweep(p procedure) {
 
 	var steps []call
 	for step := 0; steps == nil; step++ {
-		f := &fault{pattern: anySync, skip: step, errno: errKilled}
+		f := &fault{pattern: p.syncs, skip: step, errno: errKilled}
 		reported := attempt(f)
 		if !f.hit() {
 			if steps = f.calls(); reported == "" || len(steps) == 0 {
@@ -77,7 +81,7 @@ func (m *machine) sweep(p procedure) {
 	}
 	m.Logf("%d steps", len(steps))
 
-	for _, f := range m.faultsFor(steps) {
+	for _, f := range m.faultsFor(p.syncs, steps) {
 		reported := attempt(f)
 		if f.hit() {
 			m.requireExit(f)
@@ -92,14 +96,14 @@ func (m *machine) sweep(p procedure) {
 	}
 }
 
-func (m *machine) faultsFor(steps []call) (faults []*fault) {
+func (m *machine) faultsFor(syncs string, steps []call) (faults []*fault) {
 	for i, step := range steps {
 		if step.verb == "fsyncdir" || strings.HasSuffix(step.path, ".db") || strings.HasSuffix(step.path, "relay.db-wal") {
-			faults = append(faults, &fault{pattern: anySync, skip: i, errno: m.diskError()})
+			faults = append(faults, &fault{pattern: syncs, skip: i, errno: m.diskError()})
 		}
 	}
 	for _, errno := range []syscall.Errno{m.diskError(), errKilled} {
-		faults = append(faults, &fault{pattern: anySync, skip: m.random.IntN(len(steps)), errno: errno})
+		faults = append(faults, &fault{pattern: syncs, skip: m.random.IntN(len(steps)), errno: errno})
 	}
 	return faults
 }

@@ -63,7 +63,7 @@ func alertForToken(tx store.Tx, at time.Time, t relay.TokenGrant) error {
 		expiry = "expires at " + display.Time(t.ExpiresAt)
 	}
 	return tx.AddAlert(store.Alert{At: at, Kind: alert.KindTokenCreated,
-		Text: fmt.Sprintf("the admin token %s was created with %s; it has %s access, and %s; if you did not expect that, see docs/operate/admin.md#an-admin-laptop-was-stolen",
+		Text: fmt.Sprintf("the admin token %s was created with %s; it has %s access, and %s; if you did not expect that, see docs/operate/stolen-laptop.md",
 			t.Name, creator, t.Permission(), expiry)})
 }
 

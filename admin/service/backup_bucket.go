@@ -47,6 +47,12 @@ func MergeBucket(ctx context.Context, o MergeOptions) error {
 	return m.MergeAtStart(ctx, o.Replaced, o.ReadOnly)
 }
 
+// HasNewestRecord reports whether the store lacks nothing of the newest revocation record in folder.
+// It needs no key, because the store names the record that it last wrote or merged.
+func HasNewestRecord(ctx context.Context, st Store, folder *offsite.Folder) (bool, error) {
+	return backupjobs.HasNewestRecord(ctx, st, folder)
+}
+
 // FlushRevocations uploads the revocations, denials and rotations that are not in the
 // bucket yet. It is for a command, or a relay that has stopped its jobs. If a shared store
 // has a leader, the upload is left to it.

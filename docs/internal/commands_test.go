@@ -30,7 +30,7 @@ var run = []string{
 	"docs/deploy/agentmbx-0.5.md", "docs/deploy/upgrade.md",
 	"docs/operate/access.md", "docs/operate/admin.md", "docs/operate/alerts.md", "docs/operate/backups.md",
 	"docs/operate/configuration.md", "docs/operate/contexts.md", "docs/operate/monitor.md", "docs/operate/move.md",
-	"docs/operate/offsite.md", "docs/operate/queues.md", "docs/operate/relay-key.md", "docs/operate/restore.md",
+	"docs/operate/offsite.md", "docs/operate/queues.md", "docs/operate/relay-key.md", "docs/operate/restore.md", "docs/operate/stolen-laptop.md",
 	"docs/troubleshoot/README.md", "docs/troubleshoot/bucket.md", "docs/troubleshoot/disk.md", "docs/troubleshoot/two-relays.md",
 }
 

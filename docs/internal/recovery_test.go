@@ -63,13 +63,20 @@ agentmbx() { # as "Keep the identity off the relay" says
 }`},
 }
 
+// newKey returns the script that puts a new relay key in the old one's place, unless rekey does that.
+func (k keySetup) newKey() string {
+	if k.keyFile {
+		return ""
+	}
+	return `echo "MBX_RELAY_KEY=$("$DOCS_BINARY" relay keygen)" >>"$env_file"`
+}
+
 // afterScene returns the procedure that runs script and then one section of a page.
 func afterScene(page, section, what, script string) procedure {
 	return procedure{page: page, sections: []string{section}, scenes: []scene{{section, what, script}}}
 }
 
 func (k keySetup) procedures() []procedure {
-	rekey := "Rekey the store"
 	const loseMachine = `
 cp "$env_file" "$usb/"
 lose_store
@@ -78,7 +85,6 @@ COPY=$(ls "$usb"/relay-*"$suffix")
 FILE=$COPY`
 	newMachine := []procedure{afterScene(restorePage, "On a new machine", "only the copies are left", loseMachine)}
 	if k.keyFile {
-		rekey = "If the key is in a file"
 		newMachine = []procedure{
 			afterScene(restorePage, "If you saved a key file", "only the copies are left", `cp "$store/relay.key" "$usb/"`+loseMachine),
 			{page: restorePage, sections: []string{"On a new machine"}},
@@ -107,17 +113,20 @@ printf 'not a SQLite header' 1<>"$store/relay.db"`}}},
 		afterScene(restorePage, "After a volume snapshot or file copy", "the key and the kind of backup are unchanged", `
 [ "$(relay_key)" = "$OLD_FINGERPRINT" ]
 check_kind "$(agentmbx relay backup | awk '$1 == "backup" { print $2 }')"`),
-		afterScene(relayKeyPage, rekey, "a host uses the relay, whose key is stolen or whose key file is lost", `
+		afterScene(relayKeyPage, "The relay key", "a host uses the relay, whose key is stolen or whose key file is lost", `
 "$DOCS_BINARY" init --name laptop
 "$DOCS_BINARY" relay set https://relay.example --invite "$(agentmbx relay admin invites create --link=false)"
-rm -f "$store/relay.key"`),
-		afterScene(relayKeyPage, rekey, "the host confirms the new key; then key and store are lost, and a copied file is restored", `
+rm -f "$store/relay.key"
+`+k.newKey()),
+		afterScene(relayKeyPage, "The relay key", "the host confirms the new key; then key and store are lost, and a copied file is restored", `
 check_rekeyed
 "$DOCS_BINARY" relay set https://relay.example --key "$(relay_key)"
 lose_store
 lose_key
 configure
-agentmbx relay restore "$COPY" --key-lost`),
+agentmbx relay restore "$COPY" --key-lost
+OLD_FINGERPRINT=$(sed -n 's/.*"relay_fingerprint": *"\([^"]*\)".*/\1/p' "$COPY.json")
+`+k.newKey()),
 		{page: "docs/deploy/upgrade.md", scenes: []scene{
 			{"Upgrade", "the relay is running", "check_rekeyed"},
 		}},
@@ -155,17 +164,32 @@ func TestRecoveryCommands(t *testing.T) {
 	}
 }
 
-// offsiteProcedures adds a bucket to the relay that the script start has started.
-func offsiteProcedures(start string) []procedure {
-	return []procedure{
-		{page: offsitePage, scenes: []scene{
-			{"Set up", "the operator has filled in the page's variables", recoveryHelpers + start + `
+// addBucket gives the relay the variables of a session from newSessionWithBucket.
+const addBucket = `
 while IFS== read -r name value; do
 	case $name in
 	AWS_ENDPOINT_URL | AWS_ACCESS_KEY_ID | AWS_SECRET_ACCESS_KEY) from=DOCS_$name && value=${!from} ;;
 	esac
 	[ -z "$name" ] || echo "$name=$value"
-done <<<"$DOCS_VARIABLES" >>"$env_file"`},
+done <<<"$DOCS_VARIABLES" >>"$env_file"`
+
+func newSessionWithBucket(t *testing.T) *session {
+	s := newSession(t)
+	s.env = append(s.env, "DOCS_AWS_ENDPOINT_URL="+s3test.Start(t).URL,
+		"DOCS_AWS_ACCESS_KEY_ID="+s3test.AccessKeyID, "DOCS_AWS_SECRET_ACCESS_KEY="+s3test.SecretAccessKey)
+	for _, b := range read(t, offsitePage).blocks {
+		if b.lang == "text" {
+			s.env = append(s.env, "DOCS_VARIABLES="+s.local(b.text))
+		}
+	}
+	return s
+}
+
+// offsiteProcedures adds a bucket to the relay that the script start has started.
+func offsiteProcedures(start string) []procedure {
+	return []procedure{
+		{page: offsitePage, scenes: []scene{
+			{"Set up", "the operator has filled in the page's variables", recoveryHelpers + start + addBucket},
 			{"Restore by hand", "the relay has lost its volume and restored itself", `
 lose_store
 systemctl enable --now agentmbx-relay
@@ -177,10 +201,10 @@ systemctl enable --now agentmbx-relay
 lose_store
 lose_key
 OLD_FINGERPRINT=$(agentmbx relay backups | grep -oE '[0-9a-f]{4}(-[0-9a-f]{4}){3}' | sed -n 1p)`),
-		{page: relayKeyPage, sections: []string{"Rekey the store"}},
+		afterScene(relayKeyPage, replaceSection, "the operator will confirm", confirmChanges),
+		{page: relayKeyPage, sections: []string{"Backups of the old keys"}},
 		afterScene(backupsPage, "Rehearse a recovery", "a spare machine has only the variables", `
 check_rekeyed
-agentmbx relay backup
 lose_store`),
 	}
 }
@@ -199,15 +223,8 @@ printf '%s\n' "MBX_RELAY_KEY=$(<"$store/relay.key")" "MBX_BACKUP_AGE_IDENTITY=$(
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			requireProgram(t, "bash", "curl", "awk", "sed")
-			s := newSession(t)
-			s.env = append(s.env, "DOCS_AWS_ENDPOINT_URL="+s3test.Start(t).URL,
-				"DOCS_AWS_ACCESS_KEY_ID="+s3test.AccessKeyID, "DOCS_AWS_SECRET_ACCESS_KEY="+s3test.SecretAccessKey)
-			for _, b := range read(t, offsitePage).blocks {
-				if b.lang == "text" {
-					s.env = append(s.env, "DOCS_VARIABLES="+s.local(b.text))
-				}
-			}
-			s.follow(offsiteProcedures(start))
+			requireNamespaces(t)
+			newSessionWithBucket(t).follow(offsiteProcedures(start))
 		})
 	}
 }
@@ -226,41 +243,5 @@ func TestEveryRecoveryBlockRuns(t *testing.T) {
 				t.Errorf("%s:%d: no procedure runs the section %q", name, b.line, b.section)
 			}
 		}
-	}
-}
-
-// An operator's shell continues after a failed command. It must not start the relay with the stolen key.
-//
-//test:slow
-func TestFailedRekeyLeavesRelayStopped(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct{ name, section, fault string }{
-		{"sed fails", "Rekey the store", `sed() { false; }`},
-		{"keygen fails", "Rekey the store", `agentmbx() { [ "$2" != keygen ] && command agentmbx "$@"; }`},
-		{"new key is not saved", "Rekey the store", `printf() { false; }`},
-		{"wrong fingerprint", "Rekey the store", `OLD_FINGERPRINT=0000-0000-0000-0000`},
-		{"wrong procedure", "If the key is in a file", ""},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			t.Parallel()
-			requireProgram(t, "bash", "curl", "awk", "sed")
-			newSession(t).follow([]procedure{
-				afterScene(relayKeyPage, c.section, "a command will fail", recoveryHelpers+initRelay+`
-systemctl start agentmbx-relay
-stolen=$(relay_key) old_line=$(grep ^MBX_RELAY_KEY= "$env_file")
-OLD_FINGERPRINT=$stolen
-systemctl() { last_action=$1; command systemctl "$@"; }
-set +e
-`+c.fault),
-				afterScene(relayKeyPage, "Rekey the store", "the relay is stopped, and the operator tries again", `
-set -e
-[ "$last_action" = stop ]
-unset -f sed agentmbx printf
-OLD_FINGERPRINT=$stolen`),
-				afterScene(backupsPage, "Take a backup", "the relay has a new key, and the old key is kept for its backups", `
-check_rekeyed
-grep -qxF "# $old_line" "$env_file"`),
-			})
-		})
 	}
 }

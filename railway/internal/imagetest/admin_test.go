@@ -73,7 +73,7 @@ func (o *owner) runCronJob(prefix string) {
 	printed, err := o.execute("", "env", "-i", "-C", o.home, "HOME="+o.home, "LOGNAME=owner", "SHELL=/bin/sh", path, "/bin/sh", "-c", job)
 	testkit.NoError(o.t, err)
 	testkit.Equal(o.t, "the job's output", printed, "")
-	o.run("agentmbx relay verify ~/relay-backups/*.age --identity backup.key")
+	o.run("agentmbx relay verify ~/relay-backups/*.age --identity " + o.exportBackupKey())
 }
 
 func (o *owner) backUpFromCron() {

@@ -32,8 +32,9 @@ type Call struct {
 
 // A Result is what the client then prints, or the command that replaces it.
 type Result struct {
-	Stdout string
-	Exec   []string
+	Stdout     string
+	Exec       []string
+	KillCaller bool // the client then kills the program that ran it
 }
 
 func runClient(name string, args []string) error {
@@ -50,11 +51,26 @@ func runClient(name string, args []string) error {
 	if err := client.Call("platform.Run", call, &result); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
+	if result.KillCaller {
+		return killCallerAfter(result.Exec)
+	}
 	if result.Exec != nil {
 		return syscall.Exec(result.Exec[0], result.Exec, nil)
 	}
 	_, err = fmt.Print(result.Stdout)
 	return err
+}
+
+func killCallerAfter(command []string) (err error) {
+	if command != nil {
+		cmd := exec.Command(command[0], command[1:]...)
+		cmd.Env = []string{}
+		_, err = output(cmd)
+	}
+	if err != nil { // the caller survives, and so reports the failure
+		return err
+	}
+	return syscall.Kill(os.Getppid(), syscall.SIGKILL)
 }
 
 func (p *platform) serveCLI() {
@@ -124,8 +140,15 @@ func (p *platform) Run(call Call, result *Result) (err error) {
 		if command.after != "" && !p.hasRun(command.after) {
 			return fmt.Errorf("run railway %s first", command.after)
 		}
+		if p.killBefore != "" && strings.HasPrefix(call.Line, p.killBefore) {
+			p.killBefore, result.KillCaller = "", true
+			return nil
+		}
 		if command.run != nil {
 			*result, err = command.run(p, call, match)
+		}
+		if p.killAfter != "" && strings.HasPrefix(call.Line, p.killAfter) {
+			p.killAfter, result.KillCaller = "", true
 		}
 		return err
 	}
@@ -142,16 +165,26 @@ func (p *platform) runApply(call Call, _ []string) (Result, error) {
 }
 
 func (p *platform) runList(Call, []string) (Result, error) {
-	list, err := json.MarshalIndent(p.renderVariables(), "", "  ")
+	listed := map[string]*string{}
+	for name, value := range p.renderVariables() {
+		listed[name] = &value
+	}
+	for _, name := range p.sealed {
+		listed[name] = nil
+	}
+	list, err := json.MarshalIndent(listed, "", "  ")
 	return Result{Stdout: string(list)}, err
 }
 
-// runDeployments gives only a status, and does not mark the deployments that failed.
+// runDeployments lists the newest first.
 func (p *platform) runDeployments(Call, []string) (Result, error) {
-	deployments, status := []map[string]string{}, "SUCCESS"
-	for range p.deployments {
-		deployments = append(deployments, map[string]string{"status": status})
-		status = "REMOVED"
+	deployments := []map[string]string{}
+	for i, d := range slices.Backward(p.deployments) {
+		status := d.status()
+		if i < len(p.deployments)-1 && status != "FAILED" {
+			status = "REMOVED"
+		}
+		deployments = append(deployments, map[string]string{"id": fmt.Sprint("deployment-", i+1), "status": status})
 	}
 	list, err := json.MarshalIndent(deployments, "", "  ")
 	return Result{Stdout: string(list)}, err

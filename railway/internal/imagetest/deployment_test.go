@@ -60,6 +60,18 @@ func (d *deployment) isActive() bool { return d != nil && isClosed(d.succeeded) 
 
 func (d *deployment) isDeploying() bool { return !isClosed(d.succeeded) && !isClosed(d.ended) }
 
+func (d *deployment) status() string {
+	switch {
+	case d.isDeploying():
+		return "DEPLOYING"
+	case !isClosed(d.succeeded):
+		return "FAILED"
+	case isClosed(d.ended):
+		return "CRASHED"
+	}
+	return "SUCCESS"
+}
+
 // wait returns when the deployment has succeeded or failed.
 func (d *deployment) wait() error {
 	select {

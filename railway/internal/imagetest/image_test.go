@@ -30,7 +30,8 @@ func TestRailwayImage(t *testing.T) {
 	o.step("undo", func() { o.throughAdminDomain(func() { o.undo(restored) }) })
 	o.step("damaged store that serves", o.repairWithForce)
 	o.step("damaged store that cannot start", o.repairWithVariables)
-	o.step("new key", o.replaceKey)
+	o.step("lost key", o.replaceLostKey)
+	o.step("new keys", o.replaceKeys)
 	o.step("lost volume", o.loseVolume)
 }
 
@@ -51,6 +52,10 @@ func TestRailwayImageUpgrade(t *testing.T) {
 	oldBackup := o.backUpThenChange()
 	o.release(repository, testkit.Program(t))
 
+	o.step("rekey before the upgrade", func() {
+		testkit.Contains(o.t, "the refusal", o.mustFail(o.rekeyCommand()+" --yes"), "must run version 0.13.0")
+		o.run("test ! -e new-keys")
+	})
 	o.step("upgrade", func() { o.upgrade() })
 	o.step("admin domain", o.addAdminDomain)
 	o.step("restore a backup of the release", func() {
@@ -119,6 +124,7 @@ func deployWithoutBucket(t *testing.T) *owner {
 	o.platform.mu.Unlock()
 	const none = ""
 	o.deploy(relayURL, none, none, none, issuerURL, none, "yes")
+	o.removeKeyFiles("relay.key backup.key")
 	o.hosts = startHosts(t)
 	return o
 }

@@ -58,6 +58,7 @@ func (o *owner) failHalfWay(block string) {
 func (o *owner) checkDeployment() {
 	o.platform.builder.checkContext(o.t, o.clone, o.readKeys())
 	o.run("git check-ignore relay.key && git check-ignore backup.key")
+	o.removeKeyFiles("relay.key backup.key")
 	o.waitForCleanCheck()
 	testkit.Contains(o.t, "public metrics", o.mustFail("busybox wget -O - "+serviceURL+"/metrics"), "401 Unauthorized")
 	testkit.WaitUntil(o.t, "a heartbeat arrives", func() bool { return o.edge.heartbeats.Load() > 0 })
@@ -197,24 +198,6 @@ func (o *owner) repairWithVariables() {
 	o.checkRestored(before)
 	testkit.Contains(o.t, "status", o.mustFail("railway ssh -- agentmbx relay status"), "recovery-degraded")
 	o.runInTerminal(o.guide.blocks(o.t, "If the store is damaged", 2)[1], "yes")
-}
-
-func (o *owner) replaceKey() {
-	blocks := o.guide.blocks(o.t, "Replace the relay key", 3)
-	o.backUpThenChange()
-	o.set("OLD_FINGERPRINT", o.find(`relay key +(\S+)`, o.run("railway ssh -- agentmbx relay status")))
-	fingerprint := o.find(`fingerprint: (\S+)`, o.run(blocks[0]))
-	o.run(blocks[0]) // keeps the new key
-	testkit.Equal(o.t, "the backup's key", o.find(`relay key +(\S+)`, o.run(blocks[1])), fingerprint)
-	o.run(quoted(o.t, "mv new.key relay.key"))
-
-	if o.hosts.laptop.sync(o.t).State == "ok" {
-		o.t.Error("a host uses the relay before its owner has confirmed the new key")
-	}
-	o.set("NEW_FINGERPRINT", fingerprint)
-	for _, h := range append([]*host{o.hosts.studio, o.hosts.laptop}, o.hosts.revoked...) {
-		o.run("MBX_HOME=" + h.home + " " + blocks[2])
-	}
 }
 
 func (o *owner) loseVolume() {

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -28,6 +29,8 @@ type owner struct {
 	home, clone, origin string
 	variables           []string // that the guide says to set in the shell
 	screen              strings.Builder
+	passwordManager     []string // the key files that the owner has saved
+	backupKey           string   // the newest backup.key among them
 }
 
 func newOwner(t *testing.T) *owner {
@@ -205,9 +208,14 @@ func (o *owner) checkOutput() {
 
 // readKeys returns the private keys that the owner has saved.
 func (o *owner) readKeys() (keys []string) {
+	texts := slices.Clone(o.passwordManager)
 	for _, file := range testkit.Must(filepath.Glob(o.clone + "/*.key")) {
-		words := strings.Fields(readFile(o.t, file))
-		keys = append(keys, words[len(words)-1]) // after any comments
+		texts = append(texts, readFile(o.t, file))
+	}
+	for line := range strings.Lines(strings.Join(texts, "\n")) {
+		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
+			keys = append(keys, line)
+		}
 	}
 	if len(keys) < 2 {
 		o.t.Fatalf("got %d key files; want the relay's key and the backup key", len(keys))

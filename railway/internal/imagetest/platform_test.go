@@ -40,6 +40,9 @@ type platform struct {
 	image       *image
 	deployments []*deployment
 	commands    []string // every command line that the CLI has received
+	sealed      []string // the variables whose values the CLI does not list
+	// The next command line that starts with one of these kills the program that runs it.
+	killBefore, killAfter string
 }
 
 func startPlatform(t *testing.T) *platform {

@@ -92,7 +92,7 @@ func (r *Reader) PlanSave(s Settings) (files []SavedFile, err error) {
 
 func (r *Reader) envFileOf(s Settings) string {
 	if r.IsService() {
-		return serviceEnvFile
+		return ServiceEnvFile
 	}
 	return filepath.Join(s.StoreDir, storeEnvFile)
 }
@@ -106,7 +106,7 @@ func (r *Reader) WasSaved(s Settings) bool {
 
 // isForOneStart reports whether a setting asks for something that must not be repeated.
 func (st Setting) isForOneStart() bool {
-	return slices.Contains([]string{"init", "restore_from", "MBX_RELAY_RESTORE_FORCE", "MBX_RELAY_REKEY_FROM"}, st.name())
+	return slices.Contains([]string{"init", "restore_from", "MBX_RELAY_RESTORE_FORCE", EnvRekeyFrom}, st.name())
 }
 
 // withoutDefaults removes from an environment file the defaults that an earlier version saved.

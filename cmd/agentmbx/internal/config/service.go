@@ -21,7 +21,7 @@ import (
 // The names in docs/install/agentmbx-relay.service.
 const (
 	serviceStoreDir = "/var/lib/agentmbx-relay"
-	serviceEnvFile  = "/etc/agentmbx/relay.env"
+	ServiceEnvFile  = "/etc/agentmbx/relay.env"
 )
 
 // service is the relay that systemd runs on this machine.
@@ -45,7 +45,7 @@ func findService() *service {
 // installedService is findService for any user. It assumes the default store's folder if the
 // environment file is unreadable.
 func installedService() *service {
-	if _, err := os.Stat(filepath.Dir(serviceEnvFile)); err != nil {
+	if _, err := os.Stat(filepath.Dir(ServiceEnvFile)); err != nil {
 		return nil
 	}
 	u, err := user.Lookup(cmdutil.ServiceUser)
@@ -53,11 +53,11 @@ func installedService() *service {
 		return nil
 	}
 	s := &service{user: u}
-	file, err := safefile.Read(serviceEnvFile, maxEnvFile)
+	file, err := safefile.Read(ServiceEnvFile, maxEnvFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		s.err = fmt.Errorf("read settings: %w", err)
 	}
-	s.vars, s.skipped = parseEnvFile(serviceEnvFile, file, asSystemd)
+	s.vars, s.skipped = parseEnvFile(ServiceEnvFile, file, asSystemd)
 	s.storeDir = filepath.Clean(cmp.Or(s.vars["MBX_RELAY_DIR"].text, serviceStoreDir))
 	return s
 }
@@ -178,7 +178,7 @@ func (s Settings) startCommand(installed *service) string {
 
 // ServiceHint returns how a user other than root reaches the installed service, or "".
 func ServiceHint() string {
-	if _, err := os.Stat(serviceEnvFile); os.Geteuid() == 0 || errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(ServiceEnvFile); os.Geteuid() == 0 || errors.Is(err, fs.ErrNotExist) {
 		return ""
 	}
 	return "to reach the agentmbx-relay service, run the command with sudo; "

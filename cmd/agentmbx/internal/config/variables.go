@@ -41,6 +41,14 @@ const (
 	EnvTokenFile    = "MBX_ACCOUNT_TOKEN_FILE"
 )
 
+// Variables that hold or replace a relay's keys.
+const (
+	EnvKey       = "MBX_RELAY_KEY"
+	EnvRekeyFrom = "MBX_RELAY_REKEY_FROM"
+	EnvIdentity  = "MBX_BACKUP_AGE_IDENTITY"
+	EnvRecipient = "MBX_BACKUP_AGE_RECIPIENT"
+)
+
 // EnvRequireStore keeps a relay whose disk is missing from creating an empty store.
 const EnvRequireStore = "MBX_REQUIRE_STORE"
 

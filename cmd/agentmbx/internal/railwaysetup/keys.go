@@ -11,8 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"filippo.io/age"
-
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
@@ -32,8 +30,7 @@ type KeyFile struct {
 // from given, or else is generated. Nothing is written.
 func (c Changes) LoadKeys(given config.Settings) (files []KeyFile, err error) {
 	key, keyErr := wire.GenerateKey()
-	//lint:ignore SA1019 age before 1.3, which Debian 12 has, opens only classic keys
-	identity, identityErr := age.GenerateX25519Identity()
+	identity, _, identityErr := backup.GenerateIdentity(false)
 	if err := errors.Join(keyErr, identityErr); err != nil {
 		return nil, err
 	}
@@ -42,7 +39,7 @@ func (c Changes) LoadKeys(given config.Settings) (files []KeyFile, err error) {
 		normalise              func([]byte) (string, error)
 	}{
 		{EnvKey, given.Key, key.Seed(), normaliseKey},
-		{EnvIdentity, given.AgeIdentity, identity.String(), normaliseIdentity},
+		{EnvIdentity, given.AgeIdentity, identity, normaliseIdentity},
 	} {
 		v := c.find(k.name)
 		if v == nil {
@@ -105,13 +102,8 @@ func normaliseIdentity(file []byte) (string, error) {
 
 // Save excludes the file from uploads and commits, and creates it unless it exists.
 func (f KeyFile) Save() error {
-	for _, list := range []string{".railwayignore", ".gitignore"} {
-		if err := ignoreFile(f.Path, list); err != nil {
-			return fmt.Errorf("add %s to %s: %w", f.Path, list, err)
-		}
-	}
-	if f.Exists {
-		return nil
+	if err := Ignore(f.Path); err != nil || f.Exists {
+		return err
 	}
 	tmp, err := os.CreateTemp(filepath.Dir(f.Path), ".init-*.partial")
 	if err == nil {
@@ -119,6 +111,16 @@ func (f KeyFile) Save() error {
 	}
 	if err != nil {
 		return fmt.Errorf("save %s: %w", f.Path, err)
+	}
+	return nil
+}
+
+// Ignore excludes a file or folder from uploads and commits.
+func Ignore(path string) error {
+	for _, list := range []string{".railwayignore", ".gitignore"} {
+		if err := ignoreFile(path, list); err != nil {
+			return fmt.Errorf("add %s to %s: %w", path, list, err)
+		}
 	}
 	return nil
 }

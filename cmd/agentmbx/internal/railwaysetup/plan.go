@@ -1,5 +1,5 @@
 // Package railwaysetup sets a relay's variables on a Railway service, for "relay init --railway"
-// and "railway vars".
+// and "railway vars". It also has the calls of the Railway CLI that package rekey needs.
 //
 // A [Plan] is a list of steps that depend on the variables that the service has. This process
 // can follow it, and so can a shell script, at any later time. On a service that has a relay,
@@ -21,9 +21,9 @@ import (
 
 // The variables that have rules of their own.
 const (
-	EnvKey       = "MBX_RELAY_KEY"
-	EnvIdentity  = "MBX_BACKUP_AGE_IDENTITY"
-	EnvRecipient = "MBX_BACKUP_AGE_RECIPIENT"
+	EnvKey       = config.EnvKey
+	EnvIdentity  = config.EnvIdentity
+	EnvRecipient = config.EnvRecipient
 	EnvInit      = "MBX_RELAY_INIT"
 	EnvAuthority = "MBX_RELAY_AUTHORITY"
 	EnvIssuer    = "MBX_RELAY_ISSUER"

@@ -121,6 +121,13 @@ func (s Service) Settings(changes map[string]string) (config.Settings, error) {
 // Apply sets the variables without deploying. In each batch, the secrets go first, through
 // standard input. Railway then sets the rest in one request.
 func (c Changes) Apply(ctx context.Context) error {
+	if err := c.apply(ctx); err != nil {
+		return fmt.Errorf("%w; the set-up is unfinished: run this command again before you deploy", err)
+	}
+	return nil
+}
+
+func (c Changes) apply(ctx context.Context) error {
 	for _, batch := range c.batches {
 		var pairs []string
 		for _, v := range batch {
@@ -143,7 +150,20 @@ func setVariables(ctx context.Context, secret string, args ...string) error {
 	name, _, _ := strings.Cut(args[0], "=")
 	args = append([]string{"variable", "set"}, args...)
 	if _, err := runCLI(ctx, secret, append(args, "--skip-deploys")...); err != nil {
-		return fmt.Errorf("railway variable set %s: %w; the set-up is unfinished: run this command again before you deploy", name, err)
+		return fmt.Errorf("railway variable set %s: %w", name, err)
+	}
+	return nil
+}
+
+// Set sets one variable without deploying.
+func Set(ctx context.Context, name, value string) error {
+	return Changes{batches: [][]railway.Var{{{Name: name, Value: value}}}}.apply(ctx)
+}
+
+// Delete deletes a variable that is set.
+func Delete(ctx context.Context, name string) error {
+	if _, err := runCLI(ctx, "", "variable", "delete", name); err != nil {
+		return fmt.Errorf("railway variable delete %s: %w", name, err)
 	}
 	return nil
 }

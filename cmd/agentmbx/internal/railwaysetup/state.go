@@ -2,9 +2,7 @@ package railwaysetup
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
@@ -60,20 +58,13 @@ func (s Service) CheckState() error {
 const deploymentsListed = 20
 
 func countDeployments(ctx context.Context) (total, failed int, err error) {
-	out, err := runCLI(ctx, "", "deployment", "list", "--json")
-	if err != nil {
-		return 0, 0, fmt.Errorf("railway deployment list: %w", err)
-	}
-	var deployments []struct{ Status string }
-	if json.Unmarshal(out, &deployments) != nil || deployments == nil {
-		return 0, 0, errors.New("railway deployment list --json did not print a JSON array")
-	}
+	deployments, err := listDeployments(ctx)
 	for _, d := range deployments {
 		if d.Status == "FAILED" {
 			failed++
 		}
 	}
-	return len(deployments), failed, nil
+	return len(deployments), failed, err
 }
 
 // scriptState does the work of [Service.findState]. It is a format for deploymentsListed.

@@ -97,10 +97,10 @@ func (l folderLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyOpt
 // refuseRunningRekey says how to replace the key of the relay that is running.
 func (l folderLocation) refuseRunningRekey(ctx context.Context) error {
 	if !usesVariables(l.s) {
-		return errkind.Refused(fmt.Errorf("a relay is running on %s: stop it first", l.s.StoreDir))
+		return errkind.Refused(fmt.Errorf("a relay is running on %s: stop it first or, for the systemd service, add --relay-key", l.s.StoreDir))
 	}
 	fingerprint, err := l.peekFingerprint(ctx)
-	refusal := fmt.Errorf("a relay is running on %s: to replace its key at the next deploy, %s", l.s.StoreDir, rekeyStep(cmp.Or(fingerprint, "FINGERPRINT")))
+	refusal := fmt.Errorf("a relay is running on %s: on Railway, add --relay-key and --railway, and run this command in your clone; or, to replace its key at the next deploy, %s", l.s.StoreDir, rekeyStep(cmp.Or(fingerprint, "FINGERPRINT")))
 	return errkind.Refused(errors.Join(refusal, err))
 }
 

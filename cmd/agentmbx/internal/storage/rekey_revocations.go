@@ -55,6 +55,14 @@ const onlyRefusalsMerged = "the bucket has decisions that this store lacks, and 
 func mergeRefusals(ctx context.Context, s config.Settings, folder *offsite.Folder, st service.Store, have revocation.Record) (lacked bool, warnings []string, err error) {
 	ids, identityErr := s.Identities("")
 	records, warnings, err := folder.Records(ctx, have.StoreCreated, ids)
+	if errors.Is(err, backup.ErrEncrypted) || errors.Is(err, backup.ErrOtherIdentity) {
+		// A relay that keeps its identity elsewhere cannot read the record, but has usually written it.
+		upToDate, checkErr := service.HasNewestRecord(ctx, st, folder)
+		if upToDate {
+			return false, nil, nil
+		}
+		err = errors.Join(err, checkErr)
+	}
 	if errors.Is(err, backup.ErrEncrypted) {
 		err = errors.Join(fmt.Errorf("%w with MBX_BACKUP_AGE_IDENTITY or MBX_BACKUP_AGE_IDENTITY_FILE", err), identityErr)
 	}

@@ -11,7 +11,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"filippo.io/age"
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/backup"
@@ -283,13 +282,7 @@ func recipientOf(file string) (string, error) {
 	if err != nil {
 		return "", classify.Admin(fmt.Errorf("%w; generate one with: (umask 077; set -C; agentmbx relay keygen --age > %s)", err, file))
 	}
-	switch id := ids[0].(type) {
-	case *age.X25519Identity:
-		return id.Recipient().String(), nil
-	case *age.HybridIdentity:
-		return id.Recipient().String(), nil
-	}
-	return "", errkind.Usage(fmt.Errorf("%s has an unsupported kind of age identity: generate one with agentmbx relay keygen --age", file))
+	return backup.RecipientsOf(ids)[0], nil
 }
 
 // keyFileError returns the error for a missing or invalid key file.

@@ -11,9 +11,9 @@ import (
 	"strconv"
 	"strings"
 
-	"filippo.io/age"
 	"github.com/spf13/cobra"
 
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
@@ -198,14 +198,13 @@ func completeSettings(r *config.Reader, s config.Settings) (config.Settings, wir
 	if errors.Is(err, relay.ErrKeyLost) {
 		key, err = wire.GenerateKey()
 	}
-	//lint:ignore SA1019 age before 1.3, which Debian 12 has, opens only classic keys
-	identity, identityErr := age.GenerateX25519Identity()
+	identity, _, identityErr := backup.GenerateIdentity(false)
 	if err = errors.Join(err, identityErr); err != nil {
 		return s, wire.PublicKey{}, err
 	}
 	choose("MBX_RELAY_KEY", key.Seed())
 	if s.AgeRecipient == "" && s.AgeIdentityFile == "" {
-		choose("MBX_BACKUP_AGE_IDENTITY", identity.String())
+		choose("MBX_BACKUP_AGE_IDENTITY", identity)
 	}
 	choose("authority", relay.AuthorityApproval)
 	choose("invite_links", "true")

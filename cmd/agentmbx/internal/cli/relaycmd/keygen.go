@@ -4,9 +4,9 @@ import (
 	"errors"
 	"fmt"
 
-	"filippo.io/age"
 	"github.com/spf13/cobra"
 
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -47,24 +47,8 @@ In the examples, "set -C" stops the shell from overwriting an existing key file.
 	return cmd
 }
 
-func generateAgeKey(postQuantum bool) (identity, recipient fmt.Stringer, err error) {
-	if postQuantum {
-		id, err := age.GenerateHybridIdentity()
-		if err != nil {
-			return nil, nil, err
-		}
-		return id, id.Recipient(), nil
-	}
-	//lint:ignore SA1019 age before 1.3, which Debian 12 has, opens only classic keys
-	id, err := age.GenerateX25519Identity()
-	if err != nil {
-		return nil, nil, err
-	}
-	return id, id.Recipient(), nil
-}
-
 func runAgeKeygen(e cmdutil.Streams, postQuantum bool) error {
-	id, recipient, err := generateAgeKey(postQuantum)
+	id, recipient, err := backup.GenerateIdentity(postQuantum)
 	if err != nil {
 		return fmt.Errorf("generate an age key: %w", err)
 	}

@@ -33,40 +33,53 @@ func NewRekey(e cmdutil.Streams) *cobra.Command {
 	var o storage.RekeyOptions
 	cmd := &cobra.Command{
 		Use:   "rekey",
-		Short: "Replace a lost or stolen relay key",
-		Long: `Give the store a new relay key and a new epoch. Every host stops using the relay
-until its owner confirms the new key; mail waits and nothing is lost. The old key
-is not needed, so you can use this command after losing it.
+		Short: "Replace a lost or stolen relay key or backup key",
+		Long: `With --relay-key, --backup-key or both, replace those keys from start to finish. Run it as
+root for the systemd service, or with --railway in the folder that is linked to the service.
+It shows its plan and asks. It then saves new keys in the folder new-keys, sets the relay's
+variables, restarts or deploys once, takes a backup and drills it. At the end it lists the
+files to save, the command for the hosts' owners, and the backups that the old keys protect.
+If it is interrupted or a step fails, run it again to finish with the same keys.
 
-The new key comes from MBX_RELAY_KEY or --key. If neither is set, a new relay.key is
-generated. An existing relay.key is kept as relay.key.FINGERPRINT.old. Stop the relay
-first. Type the store's current fingerprint when asked, or give it with --confirm.
+Every host stops using the relay until its owner confirms a new relay key; mail waits and
+nothing is lost. The old relay key is not needed. New backups are encrypted to a new backup
+key alone, of the same kind as the old one. The relay keeps its old identities for reading,
+and one that has no identity gets none. If its identity is in a sealed variable, pass your
+copy with --identity. On PostgreSQL, or if a key comes from a file other than relay.env or
+the store's relay.key, the command changes nothing, and the exit code is 3.
 
-Where a stopped relay has no shell, as on Railway, set MBX_RELAY_KEY to the new key and
-MBX_RELAY_REKEY_FROM to the current fingerprint. The next start then replaces the key.
+Without those flags, it only gives the store of a stopped relay a new relay key and a new
+epoch. The key comes from MBX_RELAY_KEY or --key. If neither is set, a new relay.key is
+generated. An existing relay.key is kept as relay.key.FINGERPRINT.old. Type the store's
+current fingerprint when asked, or give it with --confirm. With MBX_BACKUP_URL, the command
+merges any revocations in the bucket that the store lacks. The next start takes a backup.
 
 With MBX_RELAY_DATABASE_URL, stop every replica first and put the new key in
 MBX_RELAY_KEY: none is generated. The store's folder needs space for a copy of the store.
 
-If the store is lost too, first run agentmbx relay restore with --key-lost. With
-MBX_BACKUP_URL, the command merges any revocations in the bucket that the store lacks.
+If the store is lost too, first run agentmbx relay restore with --key-lost.
 
 An earlier backup can still be restored while this store or the bucket has the record
-of the rekey. Otherwise it requires the old key, so keep that as long as its backups.
-The next start takes a new backup.`,
-		Example: `  agentmbx relay rekey --store-dir ./data --dry-run
+of the rekey. Otherwise it requires the old key, so keep that as long as its backups.`,
+		Example: `  sudo agentmbx relay rekey --relay-key --backup-key
+  agentmbx relay rekey --backup-key --railway --dry-run
   agentmbx relay rekey --store-dir ./data --confirm 1f3a-09bc-77d0-e214 --reason "relay.key was lost"`,
 	}
 	cmdutil.File.FlagVar(cmd, &o.KeyFile, "key", "", "`file` with the new key")
 	confirm := cmdutil.Word.Flag(cmd, "confirm", "", "the store's current `fingerprint`; skips the confirmation prompt")
-	action := cmdutil.BindReason(cmd, "reason to record in the relay log")
-	dryRun := cmdutil.DryRunFlag(cmd)
+	reason := cmdutil.BindReason(cmd, "`reason` to record in the relay log")
+	action := cmdutil.BindConfirmation(cmd)
+	cmd.Flags().BoolVar(&action.JSON, "json", false, "print JSON")
 	reader := config.Bind(cmd, "store-dir")
-	return reader.Builder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
-		if err := connect.CheckFolder(cmd, reader, s); err != nil {
-			return nil, err
+	replace := bindReplaceFlags(cmd, reader)
+	return reader.Builder(e).Run(func(ctx context.Context, s config.Settings, _ []string) error {
+		if replace.isSelected() {
+			return replace.replaceKeys(ctx, e, s, action)
 		}
-		o.Reason, o.DryRun = action.Reason, *dryRun
+		if err := connect.CheckFolder(cmd, reader, s); err != nil {
+			return err
+		}
+		o.Reason, o.DryRun = reason.Reason, action.DryRun
 		cmdutil.SetRelay(cmd, s.StoreName())
 		o.Confirm = func(current string) error {
 			if o.DryRun && *confirm == "" {
@@ -74,17 +87,25 @@ The next start takes a new backup.`,
 			}
 			return confirmRekey(e, cmdutil.RelayName(cmd), *confirm, current)
 		}
-		r, err := storage.Rekey(ctx, e, s, o)
-		if o.DryRun {
-			return cmdutil.Lines(rekeyPreview{DryRun: true, From: r.From, KeySource: r.KeySource, Notices: r.Notices, To: r.To},
-				fmt.Sprintf("would replace the relay key %s of %s with %s (in %s)", r.From, cmdutil.RelayName(cmd), cmp.Or(r.To, "a generated key"), r.KeySource),
-				"would start a new epoch and sign "+display.Plural(r.Notices, "expiry notice")+" again; every host would have to confirm the new key"), err
+		result, err := rekeyStore(ctx, e, s, o, cmdutil.RelayName(cmd))
+		if err != nil {
+			return err
 		}
-		if r.Confirm == "" {
-			return nil, err
-		}
-		return cmdutil.Render(r, func(e cmdutil.Streams, r storage.RekeyResult) error { return printRekey(e, s, r) }).StoppedBy(err), nil
+		return result.Write(e, action.JSON)
 	})
+}
+
+func rekeyStore(ctx context.Context, e cmdutil.Streams, s config.Settings, o storage.RekeyOptions, relayName string) (*cmdutil.Result, error) {
+	r, err := storage.Rekey(ctx, e, s, o)
+	if o.DryRun {
+		return cmdutil.Lines(rekeyPreview{DryRun: true, From: r.From, KeySource: r.KeySource, Notices: r.Notices, To: r.To},
+			fmt.Sprintf("would replace the relay key %s of %s with %s (in %s)", r.From, relayName, cmp.Or(r.To, "a generated key"), r.KeySource),
+			"would start a new epoch and sign "+display.Plural(r.Notices, "expiry notice")+" again; every host would have to confirm the new key"), err
+	}
+	if r.Confirm == "" {
+		return nil, err
+	}
+	return cmdutil.Render(r, func(e cmdutil.Streams, r storage.RekeyResult) error { return printRekey(e, s, r) }).StoppedBy(err), nil
 }
 
 // confirmRekey requires the operator to enter the fingerprint of the key being replaced.
