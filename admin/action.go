@@ -17,6 +17,9 @@ type Action struct {
 	Reason string `json:"reason"`
 }
 
+// SSHActor starts the actor of a caller that uses an SSH context. The user's name on the server follows.
+const SSHActor = "ssh:"
+
 // Plan describes what a call would do.
 type Plan struct {
 	DryRun bool   `json:"dry_run"` // always true

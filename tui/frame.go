@@ -58,6 +58,11 @@ func (m app) drawBody(w, h int) string {
 		lines := []string{"", "  Waiting for a relay to respond at", "  " + m.options.Where}
 		if m.options.StoreDir != "" {
 			lines = append(lines, "", "  To start one, run:", "  "+m.env().Suggest(m.options.StartCommand(m.options.StoreDir)))
+		} else if t.err != nil { // only the error says whether the network, a login or the relay has failed
+			lines = append(lines, "")
+			for _, l := range widget.Wrap(m.env().Suggest(t.err.Error()), w-4, h-4) {
+				lines = append(lines, "  "+l)
+			}
 		}
 		if len(m.contexts) > 1 {
 			lines = append(lines, "", "  :ctx lists the other relays.")

@@ -143,6 +143,7 @@ func TestOnlyAccountPackagesImportJWX(t *testing.T) {
 // directTransports lists the files whose HTTP transports reach only this machine or the LAN.
 var directTransports = []string{
 	"admin/api/client.go",
+	"admin/api/tunnel.go", // ssh makes the connection
 	"cmd/agentmbx/internal/cli/evidencecmd/status.go",
 	"cmd/agentmbx/internal/cli/railwaycmd/check.go",
 	"cmd/agentmbx/internal/daemon/probes.go",

@@ -40,6 +40,7 @@ type Client struct {
 	base     string // URL prefix for request paths
 	token    string
 	location string
+	tunnel   *tunnel // nil unless it is the transport
 }
 
 var _ admin.API = (*Client)(nil)
@@ -203,6 +204,9 @@ func (c *Client) responseError(resp *http.Response, body []byte) error {
 	if failure.Code == codeUnknownOutcome && resp.StatusCode == http.StatusConflict { // its text asks hosts to retry
 		failure.Error = store.ErrUnknownOutcome.Error()
 	}
+	if failure.Code == codeNotRunning && c.tunnel != nil {
+		return &stoppedError{failure.Error}
+	}
 	if failure.RevokedByRestore {
 		return admin.ErrRevokedByRestore
 	}
@@ -242,7 +246,9 @@ func (c *Client) transportError(caller context.Context, err error) error {
 		return err
 	case errors.Is(err, context.DeadlineExceeded):
 		return fmt.Errorf("the relay did not respond within %s", callTimeout)
-	case isConnectionClosed(err) && c.token == "":
+	case c.tunnel != nil: // the link or the relay has gone
+		return &unreachableError{fmt.Sprintf("the connection to the relay at %s was lost", c.location)}
+	case isConnectionClosed(err) && c.OverSocket():
 		return &unreachableError{"the relay closed the connection before responding"}
 	case isConnectionClosed(err):
 		// A running relay may also close a TCP connection, so do not report it as unreachable.

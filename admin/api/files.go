@@ -41,8 +41,8 @@ func (h *handler) serveSameFile(w http.ResponseWriter, r *http.Request) {
 	h.writeResult(w, err == nil && fileID(info) == q.ID && unix.Access(q.Path, q.Access) == nil, nil)
 }
 
-// OverSocket reports whether c uses the admin socket, and not TCP.
-func (c *Client) OverSocket() bool { return c.token == "" }
+// OverSocket reports whether c uses an admin socket on this machine, and not TCP or a tunnel.
+func (c *Client) OverSocket() bool { return c.token == "" && c.tunnel == nil }
 
 // SharesPath reports whether path names the same file or folder for the relay as for this
 // process, and the relay may read that file or write to that folder. That is not so if

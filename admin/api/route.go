@@ -31,7 +31,7 @@ type endpoint interface {
 	callName() string
 	hasSecret() bool
 	// handleRequest decodes a request, prefixes its actor with from, and calls s. from is ""
-	// only on the socket.
+	// only for a caller on this machine.
 	handleRequest(w http.ResponseWriter, r *http.Request, s admin.API, from string) (any, error)
 }
 
@@ -124,8 +124,9 @@ func prefixActor(request any, from string) {
 		field = "By"
 	}
 	actor := reflect.ValueOf(request).Elem().FieldByName(field)
-	if from == "" && strings.HasPrefix(strings.ToLower(strings.TrimSpace(actor.String())), "token:") {
-		from = "socket " // only a verified name may start an actor with "token:"
+	claimed := strings.ToLower(strings.TrimSpace(actor.String()))
+	if from == "" && (strings.HasPrefix(claimed, "token:") || strings.HasPrefix(claimed, admin.SSHActor)) {
+		from = "socket " // only a verified name may start an actor that way
 	}
 	if strings.TrimSpace(actor.String()) != "" {
 		actor.SetString(from + actor.String())

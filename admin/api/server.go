@@ -83,6 +83,11 @@ func newHandler(s admin.API, log *slog.Logger, t timeouts) *handler {
 var errPanicked = errors.New("internal error: see the relay's log")
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if origin := r.Header.Get(originHeader); h.onSocket && strings.HasPrefix(origin, admin.SSHActor) {
+		remote := *h // the caller is behind a Bridge, and shares no files with the relay
+		remote.actorPrefix, remote.onSocket = origin+" ", false
+		h = &remote
+	}
 	rt, known := endpoints[r.Method+" "+r.URL.Path]
 	if !known && h.serveNonJSON(w, r) {
 		return

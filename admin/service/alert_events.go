@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -51,7 +52,7 @@ func (AlertObserver) Observe(tx store.Tx, e relay.Effect) error {
 	return nil
 }
 
-// alertForToken reports a token that was created through the TCP listener. These alerts have no
+// alertForToken reports a token that was created from another machine. These alerts have no
 // subject, so the dispatcher collects all that follow one for an hour, and sends them together.
 func alertForToken(tx store.Tx, at time.Time, t relay.TokenGrant) error {
 	creator, isRemote := describeRemoteActor(t.CreatedBy)
@@ -67,9 +68,13 @@ func alertForToken(tx store.Tx, at time.Time, t relay.TokenGrant) error {
 			t.Name, creator, t.Permission(), expiry)})
 }
 
-// describeRemoteActor names the token and the address of an actor on the TCP listener. It omits the
-// rest, which the caller has chosen.
+// describeRemoteActor names the token and the address of an actor on the TCP listener, or the user of
+// an SSH context. It omits the rest, which the caller has chosen.
 func describeRemoteActor(actor string) (_ string, isRemote bool) {
+	if rest, isSSH := strings.CutPrefix(actor, admin.SSHActor); isSSH {
+		user, _, _ := strings.Cut(rest, " ")
+		return "the SSH login " + user, true
+	}
 	token := "a configured token"
 	if rest, isNamed := strings.CutPrefix(actor, "token:"); isNamed {
 		token, actor, _ = strings.Cut(rest, " ")

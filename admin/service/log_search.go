@@ -94,10 +94,11 @@ func matchesLogEntry(f admin.LogFilter, o store.Op) bool {
 }
 
 // matchesActor reports whether want is a part of an actor such as "token:oncall
-// tcp:192.0.2.7 cli:oncall". A token counts only at the start, since the caller chooses the end.
+// tcp:192.0.2.7 cli:oncall". A token or an SSH user counts only at the start, since the caller
+// chooses the end.
 func matchesActor(actor, want string) bool {
 	actor, want = strings.ToLower(actor)+" ", strings.ToLower(strings.TrimSpace(want))+" "
-	if strings.HasPrefix(want, "token:") {
+	if strings.HasPrefix(want, "token:") || strings.HasPrefix(want, admin.SSHActor) {
 		return strings.HasPrefix(actor, want)
 	}
 	return strings.Contains(" "+actor, " "+want) || strings.Contains(actor, ":"+want)

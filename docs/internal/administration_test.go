@@ -75,8 +75,8 @@ agentmbx relay status >status.txt
 if grep MBX_HEARTBEAT_URL status.txt || curl -sf https://relay.example/metrics; then exit 1; fi
 curl -sf -o /dev/null -H "Authorization: Bearer $(cat metrics.token)" https://relay.example/metrics`},
 	}},
-	{page: "docs/operate/admin.md", scenes: []scene{
-		{"From another machine", "the admin API is set to listen on loopback", `
+	{page: "docs/operate/admin.md", except: []string{"From another machine"}, scenes: []scene{ // see TestSSHContextCommands
+		{"Over TCP", "the admin API is set to listen on loopback", `
 echo MBX_ADMIN_LISTEN=127.0.0.1:7375 >>"$DOCS_ROOT/etc/agentmbx/relay.env"`},
 		{"Report a problem", "the configured token is in effect, and the stolen one is replaced", `
 agentmbx relay admin hosts --url https://relay.example:7375 --token-file emergency.token

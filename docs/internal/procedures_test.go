@@ -37,6 +37,7 @@ func TestMain(m *testing.M) {
 type procedure struct {
 	page     string
 	sections []string // nil for the whole page
+	except   []string // sections that another test runs
 	scenes   []scene  // in the order of the page's sections
 }
 
@@ -61,6 +62,7 @@ func (s *session) follow(procedures []procedure) {
 		if proc.sections != nil {
 			p.blocks = slices.DeleteFunc(p.blocks, func(b block) bool { return !slices.Contains(proc.sections, b.section) })
 		}
+		p.blocks = slices.DeleteFunc(p.blocks, func(b block) bool { return slices.Contains(proc.except, b.section) })
 		s.add(p, proc.scenes...)
 	}
 	s.run()

@@ -89,8 +89,9 @@ One machine can have both. A host that has an invite needs only "agentmbx join".
 	cmdutil.AddGroup(cmd, "run", "Run a relay, as its operator:", relaycmd.NewInit(e), serve, contexts, relaycmd.NewConfig(e), relaycmd.NewStatus(e), connect.NewLog(e), relaycmd.NewKeygen(e), admincmd.New(e), supportcmd.New(e))
 	cmdutil.AddGroup(cmd, "recover", "Back up, recover or move a relay:", backupcmd.NewBackup(e), backupcmd.NewBackups(e), backupcmd.NewVerify(e), backupcmd.NewDrill(e), backupcmd.NewRestore(e), relaycmd.NewRotateEpoch(e), relaycmd.NewRekey(e), relaycmd.NewImport(e), relaycmd.NewMigrate(e))
 	cmdutil.AddGroup(cmd, "use", "Use a relay, as a host:", hostcmd.NewRelaySet(e), hostcmd.NewRelayUnset(e), hostcmd.NewQuarantine(e))
-	cmd.AddCommand(relaycmd.NewKeyState(e))
-	connect.AddSelection(cmd, serve, contexts)
+	dial := connect.NewDialStdio(e)
+	cmd.AddCommand(dial, relaycmd.NewKeyState(e))
+	connect.AddSelection(cmd, serve, contexts, dial)
 	return cmd
 }
 

@@ -3,12 +3,15 @@ package cmdutil
 import (
 	"fmt"
 	"io"
+	"net/netip"
 	"os"
 	"os/user"
 	"slices"
+	"strings"
 
 	"github.com/charmbracelet/x/term"
 
+	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/suggest"
 	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
@@ -45,12 +48,28 @@ func TerminalSize(w io.Writer) (width, height int) {
 const ServiceUser = "agentmbx-relay"
 
 // Actor identifies the user of a command in the relay log, as in "cli:ann" or "cli:root sudo:ann".
-func Actor() string {
-	name := fmt.Sprintf("uid %d", os.Getuid())
-	if u, err := user.Current(); err == nil {
-		name = u.Username
+func Actor() string { return actorName(userName(), os.Getuid(), os.Getenv("SUDO_USER")) }
+
+// SSHOrigin identifies the SSH login that this process runs in, as in "ssh:root from:192.0.2.7" or
+// "ssh:ann via:sudo". By default, sudo removes the variable that has the address.
+func SSHOrigin() string {
+	name := userName()
+	origin := admin.SSHActor + name
+	if caller := os.Getenv("SUDO_USER"); isSudoCaller(name, os.Getuid(), caller) {
+		origin = admin.SSHActor + caller + " via:sudo"
 	}
-	return actorName(name, os.Getuid(), os.Getenv("SUDO_USER"))
+	client, _, _ := strings.Cut(os.Getenv("SSH_CONNECTION"), " ")
+	if address, err := netip.ParseAddr(client); err == nil {
+		origin += " from:" + address.WithZone("").String()
+	}
+	return origin
+}
+
+func userName() string {
+	if u, err := user.Current(); err == nil {
+		return u.Username
+	}
+	return fmt.Sprintf("uid %d", os.Getuid())
 }
 
 // sudoUserName allows no space or colon, so a name cannot imitate another part of an actor.
@@ -59,17 +78,21 @@ var sudoUserName = lazyregexp.New(`^[\pL\pN_.@$\\-]+$`)
 // maxSudoUser leaves room in an actor for a token's name and an address.
 const maxSudoUser = 48
 
-// actorName adds the user who ran sudo. Anyone can set SUDO_USER, so it never replaces the
-// real user, and counts only for the two users that operators become.
+// actorName adds the user who ran sudo to the real user.
 func actorName(user string, uid int, sudoUser string) string {
-	actor := "cli:" + user
+	if !isSudoCaller(user, uid, sudoUser) {
+		return "cli:" + user
+	}
+	return "cli:" + user + " sudo:" + sudoUser
+}
+
+// isSudoCaller reports whether to believe SUDO_USER. Anyone can set it, so it counts only for
+// the two users that operators become.
+func isSudoCaller(user string, uid int, sudoUser string) bool {
 	if uid != 0 && user != ServiceUser {
-		return actor
+		return false
 	}
-	if sudoUser == user || len(sudoUser) > maxSudoUser || !sudoUserName().MatchString(sudoUser) {
-		return actor
-	}
-	return actor + " sudo:" + sudoUser
+	return sudoUser != user && len(sudoUser) <= maxSudoUser && sudoUserName().MatchString(sudoUser)
 }
 
 // Interactive reports whether the input is a terminal.

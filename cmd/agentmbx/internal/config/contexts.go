@@ -19,6 +19,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/ssh"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/input"
 	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
@@ -28,17 +29,36 @@ import (
 // EnvContext is the variable that selects a context.
 const EnvContext = "MBX_CONTEXT"
 
-// Context says how to reach a relay: by URL or by its store's folder. Paths are absolute.
+// Context says how to reach a relay: by URL, by SSH or by its store's folder. Paths are absolute.
 type Context struct {
 	Name      string `yaml:"name" json:"name"`
 	URL       string `yaml:"url,omitempty" json:"url,omitempty"`
 	TokenFile string `yaml:"token_file,omitempty" json:"token_file,omitempty"`
 	CAFile    string `yaml:"ca_file,omitempty" json:"ca_file,omitempty"`
 	StoreDir  string `yaml:"store_dir,omitempty" json:"store_dir,omitempty"`
+
+	// A version without SSH contexts refuses these keys. The folder has its own, so that nothing can
+	// take it for one on this machine.
+	SSH         string `yaml:"ssh,omitempty" json:"ssh,omitempty"`
+	Sudo        bool   `yaml:"sudo,omitempty" json:"sudo,omitempty"`
+	SSHStoreDir string `yaml:"ssh_store_dir,omitempty" json:"ssh_store_dir,omitempty"`
+}
+
+// Server returns the server of a context that uses SSH.
+func (c Context) Server() ssh.Server {
+	return ssh.Server{Destination: c.SSH, Sudo: c.Sudo, StoreDir: c.SSHStoreDir}
+}
+
+// RemoteURL returns the URL of the relay's admin API or its SSH server, or "" for a local store.
+func (c Context) RemoteURL() string {
+	if c.SSH != "" {
+		return c.Server().Location()
+	}
+	return c.URL
 }
 
 // Location returns the relay's URL or its store's folder.
-func (c Context) Location() string { return cmp.Or(c.URL, c.StoreDir) }
+func (c Context) Location() string { return cmp.Or(c.RemoteURL(), c.StoreDir) }
 
 // contextName is too short for a token.
 var contextName = lazyregexp.New(`^[\pL\pN][\pL\pN._-]{0,39}$`)
@@ -48,8 +68,16 @@ func (c Context) Check() error {
 	switch {
 	case !contextName().MatchString(c.Name):
 		return errors.New("a context requires a name of up to 40 letters, digits, dots, hyphens or underscores")
+	case c.SSH != "" && c.URL+c.TokenFile+c.CAFile != "":
+		return errors.New("a context with an SSH destination takes no URL, token file or CA file")
+	case c.SSH != "" && c.StoreDir != "":
+		return errors.New("a context with an SSH destination names the server's folder in ssh_store_dir")
+	case c.SSH != "":
+		return c.Server().Check()
+	case c.Sudo, c.SSHStoreDir != "":
+		return errors.New("sudo and a folder on the server require an SSH destination")
 	case (c.URL == "") == (c.StoreDir == ""), (c.URL == "") != (c.TokenFile == ""), c.URL == "" && c.CAFile != "":
-		return errors.New("a context requires either a URL and a token file, or only a store's folder")
+		return errors.New("a context requires either an SSH destination, a URL and a token file, or only a store's folder")
 	case c.URL != "":
 		return api.CheckURL(c.URL)
 	}
@@ -196,8 +224,12 @@ func parseContexts(path string, b []byte) (cs Contexts, _ error) {
 	}
 	if list := top["contexts"]; list != nil && list.Kind == yaml.SequenceNode {
 		for _, n := range list.Content {
-			v := f.readFields(n, "name", "url", "token_file", "ca_file", "store_dir")
-			c := Context{f.readText(v["name"]), f.readText(v["url"]), f.readPath(v["token_file"]), f.readPath(v["ca_file"]), f.readPath(v["store_dir"])}
+			v := f.readFields(n, "name", "url", "token_file", "ca_file", "store_dir", "ssh", "sudo", "ssh_store_dir")
+			c := Context{
+				Name: f.readText(v["name"]), StoreDir: f.readPath(v["store_dir"]),
+				URL: f.readText(v["url"]), TokenFile: f.readPath(v["token_file"]), CAFile: f.readPath(v["ca_file"]),
+				SSH: f.readText(v["ssh"]), Sudo: f.readBool(v["sudo"]), SSHStoreDir: f.readText(v["ssh_store_dir"]),
+			}
 			if err := c.Check(); err != nil {
 				f.errorf(n, "%v", err)
 			} else if _, err := cs.Find(c.Name); err == nil {
@@ -239,6 +271,13 @@ func (f *parsedFile) readText(n *yaml.Node) string {
 		f.errorf(n, "expected a single value")
 	}
 	return input.Trim(n.Value)
+}
+
+func (f *parsedFile) readBool(n *yaml.Node) (value bool) {
+	if n != nil && n.Decode(&value) != nil { // its error would quote the text
+		f.errorf(n, "expected true or false")
+	}
+	return value
 }
 
 func (f *parsedFile) readPath(n *yaml.Node) string {

@@ -64,10 +64,11 @@ func (o tuiOptions) runTUI(ctx context.Context, e cmdutil.Streams, target *conne
 	return target.Session(ctx, e, func(d connect.Relay) error {
 		t := o.forService(e, d.Service)
 		t.Where, t.StoreDir, t.In, t.Out = d.Where, d.StoreDir, cmdutil.RawInput(e.In), e.Out
-		t.Context, t.Contexts = target.Context(), tuiContexts()
+		contexts, closeContexts := tuiContexts()
+		t.Context, t.Contexts = target.Context(), contexts
 		t.StartCommand = startCommand
 		t.Colour, t.ASCII = tui.Terminal(os.Getenv)
-		return tui.Run(ctx, t)
+		return errors.Join(tui.Run(ctx, t), closeContexts())
 	})
 }
 
@@ -82,16 +83,29 @@ func startCommand(dir string) string {
 
 // tuiContexts returns the relays that :ctx lists. An invalid contexts file does not concern a
 // TUI that was started with --store-dir or --url, so its error becomes a row.
-func tuiContexts() (list []tui.Context) {
+// closeAll ends the connections that the TUI has made to them.
+func tuiContexts() (list []tui.Context, closeAll func() error) {
+	var tunnels []*api.Client
+	closeAll = func() (err error) {
+		for _, c := range tunnels {
+			err = errors.Join(err, c.Close())
+		}
+		return err
+	}
 	all, err := config.ReadContexts()
 	if err != nil {
-		return []tui.Context{{Name: "contexts.yaml", Connect: func() (admin.API, error) { return nil, err }}}
+		return []tui.Context{{Name: "contexts.yaml", Connect: func() (admin.API, error) { return nil, err }}}, closeAll
 	}
 	for _, c := range all.List {
-		list = append(list, tui.Context{Name: c.Name, Where: c.Location(), StoreDir: c.StoreDir,
-			Connect: func() (admin.API, error) { return connect.NewClient(c) }})
+		newClient := func() (admin.API, error) { return connect.NewClient(c) }
+		if c.SSH != "" { // it has no file to read, and connects at its first call
+			tunnel := connect.NewTunnel(c.Server())
+			tunnels = append(tunnels, tunnel)
+			newClient = func() (admin.API, error) { return tunnel, nil }
+		}
+		list = append(list, tui.Context{Name: c.Name, Where: c.Location(), StoreDir: c.StoreDir, Connect: newClient})
 	}
-	return list
+	return list, closeAll
 }
 
 // terminalProblem returns why the TUI cannot use the terminal, or "" if it can.

@@ -159,7 +159,7 @@ func (t *Target) Location() (string, error) {
 }
 
 // Client returns the client of a running relay. Unlike Session, it works while the
-// settings file is invalid.
+// settings file is invalid. If SSH cannot connect, it returns both the client and api.ErrNotRunning.
 func (t *Target) Client() (*api.Client, error) {
 	if c, err := t.remoteClient(); c != nil || err != nil {
 		return c, err
@@ -173,6 +173,9 @@ func (t *Target) remoteClient() (_ *api.Client, err error) {
 	if !t.Remote() {
 		return nil, nil
 	}
+	if session := t.sshSession(); session != nil {
+		return session.client, session.connect()
+	}
 	if !t.cmd.Flags().Changed("token-file") {
 		if t.remote.TokenFile, err = cmdutil.EnvPath(config.EnvAdminTokenFile); err != nil {
 			return nil, err
@@ -184,8 +187,12 @@ func (t *Target) remoteClient() (_ *api.Client, err error) {
 	return NewClient(t.remote)
 }
 
-// NewClient returns a client for a context's relay. It neither connects nor opens a store.
+// NewClient returns a client for a context's relay. It neither connects nor opens a store, and
+// the client never prompts. The caller must close it.
 func NewClient(c config.Context) (*api.Client, error) {
+	if c.SSH != "" {
+		return NewTunnel(c.Server()), nil
+	}
 	if c.URL == "" {
 		return api.At(c.StoreDir), nil
 	}

@@ -52,10 +52,11 @@ func pollLog(ctx context.Context, e cmdutil.Streams, r Relay, f admin.LogFilter,
 		entries, err := tail.nextEntries(ctx)
 		noDatabase := errors.Is(err, store.ErrUnavailable)
 		stopped := noDatabase || errors.Is(err, api.ErrNotRunning)
+		isUnreachable := stopped && isRemote(r.Service) && !api.Unsent(err) // the relay may well be running
 		switch {
 		case ctx.Err() != nil:
 			return nil
-		case noDatabase && !waiting:
+		case (noDatabase || isUnreachable) && !waiting:
 			e.Advise("waiting: " + cmdutil.Printable(err.Error()))
 		case stopped && !waiting:
 			fmt.Fprintf(e.Err, "waiting for the relay at %s to start\n", cmdutil.Printable(r.Where))

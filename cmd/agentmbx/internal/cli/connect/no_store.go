@@ -28,7 +28,7 @@ func explainNoStore(cmd *cobra.Command, err error) error {
 	}
 	var choices []string
 	for _, c := range all.List {
-		if c.URL == "" || cmd.Flag("url") != nil {
+		if c.RemoteURL() == "" || cmd.Flag("url") != nil {
 			choices = append(choices, "--context "+c.Name)
 		}
 	}

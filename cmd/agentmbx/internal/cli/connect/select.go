@@ -46,10 +46,18 @@ func AddSelection(cmd *cobra.Command, except ...*cobra.Command) {
 		if !cmd.Flags().Changed("context") && flagValue(cmd, "railway") == "true" {
 			return run(called, args)
 		}
-		if err := applySelection(cmd, args); err != nil {
+		c, from, err := selectRelay(cmd)
+		if err != nil {
 			return err
 		}
-		err := run(called, args)
+		if err := applySelection(cmd, args, c, from); err != nil {
+			return err
+		}
+		if c.SSH != "" {
+			err = runOverSSH(called.Context(), cmd, c.Server(), func() error { return run(called, args) })
+		} else {
+			err = run(called, args)
+		}
 		if cmd.Flag("url") != nil && cmd.Name() != "restore" { // a restore or a rekey has its own advice
 			err = api.ExplainOutcome(err)
 		}
@@ -86,12 +94,9 @@ func flagValue(cmd *cobra.Command, name string) string {
 	return cmd.Flag(name).Value.String()
 }
 
-// applySelection sets the flags of cmd to the selected relay.
-func applySelection(cmd *cobra.Command, args []string) error {
-	c, from, err := selectRelay(cmd)
-	if err != nil {
-		return err
-	}
+// applySelection sets the flags of cmd to the relay c, which from has selected. --url marks any remote
+// relay, even one that is reached by SSH.
+func applySelection(cmd *cobra.Command, args []string, c config.Context, from string) (err error) {
 	flags, unusable, kind := cmd.Flags(), remoteFlags, "a remote relay: add --url or set "+config.EnvAdminURL
 	if c.URL != "" {
 		if err := api.CheckURL(c.URL); err != nil {
@@ -102,8 +107,13 @@ func applySelection(cmd *cobra.Command, args []string) error {
 				return err
 			}
 		}
+	}
+	if i := slices.IndexFunc(remoteFlags, flags.Changed); i >= 0 && c.SSH != "" {
+		return errkind.Usage(fmt.Errorf("--%s applies only to a URL, but %s selects a relay by SSH: omit it", remoteFlags[i], from))
+	}
+	if c.RemoteURL() != "" {
 		if flags.Lookup("url") == nil {
-			return errkind.Refused(fmt.Errorf("%s selects the relay at %s, but this command works only on a relay's own machine: run it there, or give --store-dir for a store on this machine", from, c.URL))
+			return errkind.Refused(fmt.Errorf("%s selects the relay at %s, but this command works only on a relay's own machine: run it there, or give --store-dir for a store on this machine", from, c.RemoteURL()))
 		}
 		unusable, kind = localFlags, "a local store, but "+from+" selects a remote relay: omit it, or use --store-dir"
 	}
@@ -113,7 +123,7 @@ func applySelection(cmd *cobra.Command, args []string) error {
 	if c.StoreDir != "" && databaseVariable() != "" {
 		return conflictError(from, databaseVariable())
 	}
-	for name, value := range map[string]string{"context": c.Name, "url": c.URL, "token-file": c.TokenFile, "ca-file": c.CAFile, "store-dir": c.StoreDir} {
+	for name, value := range map[string]string{"context": c.Name, "url": c.RemoteURL(), "token-file": c.TokenFile, "ca-file": c.CAFile, "store-dir": c.StoreDir} {
 		if value != "" && !flags.Changed(name) {
 			err = errors.Join(err, flags.Set(name, value))
 		}

@@ -26,8 +26,8 @@ func NewContext(e cmdutil.Streams) *cobra.Command {
 		Use:     "context",
 		Aliases: []string{"contexts", "ctx"},
 		Short:   "Name your relays and switch between them",
-		Long: `A context names a relay: a remote admin API, or a store on this machine. Every operator
-command but "relay serve" acts on the first of these, or refuses:
+		Long: `A context names a relay: one that you reach by SSH or by URL, or a store on this machine.
+Every operator command but "relay serve" acts on the first of these, or refuses:
 
   1. --store-dir, --url or --context
   2. MBX_CONTEXT or MBX_ADMIN_URL
@@ -38,7 +38,7 @@ Two selections on one level are an error, except that --store-dir overrides --co
 So is MBX_ADMIN_URL beside a store's variable, for "restore", "backup FILE", "config show"
 and the commands that work only on a relay's own machine.
 Contexts are stored in ~/.config/agentmbx/contexts.yaml, or under XDG_CONFIG_HOME.`,
-		Example: `  agentmbx relay context add prod --url https://relay.example:7375 --token-file prod.token
+		Example: `  agentmbx relay context add prod --ssh root@server
   agentmbx relay context use prod
   agentmbx relay status --context staging`,
 	}, newContextAdd(e), newContextUse(e), newContextList(e), newContextRemove(e))
@@ -65,20 +65,30 @@ func newContextAdd(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add NAME",
 		Short: "Add a relay",
-		Long: `Add a remote relay with --url and --token-file, or a local one with --store-dir. The
-context stores the token file's path, so keep the file. The relay is not contacted: test
-it with "relay context list --health".`,
-		Example: `  agentmbx relay context add prod --url https://relay.example:7375 --token-file prod.token
+		Long: `Add a remote relay with --ssh, or with --url and --token-file. Add a local one with
+--store-dir. The relay is not contacted: test it with "relay status --context NAME".
+
+With --ssh, commands run your ssh, and agentmbx on the server. They use the store that
+commands there use, unless --store-dir names another folder on the server.
+With --url, the context stores the token file's path, so keep the file.`,
+		Example: `  agentmbx relay context add prod --ssh root@server
+  agentmbx relay context add staging --ssh ssh://ops@server:2222 --sudo
+  agentmbx relay context add cloud --url https://relay.example:7375 --token-file prod.token
   agentmbx relay context add dev --store-dir ./data`,
 		Args: cmdutil.NArgs(1, 1, "a name for the context"),
 	}
 	var c config.Context
+	cmdutil.Word.FlagVar(cmd, &c.SSH, "ssh", "", "SSH `destination` of the relay's machine: [USER@]HOST or ssh://[USER@]HOST[:PORT]")
+	cmd.Flags().BoolVar(&c.Sudo, "sudo", false, "with --ssh, run agentmbx on the server with sudo -n")
 	cmdutil.Word.FlagVar(cmd, &c.URL, "url", "", "admin API `URL` of a remote relay")
 	cmdutil.File.FlagVar(cmd, &c.TokenFile, "token-file", "", "`file` with the admin token")
 	cmdutil.File.FlagVar(cmd, &c.CAFile, "ca-file", "", "PEM `file` of a private CA to trust instead of the system's")
-	cmdutil.Folder.FlagVar(cmd, &c.StoreDir, "store-dir", "", "`folder` of a store on this machine")
+	cmdutil.Folder.Unparsed().FlagVar(cmd, &c.StoreDir, "store-dir", "", "`folder` of a store on this machine or, with --ssh, on the server")
 	return changeContexts(e, cmd, func(all *config.Contexts, name string, f *cmdutil.ActionFlags) (_ string, err error) {
 		c.Name = name
+		if cmd.Flags().Changed("ssh") { // even if it is empty, the folder is not on this machine
+			c.SSHStoreDir, c.StoreDir = input.Trim(c.StoreDir), ""
+		}
 		for _, path := range []*string{&c.TokenFile, &c.CAFile, &c.StoreDir} {
 			if *path != "" && err == nil {
 				*path, err = config.ParsePath(*path)
@@ -194,7 +204,7 @@ func (r *contextRow) checkHealth(ctx context.Context) {
 	var f StatusOutput
 	c, err := connect.NewClient(r.Context)
 	if err == nil {
-		err = f.readFromClient(ctx, c)
+		err = errors.Join(f.readFromClient(ctx, c), c.Close())
 	}
 	r.Healthy = &f.Healthy
 	if err != nil {

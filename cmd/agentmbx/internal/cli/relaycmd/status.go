@@ -43,11 +43,14 @@ replicas, wherever they run. For the start and the next step of each problem, se
 	return target.SettingsBuilder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
 		if target.Remote() {
 			c, err := target.Client()
-			if err != nil {
+			if err != nil && !errors.Is(err, api.ErrNotRunning) {
 				return nil, err
 			}
 			o := StatusOutput{Context: target.Context(), URL: c.Location()}
-			if err = o.readFromClient(ctx, c); errors.Is(err, errkind.ErrRefused) { // a wrong token says nothing about health
+			if err == nil {
+				err = o.readFromClient(ctx, c)
+			}
+			if errors.Is(err, errkind.ErrRefused) { // a wrong token says nothing about health
 				return nil, errkind.Refused(err)
 			}
 			return cmdutil.Render(o, printStatus).FailWith(errkind.Unhealthy(err)), nil

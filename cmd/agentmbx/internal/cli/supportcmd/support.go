@@ -34,8 +34,12 @@ func New(e cmdutil.Streams) *cobra.Command {
 		Use:   "support-bundle [FILE]",
 		Short: "Collect what a bug report needs in one archive",
 		Long: `Write the relay's version, masked settings, status, recent logs, job runs, metrics and
-stacks to a new .tar.gz file, and list its contents. A part that cannot be read is
-listed with the cause. FILE may be a folder.
+stacks to a new .tar.gz file, and list its contents. FILE may be a folder. The archive
+has the last 500 log entries and job runs.
+
+A part that cannot be read within 10 seconds is listed with the cause, and the command
+still exits with 0. The relay's build, settings, process log and stacks require a running
+relay and full access. They describe only the replica that responds.
 
 The archive has no private key, token, subject or body. It does have host names, public
 keys, addresses, paths and operators' reasons, so read it before you publish it.`,
