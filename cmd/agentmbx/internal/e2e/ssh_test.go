@@ -101,6 +101,26 @@ func TestSSHContextDownloadsUploadsAndRestores(t *testing.T) {
 	l.onProd("log", "--actor", "ssh:"+l.User).want(t, 0, "download")
 }
 
+func TestTransfersOverSSHSurviveADroppedLink(t *testing.T) {
+	t.Parallel()
+	l := newSSHLaptop(t)
+	serve(t, l.dir)
+	file, program := filepath.Join(l.home, "saved.db"), "'"+testkit.Program(t)+`' "$@"`
+	const cut = "dd bs=1 count=50000"
+	for _, tc := range []struct {
+		firstLogin string
+		args       []string
+	}{
+		{program + " | " + cut, []string{"backup", file}},
+		{cut + " | " + program, []string{"drill", file, "--upload"}},
+	} {
+		before := len(l.Clients())
+		l.install(fmt.Sprintf(`if mkdir "$HOME/%s"; then %s; exit; fi`, tc.args[0], tc.firstLogin))
+		l.run(append(tc.args, "--context", "prod")...).want(t, 0, "")
+		testkit.Equal(t, "logins of "+tc.args[0], len(l.Clients())-before, 2)
+	}
+}
+
 func TestSSHContextWithSudoAndAFolder(t *testing.T) {
 	t.Parallel()
 	l := newSSHLaptop(t)
