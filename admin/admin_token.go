@@ -87,7 +87,8 @@ type TokenResult struct {
 type TokenTheft struct {
 	// Hosts are those that they have approved or invited, and that still have access.
 	Hosts []relay.JoinRequest `json:"hosts"`
-	// Changes are their entries in the relay log, newest first, except those that create tokens and invites.
+	// Changes are their entries in the relay log, newest first. It omits those that create tokens and
+	// invites, and the drills and verifications of the relay's own backups. It has every download.
 	Changes []TokenChange `json:"changes"`
 	// Omitted counts the older entries of each kind that Changes leaves out.
 	Omitted map[string]int `json:"omitted,omitempty"`

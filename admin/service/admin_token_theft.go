@@ -3,18 +3,23 @@ package service
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
+	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/internal/logtext"
+	"github.com/agentmbx/agentmbx/backup/drill"
+	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/backup/restore"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// changesOfAKind limits each kind by itself, so that routine entries cannot hide a rare one.
+// changesOfAKind limits each kind by itself, so that routine entries cannot hide a rare one. Each
+// job's runs count as a kind. Downloads have no limit, because any of them may be the thief's.
 const changesOfAKind = 10
 
 // describeTheft returns what it could read, even with an error.
@@ -25,29 +30,61 @@ func (l *Local) describeTheft(ctx context.Context, t relay.RevokedToken) (*admin
 		theft = admin.TokenTheft{Changes: []admin.TokenChange{}, Omitted: map[string]int{}, LogGaps: gaps}
 		hosts, errHosts := snap.relay.HostsAdmittedBy(snap.Reader, t)
 		theft.Hosts = append([]relay.JoinRequest{}, hosts...)
-		return errors.Join(errHosts, readTheftChanges(ctx, &theft, snap, t), readUnloggedChanges(&theft, snap))
+		return errors.Join(errHosts, l.readTheftChanges(ctx, &theft, snap, t), readUnloggedChanges(&theft, snap))
 	})
 	return &theft, errors.Join(errGaps, err)
 }
 
-func readTheftChanges(ctx context.Context, theft *admin.TokenTheft, snap *snapshot, t relay.RevokedToken) error {
-	listed := map[string]int{}
+func (l *Local) readTheftChanges(ctx context.Context, theft *admin.TokenTheft, snap *snapshot, t relay.RevokedToken) error {
+	type kind struct{ op, job string }
+	listed := map[kind]int{}
 	return snap.scanLog(ctx, admin.LogFilter{Limit: admin.LogBatch}, func(o store.Op) bool {
 		givesAccess := o.Op == "token-create" || o.Op == "invite-create"
 		if givesAccess || !bytes.Contains(o.Receipt, []byte(`"token:`)) {
 			return true
 		}
 		actor, summary := logtext.Summarise(o.Receipt)
-		switch {
-		case !t.Acted(actor, o.At):
-		case listed[o.Op] == changesOfAKind:
+		job, isCheck := l.classifyJobEntry(o)
+		switch k := (kind{o.Op, job}); {
+		case isCheck, !t.Acted(actor, o.At):
+		case listed[k] == changesOfAKind && o.Op != opDownload:
 			theft.Omitted[o.Op]++
 		default:
-			listed[o.Op]++
+			listed[k]++
 			theft.Changes = append(theft.Changes, admin.TokenChange{ID: o.ID, At: o.At, Op: o.Op, Actor: actor, Summary: summary})
 		}
 		return true
 	})
+}
+
+// classifyJobEntry returns the job that a log entry has started, if any. isCheck is set for the request
+// or the result of a drill or verification of one of the relay's own backups. It is not set for an
+// upload or any other file, which the caller has made the relay read, nor for an unreadable entry.
+func (l *Local) classifyJobEntry(o store.Op) (job string, isCheck bool) {
+	isOwnPath := func(file string) bool {
+		return offsite.IsURL(file) || filepath.Dir(file) == filepath.Clean(l.o.Backups.Dir)
+	}
+	switch o.Op {
+	case "drill":
+		var r drill.Receipt
+		if json.Unmarshal(o.Receipt, &r) != nil {
+			return "", false
+		}
+		return "", r.Source != drill.FromFile || isOwnPath(r.File)
+	case "run-job":
+		var q struct {
+			Job  string
+			Args admin.DrillArgs // covers admin.VerifyArgs
+		}
+		if json.Unmarshal(o.Receipt, &q) != nil || q.Args.Upload != "" {
+			return "", false // a kind of its own
+		}
+		checks := slices.Contains([]string{admin.JobDrill, admin.JobDrillFile, admin.JobVerify}, q.Job)
+		isName := filepath.Dir(q.Args.File) == "."
+		isOwn := isName || isOwnPath(q.Args.File)
+		return q.Job, checks && isOwn
+	}
+	return "", false
 }
 
 // unloggedOfAKind limits each kind by itself, like changesOfAKind. It is higher, because the

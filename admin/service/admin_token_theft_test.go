@@ -1,10 +1,13 @@
 package service_test
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -12,8 +15,11 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/alert"
 	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/admin/service"
 	"github.com/agentmbx/agentmbx/admin/service/servicetest"
+	"github.com/agentmbx/agentmbx/admin/workflow"
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
@@ -41,6 +47,43 @@ func TestRoutineChangesDoNotHideAThiefsRareOne(t *testing.T) {
 	testkit.Equal(t, "omitted", fmt.Sprint(got.Stolen.Omitted), "map[maintenance:2]")
 	testkit.Equal(t, "the invite", got.Invites[0].State, store.InviteRevoked)
 	testkit.Equal(t, "ends the colleague's token", got.EndsCaller, false)
+}
+
+//test:slow
+func TestTheftOmitsChecksButNoDownload(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withoutSchedules)
+	thief, _ := r.connectAs(serveTCP(t, r.Local, r.Relay.VerifyAdminToken), "laptop")
+	run := func(job string, args any) jobs.Run {
+		q := jobs.Request{Job: job, By: "ann", Args: testkit.Must(json.Marshal(args))}
+		return r.AwaitRun(testkit.Must(thief.StartJob(t.Context(), q)))
+	}
+	var m backup.Manifest
+	testkit.NoError(t, json.Unmarshal(run(admin.JobBackup, admin.BackupArgs{}).Result, &m))
+	var content bytes.Buffer
+	for range 12 {
+		content.Reset()
+		testkit.NoError(t, thief.DownloadBackup(t.Context(), admin.DownloadAction{Action: byAnn, Name: m.File}, &content))
+	}
+	id := testkit.Must(workflow.Upload(t.Context(), thief, admin.UploadAction{Action: byAnn, Name: filepath.Base(m.File), Bytes: m.Bytes}, bytes.NewReader(content.Bytes()), nil))
+	run(admin.JobDrillFile, admin.DrillArgs{Upload: id})
+	run(admin.JobVerify, admin.VerifyArgs{File: filepath.Join(t.TempDir(), "other.db")})
+	run(admin.JobDrill, admin.DrillArgs{})
+	run(admin.JobDrillFile, admin.DrillArgs{File: m.File})
+	run(admin.JobVerify, admin.VerifyArgs{File: m.File})
+	for range 11 {
+		run(admin.JobVerify, admin.VerifyArgs{File: "latest"})
+		run(admin.JobCheckpoint, nil)
+	}
+
+	theft := testkit.Must(r.RevokeToken(t.Context(), admin.RevokeTokenAction{Action: byAnn, Name: "laptop", Stolen: true})).Stolen
+	count := map[string]int{}
+	for _, c := range theft.Changes {
+		count[c.Op]++
+	}
+	// The runs are ten checkpoints, the verification of another file, the drill of the upload and the backup.
+	testkit.Equal(t, "changes", fmt.Sprint(count), "map[backup:1 backup-download:12 drill:1 run-job:13 upload:1]")
+	testkit.Equal(t, "omitted", fmt.Sprint(theft.Omitted), "map[run-job:1]")
 }
 
 func TestStolenTokensDescendantsCannotBeKept(t *testing.T) {
