@@ -58,3 +58,6 @@ type codedError struct {
 
 func (e *codedError) Error() string { return e.text }
 func (e *codedError) Unwrap() error { return e.kind }
+
+// ErrUnknownRoute means that the relay's version lacks a call. It has no kind, but a retry cannot help.
+var ErrUnknownRoute = errors.New("this relay's version does not support this feature: upgrade it, and restart it")

@@ -10,7 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
-var errUnknownRoute = errors.New("this relay's version does not support this feature: upgrade it, and restart it")
+var errUnknownRoute = admin.ErrUnknownRoute
 
 const (
 	// descendantsEndSince is the first release whose plain revocation of a token also ends its descendants.

@@ -189,3 +189,49 @@ func TestUploadMemoryDoesNotGrowWithItsSize(t *testing.T) {
 		t.Errorf("got %.2f times the heap, and %d bytes allocated; want the same heap, and less than one part", ratio, allocated)
 	}
 }
+
+func TestUploadRetriesItsFirstRequest(t *testing.T) {
+	badGateway := func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+		http.Error(w, "<html>no server</html>", http.StatusBadGateway)
+	}
+	for _, tt := range []struct {
+		name               string
+		fault              partProxy
+		failures, requests int32
+		wantError          string
+	}{
+		{name: "a deploy", fault: badGateway, failures: 3, requests: 4},
+		{name: "an outage", fault: badGateway, failures: 100, requests: 9, wantError: "repeat the command"},
+		{name: "a lost response", failures: 1, requests: 2, fault: func(_ http.ResponseWriter, r *http.Request, relay http.Handler) {
+			relay.ServeHTTP(httptest.NewRecorder(), r)
+			panic(http.ErrAbortHandler)
+		}},
+		{name: "an older relay", failures: 100, requests: 1, wantError: "upgrade it", fault: func(w http.ResponseWriter, r *http.Request, relay http.Handler) {
+			r.URL.Path = "/v1/unknown"
+			relay.ServeHTTP(w, r)
+		}},
+		{name: "a refusal", failures: 100, requests: 1, wantError: "read-only", fault: func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
+			behindProxy(admin.ReadOnly(nil), passPart).ServeHTTP(w, r)
+		}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			local := admintest.New(t, admintest.Options{}).Local
+			relay := behindProxy(local, passPart)
+			var requests atomic.Int32
+			err := sendPattern(t.Context(), pipeClient(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.Path == "/v1/uploads" && requests.Add(1) <= tt.failures {
+					tt.fault(w, r, relay)
+				} else {
+					relay.ServeHTTP(w, r)
+				}
+			}), 0), 1000, nil)
+			if (err == nil) != (tt.wantError == "") || err != nil && !strings.Contains(err.Error(), tt.wantError) {
+				t.Errorf("%s: got %v; want %q", tt.name, err, tt.wantError)
+			}
+			testkit.Equal(t, tt.name+": requests", requests.Load(), tt.requests)
+			if err == nil {
+				testkit.Equal(t, tt.name+": log entries", len(testkit.Must(local.Log(t.Context(), admin.LogFilter{Op: "upload", Limit: 10}))), 1)
+			}
+		})
+	}
+}

@@ -39,9 +39,6 @@ func Upload(ctx context.Context, svc admin.API, a admin.UploadAction, file io.Re
 		return "", err
 	}
 	u.action.SHA256 = hex.EncodeToString(sum.Sum(nil))
-	if u.state, err = svc.BeginUpload(ctx, u.action); err != nil {
-		return "", err
-	}
 	if err := u.sendAll(ctx); ctx.Err() != nil {
 		return "", errors.New("interrupted; repeat the command to continue the upload")
 	} else if err != nil {
@@ -63,7 +60,12 @@ type uploadRun struct {
 	retries  int   // since furthest last grew
 }
 
-func (u *uploadRun) sendAll(ctx context.Context) error {
+func (u *uploadRun) sendAll(ctx context.Context) (err error) {
+	if u.state, err = u.svc.BeginUpload(ctx, u.action); err != nil {
+		if u.state, err = u.beginAgain(ctx, err); err != nil {
+			return err
+		}
+	}
 	for u.state.Received < u.action.Bytes {
 		if u.state.Received > u.furthest {
 			u.furthest, u.retries = u.state.Received, 0
@@ -96,29 +98,38 @@ func (u *uploadRun) resume(ctx context.Context, part admin.UploadPart, err error
 	if err == nil {
 		err = errors.New("the relay received an empty part")
 	}
-	for mayPass(err) {
+	state, err := u.beginAgain(ctx, err)
+	if err != nil {
+		return err
+	}
+	if state == u.state { // a proxy that buffers forwards nothing of a part that takes too long
+		u.halve(part)
+	}
+	u.state = state
+	return nil
+}
+
+// beginAgain repeats the upload's first request after the failure err, until it succeeds or the
+// retries are used up. That is safe, because the relay returns the same upload for the same file.
+func (u *uploadRun) beginAgain(ctx context.Context, err error) (state admin.Upload, _ error) {
+	for err != nil && mayPass(err) {
 		if u.retries == maxUploadRetries {
-			return fmt.Errorf("%w; repeat the command to continue the upload", err)
+			return state, fmt.Errorf("%w; repeat the command to continue the upload", err)
 		}
 		if err := backoff.Sleep(ctx, backoff.Double(250*time.Millisecond, 8*time.Second, u.retries)); err != nil {
-			return err
+			return state, err
 		}
 		u.retries++
-		var state admin.Upload
-		if state, err = u.svc.BeginUpload(ctx, u.action); err != nil {
-			continue
-		}
-		if state == u.state { // a proxy that buffers forwards nothing of a part that takes too long
-			u.halve(part)
-		}
-		u.state = state
-		return nil
+		state, err = u.svc.BeginUpload(ctx, u.action)
 	}
-	return err
+	return state, err
 }
 
 // mayPass reports whether a retry might succeed. An upload that the relay has lost begins again.
 func mayPass(err error) bool {
+	if errors.Is(err, admin.ErrUnknownRoute) {
+		return false
+	}
 	return admin.Kind(err) == "" || errors.Is(err, store.ErrUnavailable) || errors.Is(err, errkind.ErrNotFound)
 }
 
