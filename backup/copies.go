@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
+	"github.com/agentmbx/agentmbx/backup/internal/fileio"
 	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -52,19 +55,22 @@ func (c *OlderCopies) NewestPredatesStore() (Entry, bool) {
 		return Entry{}, false
 	}
 	newest := c.list[0]
-	if c.namesStore(newest.Receipt) || !newest.Receipt.At.Before(c.latest.StoreCreated) {
+	if c.latest.SharesStore(newest.Receipt) || !newest.Receipt.At.Before(c.latest.StoreCreated) {
 		return Entry{}, false
 	}
 	return newest, true
 }
 
-// namesStore reports whether m is known to be of the new backup's store. A manifest without
-// StoreCreated names its store only by the epoch, which is random.
-func (c *OlderCopies) namesStore(m Manifest) bool {
-	if !m.StoreCreated.IsZero() {
-		return m.StoreCreated.Equal(c.latest.StoreCreated)
+// SharesStore reports whether other is known to be a backup of m's store, under m's relay key. A
+// manifest without StoreCreated names its store only by the epoch, which is random.
+func (m Manifest) SharesStore(other Manifest) bool {
+	switch {
+	case other.RelayKey != m.RelayKey:
+		return false
+	case !other.StoreCreated.IsZero():
+		return other.StoreCreated.Equal(m.StoreCreated)
 	}
-	return m.Epoch != "" && m.Epoch == c.latest.Epoch
+	return other.Epoch != "" && other.Epoch == m.Epoch
 }
 
 // Expired returns the paths of this store's copies that have keep newer good ones, counting the
@@ -72,7 +78,7 @@ func (c *OlderCopies) namesStore(m Manifest) bool {
 func (c *OlderCopies) Expired(keep int) (paths []string) {
 	good := 1
 	for _, e := range c.list {
-		if !isRoutineCopy(e) || !c.namesStore(e.Receipt) {
+		if !isRoutineCopy(e) || !c.latest.SharesStore(e.Receipt) {
 			continue
 		}
 		// A file of another size may not be the one that its manifest describes. A missing
@@ -129,4 +135,43 @@ func removeCopy(path string) error {
 		}
 	}
 	return nil
+}
+
+// MaxClockLead is how far in the future a copy may be dated and still count as recent. The relay's
+// clock dates it, and is rarely in step with this machine's.
+const MaxClockLead = 5 * time.Minute
+
+// FindRecentCopy returns the newest backup in f whose manifest matches, and that is complete, undamaged,
+// not redacted and less than maxAge old. It returns nil if there is none. It ignores f.Key.
+func FindRecentCopy(ctx context.Context, f *Folder, maxAge time.Duration, matches func(Manifest) bool) (*Entry, error) {
+	list, err := f.List(ctx)
+	if err != nil {
+		return nil, err
+	}
+	slices.SortStableFunc(list, func(a, b Entry) int { return b.Receipt.At.Compare(a.Receipt.At) })
+	for _, listed := range list {
+		m := listed.Receipt
+		if listed.Age >= maxAge || listed.Age < -MaxClockLead || m.Redacted || !matches(m) {
+			continue
+		}
+		e, _ := (&Folder{Dir: f.Dir, Key: m.key, Now: f.Now}).readEntry(filepath.Base(listed.Path))
+		// The file's own time keeps a copy from counting once its date in the future has come.
+		info, err := os.Lstat(e.Path)
+		if !e.Verified || err != nil || f.now().Sub(info.ModTime()) >= maxAge {
+			continue
+		}
+		if sum, err := HashFile(ctx, e.Path); err == nil && sum == m.SHA256 { // an unreadable copy is no good either
+			return &e, nil
+		}
+	}
+	return nil, ctx.Err()
+}
+
+// HashFile returns the SHA-256 of a regular file, as a manifest has it.
+func HashFile(ctx context.Context, path string) (string, error) {
+	sum, err := fileio.HashFile(ctx, path, io.Discard, func(int64, int64) {})
+	if err != nil {
+		return "", err
+	}
+	return sum.Hex(), nil
 }

@@ -1,7 +1,9 @@
 package backup
 
 import (
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -98,5 +100,49 @@ func TestOlderCopiesCountOnlyGoodOnes(t *testing.T) {
 	removed, err := copiesBefore(t, copies[4]).Prune(2)
 	if want := []string{copies[0].File, copies[1].File}; err != nil || !slices.Equal(removed, want) {
 		t.Errorf("got %q, %v; want %q", removed, err, want)
+	}
+}
+
+func TestFindRecentCopy(t *testing.T) {
+	t.Parallel()
+	now := backuptest.Day0.AddDate(0, 0, 1).Add(time.Hour)
+	current := Manifest{RelayKey: backuptest.RelayKey.String(), Epoch: "current", StoreCreated: backuptest.Day0}
+	dated := func(d time.Duration) func(*Manifest) { return func(m *Manifest) { m.At = now.Add(d) } }
+	for _, tt := range []struct {
+		name   string
+		change func(*Manifest)
+		spoil  func(path string) error
+		want   bool
+	}{
+		{name: "good", want: true},
+		{name: "before a restore", change: func(m *Manifest) { m.Epoch = "other" }, want: true},
+		{name: "a clock that is a minute ahead", change: dated(time.Minute), want: true},
+		{name: "the future", change: dated(time.Hour)},
+		{name: "too old", change: dated(-2 * time.Hour)},
+		{name: "saved long before its date", spoil: func(path string) error { return os.Chtimes(path, now, now.Add(-2*time.Hour)) }},
+		{name: "another relay", change: func(m *Manifest) { m.key = backuptest.Key("other").Public() }},
+		{name: "another store", change: func(m *Manifest) { m.StoreCreated = now }},
+		{name: "redacted", change: func(m *Manifest) { m.Redacted = true }},
+		{name: "no file", spoil: os.Remove},
+		{name: "no manifest", spoil: func(path string) error { return os.Remove(path + manifestSuffix) }},
+		{name: "marked", spoil: func(path string) error { return os.WriteFile(path+failedSuffix, nil, 0o600) }},
+		{name: "other bytes", change: func(m *Manifest) { m.SHA256 = strings.Repeat("0", 64) }},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			dir := t.TempDir()
+			m := writeCopy(t, dir, 1, func(m *Manifest) {
+				m.SHA256 = fmt.Sprintf("%x", sha256.Sum256([]byte("copy")))
+				if tt.change != nil {
+					tt.change(m)
+				}
+			})
+			testkit.NoError(t, os.Chtimes(m.File, now, now))
+			if tt.spoil != nil {
+				testkit.NoError(t, tt.spoil(m.File))
+			}
+			got, err := FindRecentCopy(t.Context(), &Folder{Dir: dir, Now: func() time.Time { return now }}, 2*time.Hour, current.SharesStore)
+			testkit.NoError(t, err)
+			testkit.Equal(t, "found", got != nil, tt.want)
+		})
 	}
 }

@@ -63,6 +63,8 @@ type Manifest struct {
 	StoreCreated time.Time `json:"store_created,omitzero"`
 	// StoreRestored is when the store was last restored, if it ever was; see [Retention].
 	StoreRestored time.Time `json:"store_restored,omitzero"`
+	// DownloadedFrom names the remote relay that "relay backup FOLDER/" has fetched this copy from.
+	DownloadedFrom string `json:"downloaded_from,omitempty"`
 	// Restore is the command that restores the backup. Programs read it too; see [RestoreCommand].
 	Restore string `json:"restore_command"`
 	// Warning reports a retention shortfall. It is set in the result of a backup job and

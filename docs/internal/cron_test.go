@@ -36,14 +36,13 @@ age_copies() { # MINUTES
 	touch -t "$(date -d "@$at" +%Y%m%d%H%M 2>/dev/null || date -r "$at" +%Y%m%d%H%M)" ~/relay-backups/*
 }
 want_copies() { [ "$(ls -A ~/relay-backups | wc -l)" -eq $(($1 * 2)) ]; }
-check_lines() { # FOLDER BACKUP DRILL
+check_line() { # FOLDER LINE
 	fails "$2"
 	mkdir "$1"
 	silent "$2"
 	silent "$2"
 	[ "$(ls -A "$1" | wc -l)" -eq 4 ]
 	silent "${2/--keep 30/--keep 2}"
-	silent "$3"
 	[ "$(ls -A "$1" | wc -l)" -eq 4 ]
 	for copy in "$1"/*.db.age; do agentmbx relay verify "$copy"; done
 }
@@ -74,49 +73,50 @@ func TestCrontabLines(t *testing.T) {
 			lines = append(lines, s.cronCommands(b)...)
 		}
 	}
-	if len(lines) != 3 {
-		t.Fatalf("got %q; want a backup and a drill for a server, and one line for a context", lines)
+	if len(lines) != 2 {
+		t.Fatalf("got %q; want one line for a server, and one for a context", lines)
 	}
 	fmt.Fprintf(&s.script, "lines=(%s)\n", strings.Join(lines, " "))
 	s.script.WriteString(s.rewrite.Replace(cronHelpers + initRelay + `
 echo MBX_ADMIN_LISTEN=127.0.0.1:7375 >>"$DOCS_ROOT/etc/agentmbx/relay.env"
 systemctl start agentmbx-relay
 agentmbx relay backup # the scheduled one
-__at 'the lines for a server'
-check_lines "$DOCS_ROOT/mnt/usb/relay" "${lines[0]}" "${lines[1]}"
+__at 'the line for a server'
+check_line "$DOCS_ROOT/mnt/usb/relay" "${lines[0]}"
 
-__at 'the lines for a context'
+__at 'the line for a context'
 ln -sf "$DOCS_BINARY" "$DOCS_ROOT/usr/bin/agentmbx"
 (umask 077; agentmbx relay admin tokens create cron >prod.token)
 "$DOCS_BINARY" relay context add prod --url https://relay.example:7375 --token-file prod.token
-fails "${lines[2]}"
+fails "${lines[1]}"
 mkdir ~/relay-backups
 leftover=~/relay-backups/relay-20200101T000000Z-000001.db.age.1.partial # of a download that was killed
 touch "$leftover"
-silent "${lines[2]}"
+silent "${lines[1]}"
 rm "$leftover"
 want_copies 1
+agentmbx relay log --op drill --actor token:cron | grep -q passed
 
 __at 'the next 23 hours'
-silent "${lines[2]}"
+silent "${lines[1]}"
 age_copies $((23 * 60))
-silent "${lines[2]}"
+silent "${lines[1]}"
 want_copies 1
 
 __at 'the next day, and after a weekend'
 age_copies $((24 * 60 - 5))
-silent "${lines[2]}"
+silent "${lines[1]}"
 want_copies 2
 age_copies $((3 * 24 * 60))
-silent "${lines[2]/--keep 30/--keep 2}"
+silent "${lines[1]/--keep 30/--keep 2}"
 want_copies 2
 for copy in ~/relay-backups/*.db.age; do agentmbx relay verify "$copy"; done
 
 __at 'a relay that is down'
 systemctl stop agentmbx-relay
-silent "${lines[2]}"
+silent "${lines[1]}"
 age_copies $((24 * 60))
-fails "${lines[2]/--keep 30/--keep 1}"
+fails "${lines[1]/--keep 30/--keep 1}"
 want_copies 2
 `))
 	s.run()

@@ -65,11 +65,11 @@ func (o *owner) throughAdminDomain(job func()) {
 	}
 }
 
-// runCronJob runs the guide's crontab entry as cron does, with prefix before its first agentmbx.
+// runCronJob runs the guide's crontab entry as cron does, with prefix before its command.
 func (o *owner) runCronJob(prefix string) {
 	path, entry, _ := strings.Cut(o.guide.blocks(o.t, "From cron", 2)[1], "\n")
 	job := o.find(`^(?:\S+ ){5}([^%\n]+)$`, entry) // cron ends a command at %
-	job = strings.Replace(job, "agentmbx", prefix+" agentmbx", 1)
+	job = prefix + " " + job
 	printed, err := o.execute("", "env", "-i", "-C", o.home, "HOME="+o.home, "LOGNAME=owner", "SHELL=/bin/sh", path, "/bin/sh", "-c", job)
 	testkit.NoError(o.t, err)
 	testkit.Equal(o.t, "the job's output", printed, "")

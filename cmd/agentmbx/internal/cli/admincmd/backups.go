@@ -35,9 +35,9 @@ func newAdminBackupsVerify(e cmdutil.Streams) *cobra.Command {
 		Use:   "verify FILE",
 		Short: "Check a backup in full",
 		Long: `Check a backup in full. FILE is the name of a backup, "latest", an absolute
-path, or an s3:// URL in the relay's bucket. With --url, paths name files on the relay's
-machine. The exit code is 5 if the file is damaged, 4 if it is missing, and 2 if it is
-encrypted and no age identity is given.
+path, or an s3:// URL in the relay's bucket. With a remote relay, a file on this machine
+is verified here. The exit code is 5 if the file is damaged, 4 if it is missing, and 2 if
+it is encrypted and no age identity is given.
 
 Prefer "relay verify", which makes the same checks and also works without a store.`,
 		Example: `  agentmbx relay admin backups verify relay-20261130T031700Z-000017.db --store-dir ./data

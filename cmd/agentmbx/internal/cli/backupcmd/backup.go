@@ -7,9 +7,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -17,13 +19,16 @@ import (
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/backup/restore"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
 
 func NewBackup(e cmdutil.Streams) *cobra.Command {
@@ -45,6 +50,13 @@ it is verified, --keep N removes all but the newest N such copies of this store.
 other stores or relays, and files that you named, stay. The command warns, even with
 --quiet, if the folder's newest copy of this relay predates its store: the relay may
 have started empty.
+
+With --if-older-than, the command does nothing if the folder has a good copy of this store
+that is younger than AGE. It need not reach a remote relay for that. Of two such runs that
+overlap on one machine, the second waits for the first, for at most 30 minutes or AGE.
+
+--drill drills a new backup: FILE for a local relay, and otherwise the relay's own copy, as
+agentmbx relay drill does. If the drill fails, so does the command, and --keep removes nothing.
 
 A remote relay takes its backup as without FILE, and the command then downloads it to
 FILE, which requires full or backups access. The copy is verified in full if it is
@@ -74,114 +86,212 @@ the identity: it decrypts every backup.`,
 		Example: `  agentmbx relay backup --store-dir ./data
   agentmbx relay backup /tmp/for-support.db --redact --plain
   agentmbx relay backup /mnt/usb/relay.db --json
-  agentmbx relay backup ~/relay-backups/ --context prod --keep 30 --quiet`,
+  agentmbx relay backup ~/relay-backups/ --context prod --if-older-than 23h30m --drill --keep 30 --quiet`,
 		Args: cmdutil.NArgs(0, 1, ""),
 	}
 	cmdutil.Takes(cmd, cmdutil.NewBackup)
 	return BindBackup(e, cmd)
 }
 
+// backupCommand is one run of "relay backup".
+type backupCommand struct {
+	e      cmdutil.Streams
+	cmd    *cobra.Command
+	target *connect.Target
+
+	args             admin.BackupArgs
+	folder           copyFolder
+	identity         string
+	newFolder, drill bool
+	dryRun, asJSON   *bool
+
+	source string // see downloadSource
+}
+
 // BindBackup completes a command that takes a backup.
 func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
-	e = cmdutil.BindQuiet(e, cmd)
-	target, dryRun := connect.Bind(cmd, "backup-dir"), cmdutil.DryRunFlag(cmd)
-	var newFolder bool
-	var a admin.BackupArgs
-	cmd.Flags().BoolVar(&a.Redact, "redact", false, "omit all mail, including its subjects, and all alerts")
-	cmd.Flags().BoolVar(&a.Plain, "plain", false, "do not encrypt this backup, even if encryption is configured")
-	cmd.Flags().BoolVar(&newFolder, "new-folder", false, "accept a backup folder that is missing or was replaced")
-	cmd.Flags().BoolVar(&a.TakeOver, "take-over", false, "make this the relay that a recovery restores from the bucket")
-	var identity string
-	var folder copyFolder
+	c := &backupCommand{e: cmdutil.BindQuiet(e, cmd), cmd: cmd, target: connect.Bind(cmd, "backup-dir"), dryRun: cmdutil.DryRunFlag(cmd), asJSON: cmdutil.JSONFlag(cmd)}
+	flags := cmd.Flags()
+	flags.BoolVar(&c.args.Redact, "redact", false, "omit all mail, including its subjects, and all alerts")
+	flags.BoolVar(&c.args.Plain, "plain", false, "do not encrypt this backup, even if encryption is configured")
+	flags.BoolVar(&c.newFolder, "new-folder", false, "accept a backup folder that is missing or was replaced")
+	flags.BoolVar(&c.args.TakeOver, "take-over", false, "make this the relay that a recovery restores from the bucket")
 	if cmdutil.TakesOptionalPath(cmd) {
-		cmdutil.File.FlagVar(cmd, &identity, "identity", "", "age identity `file` to decrypt and verify FILE with")
-		cmd.Flags().IntVar(&folder.keep, "keep", 0, "if FILE is a folder, keep only the newest `N` copies of this store in it")
+		cmdutil.File.FlagVar(cmd, &c.identity, "identity", "", "age identity `file` to decrypt and verify FILE with")
+		flags.IntVar(&c.folder.keep, "keep", 0, "if FILE is a folder, keep only the newest `N` copies of this store in it")
+		cmdutil.Word.Flag(cmd, "if-older-than", "", "if FILE is a folder, do nothing unless its newest copy is older than `AGE`, such as 23h30m")
+		flags.BoolVar(&c.drill, "drill", false, "run a drill after the backup")
 	}
-	cmdutil.Check(cmd, func(args []string) (err error) {
-		if len(args) == 0 && identity != "" {
-			return errkind.Usage(errors.New("--identity verifies the copy in FILE: name a file or folder, or omit it"))
+	cmdutil.Check(cmd, c.checkArgs)
+	return c.target.SettingsBuilder(c.e).Run(func(ctx context.Context, s config.Settings, args []string) error {
+		if err := c.checkLatest(cmp.Or(args...)); err != nil {
+			return err
 		}
-		if len(args) == 1 && a.TakeOver {
-			return errkind.Usage(errors.New("--take-over applies to the bucket: omit FILE"))
-		}
-		if len(args) == 1 && newFolder {
-			return errkind.Usage(errors.New("--new-folder applies to the backup folder: omit FILE"))
-		}
-		if len(args) == 1 {
-			if a.File, err = resolveDestination(args[0]); err != nil {
-				return err
-			}
-		}
-		return folder.setDestination(cmd, a)
+		return c.run(ctx, s)
 	})
-	return target.Builder(e).Report(func(ctx context.Context, svc admin.API, args []string) (*cmdutil.Result, error) {
-		if cmp.Or(args...) == restore.Latest && !strings.HasSuffix(a.File, "/") {
-			const other = "to copy the newest backup, use agentmbx relay admin backups download latest FILE"
-			if target.Remote() {
-				return nil, errkind.Usage(errors.New("FILE is where a new backup goes: write ./latest for a file of that name; " + other))
-			}
-			// Not refused, because scripts may use this name.
-			connect.PrintNote(cmd, `a new backup goes into the file ./latest, which "latest" then means in this folder; `+other)
+}
+
+func (c *backupCommand) checkArgs(args []string) (err error) {
+	switch hasFile := len(args) == 1; {
+	case !hasFile && c.identity != "":
+		return errkind.Usage(errors.New("--identity verifies the copy in FILE: name a file or folder, or omit it"))
+	case hasFile && c.args.TakeOver:
+		return errkind.Usage(errors.New("--take-over applies to the bucket: omit FILE"))
+	case hasFile && c.newFolder:
+		return errkind.Usage(errors.New("--new-folder applies to the backup folder: omit FILE"))
+	case c.drill && c.args.Redact:
+		return errkind.Usage(errors.New("a redacted backup has no mail to drill: omit --drill"))
+	case hasFile:
+		if c.args.File, err = resolveDestination(args[0]); err != nil {
+			return err
 		}
-		noteIgnoredSettings(ctx, e, svc, target, "backup.dir", "backup.age_recipient")
-		s, err := target.LocalSettings()
+	}
+	return cmp.Or(c.folder.setDestination(c.cmd, c.args), c.folder.setMaxAge(c.cmd, c.args))
+}
+
+// checkLatest explains a FILE that was probably meant as the name of a backup.
+func (c *backupCommand) checkLatest(file string) error {
+	if file != restore.Latest || c.folder.dir != "" {
+		return nil
+	}
+	const other = "to copy the newest backup, use agentmbx relay admin backups download latest FILE"
+	if c.target.Remote() {
+		return errkind.Usage(errors.New("FILE is where a new backup goes: write ./latest for a file of that name; " + other))
+	}
+	// Not refused, because scripts may use this name.
+	connect.PrintNote(c.cmd, `a new backup goes into the file ./latest, which "latest" then means in this folder; `+other)
+	return nil
+}
+
+// run takes a backup, unless the folder has a recent copy.
+func (c *backupCommand) run(ctx context.Context, s config.Settings) (err error) {
+	if c.folder.dir != "" {
+		if c.source, err = downloadSource(c.target); err != nil {
+			return err
+		}
+	}
+	if c.folder.maxAge == 0 {
+		return c.target.With(ctx, c.e, func(svc admin.API) error { return c.write(c.backUp(ctx, s, svc)) })
+	}
+	if recent, err := c.folder.findRecentDownload(ctx, c.source); err != nil || recent != nil {
+		return c.writeRecent(recent, err)
+	}
+	if !*c.dryRun { // lock before opening a stopped relay's store, which another run would have locked
+		unlock, lockErr := c.folder.lock(ctx, c.e)
+		if lockErr != nil {
+			return classify.Admin(lockErr)
+		}
+		defer func() { err = errors.Join(err, unlock()) }()
+	}
+	return c.target.With(ctx, c.e, func(svc admin.API) error {
+		if recent, err := c.folder.findRecentOfStore(ctx, svc); err != nil || recent != nil {
+			return c.writeRecent(recent, err)
+		}
+		return c.write(c.backUp(ctx, s, svc))
+	})
+}
+
+func (c *backupCommand) writeRecent(recent *backup.Entry, err error) error {
+	if err != nil {
+		return c.write(nil, err)
+	}
+	return c.write(reportRecent(*recent, *c.dryRun), nil)
+}
+
+func (c *backupCommand) write(r *cmdutil.Result, err error) error {
+	if err == nil {
+		err = r.Write(c.e, *c.asJSON)
+	}
+	return classify.Admin(err)
+}
+
+// backUp takes the backup, checks the copy, drills and prunes.
+func (c *backupCommand) backUp(ctx context.Context, s config.Settings, svc admin.API) (_ *cmdutil.Result, err error) {
+	e, a := c.e, c.args
+	noteIgnoredSettings(ctx, e, svc, c.target, "backup.dir", "backup.age_recipient")
+	if !a.Plain {
+		if err := checkRelayEncrypts(ctx, svc, s); err != nil {
+			return nil, err
+		}
+	}
+	fetch := a.File != "" && c.target.Remote()
+	checkCopy := fetch || c.identity != "" // a local relay verifies FILE as it writes it
+	var options backup.VerifyOptions
+	if checkCopy {
+		if options.Identities, err = copyIdentities(c.identity); err != nil {
+			return nil, err
+		}
+	}
+	if *c.dryRun {
+		plan, err := planBackup(ctx, s, svc, a, fetch, c.newFolder)
 		if err != nil {
 			return nil, err
 		}
-		if !a.Plain {
-			if err := checkRelayEncrypts(ctx, svc, s); err != nil {
-				return nil, err
-			}
+		if c.drill {
+			plan.Effect += "; then run a drill"
 		}
-		fetch := a.File != "" && target.Remote()
-		checkCopy := fetch || identity != "" // a local relay verifies FILE as it writes it
-		var options backup.VerifyOptions
-		if checkCopy {
-			if options.Identities, err = copyIdentities(identity); err != nil {
-				return nil, err
-			}
+		return c.folder.reportPlan(ctx, e, svc, plan)
+	}
+	var m backup.Manifest
+	var atRelay string
+	var uploadErr, drillErr, keepErr error
+	start := time.Now()
+	switch client, onSocket := connect.Socket(svc); {
+	case fetch:
+		if m, atRelay, err = fetchBackup(ctx, e, svc, a, c.source); m.File != "" {
+			uploadErr, err = err, nil
 		}
-		if *dryRun {
-			plan, err := planBackup(ctx, s, svc, a, fetch, newFolder)
-			if err != nil {
-				return nil, err
-			}
-			return folder.reportPlan(ctx, e, svc, plan)
-		}
-		var m backup.Manifest
-		var atRelay string
-		var uploadErr error
-		switch c, onSocket := connect.Socket(svc); {
-		case fetch:
-			if m, atRelay, err = fetchBackup(ctx, e, svc, a); m.File != "" {
-				uploadErr, err = err, nil
-			}
-		case onSocket && a.File != "":
-			m, err = backupToFile(ctx, e, s, c, a)
-		default:
-			m, err = takeBackup(ctx, e, svc, a, newFolder)
-		}
-		if err != nil {
-			return nil, err
-		}
-		folder.review(ctx, e, svc, m)
-		advice := adviseRestore(ctx, svc, m, cmp.Or(atRelay, m.File), e.Target.Pinned(s.StoreDir))
-		if !checkCopy {
-			keepErr := folder.applyKeep(&m)
-			return cmdutil.Render(m, advice.printManifest).FailWith(keepErr), nil
-		}
-		release := func(err error) error { return err }
-		if !fetch {
-			options.Scratch = scratchFolder(s, m.File)
-			ctx, release = claimScratch(ctx, s)
-		}
-		checked, err := verifyCopy(ctx, e, m, options)
-		if err := release(err); err != nil {
+	case onSocket && a.File != "":
+		m, err = backupToFile(ctx, e, s, client, a)
+	default:
+		m, err = takeBackup(ctx, e, svc, a, c.newFolder)
+	}
+	if err != nil {
+		return nil, err
+	}
+	c.folder.review(ctx, e, svc, m)
+	c.folder.warnOfClocks(e, m, start)
+	advice := adviseRestore(ctx, svc, m, cmp.Or(atRelay, m.File), e.Target.Pinned(s.StoreDir))
+	taken := takenBackup{Manifest: m}
+	if checkCopy {
+		if taken.Checked, err = c.checkCopy(ctx, s, m, options); err != nil {
 			return nil, errors.Join(err, uploadErr)
 		}
-		keepErr := folder.applyKeep(&checked.Manifest)
-		return cmdutil.Render(checked, advice.printCopy).FailWith(errors.Join(uploadErr, keepErr)), nil
-	})
+	}
+	if c.drill && uploadErr == nil { // otherwise the drill would use an older off-site backup
+		if taken.Drill, drillErr = c.drillBackup(ctx, s, svc, m); drillErr != nil {
+			drillErr = fmt.Errorf("the backup was saved, but its drill did not pass: %w", drillErr)
+		}
+	}
+	if drillErr == nil { // otherwise the older copies may be the only ones that can be restored
+		keepErr = c.folder.applyKeep(&taken.Manifest)
+	}
+	return cmdutil.Render(taken, advice.printBackup).FailWith(errors.Join(uploadErr, drillErr, keepErr)), nil
+}
+
+// checkCopy is verifyCopy, in a local relay's scratch folder if there is one.
+func (c *backupCommand) checkCopy(ctx context.Context, s config.Settings, m backup.Manifest, o backup.VerifyOptions) (checked string, err error) {
+	if c.target.Remote() {
+		return verifyCopy(ctx, c.e, m, o)
+	}
+	o.Scratch = scratchFolder(s, m.File)
+	ctx, release := claimScratch(ctx, s)
+	checked, err = verifyCopy(ctx, c.e, m, o)
+	return checked, release(err)
+}
+
+// drillBackup drills the new backup m. That is the relay's newest, unless a local relay wrote it to FILE.
+func (c *backupCommand) drillBackup(ctx context.Context, s config.Settings, svc admin.API, m backup.Manifest) (_ *drill.Receipt, err error) {
+	if c.target.Remote() || c.args.File == "" {
+		return drillViaService(ctx, c.e, svc, admin.DrillArgs{}, nil)
+	}
+	a := admin.DrillArgs{File: m.File}
+	if c.identity != "" {
+		if a.Identity, err = filepath.Abs(c.identity); err != nil {
+			return nil, err
+		}
+	}
+	return drillLocally(ctx, c.e, s, svc, a)
 }
 
 func planBackup(ctx context.Context, s config.Settings, svc admin.API, a admin.BackupArgs, fetch, newFolder bool) (admin.Plan, error) {
@@ -203,7 +313,10 @@ func resolveDestination(file string) (string, error) {
 		return "", err
 	}
 	path, err := filepath.Abs(file)
-	info, statErr := os.Stat(path)
+	info, statErr := safefile.Within(time.Minute, func() (fs.FileInfo, error) { return os.Stat(path) })
+	if errors.Is(statErr, safefile.ErrNotResponding) { // cron reports nothing of a job that never ends
+		return "", fmt.Errorf("%s %w: check its disk or share", path, statErr)
+	}
 	isFolder := statErr == nil && info.IsDir()
 	if isFolder || strings.HasSuffix(file, "/") {
 		path += "/"
@@ -239,10 +352,6 @@ func parseManifest(run jobs.Run) (m backup.Manifest, err error) {
 		err = fmt.Errorf("the backup was taken, but its manifest cannot be parsed: %s", run.Detail)
 	}
 	return m, err
-}
-
-func (a restoreAdvice) printManifest(e cmdutil.Streams, r backup.Manifest) error {
-	return cmdutil.PrintFacts(e.Out, e.SuggestInFacts(a.describe(r)))
 }
 
 // checkRelayEncrypts refuses a backup if the command's settings s ask for encryption, but the

@@ -12,7 +12,7 @@ import (
 func TestRedactedBackupWithItems(t *testing.T) {
 	for items, want := range map[int64]string{0: "all mail and receipts", 1: "has kept the subjects"} {
 		var out strings.Builder
-		err := restoreAdvice{}.printManifest(cmdutil.Streams{Out: &out}, backup.Manifest{Redacted: true, Items: items})
+		err := restoreAdvice{}.printBackup(cmdutil.Streams{Out: &out}, takenBackup{Manifest: backup.Manifest{Redacted: true, Items: items}})
 		if err != nil || !strings.Contains(out.String(), want) || strings.Count(out.String(), "subjects") != 1 {
 			t.Errorf("%d items: got %v and\n%swant only %q", items, err, out.String(), want)
 		}

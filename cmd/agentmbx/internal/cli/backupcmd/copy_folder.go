@@ -19,8 +19,9 @@ import (
 // copyFolder manages the older copies in the folder of "relay backup FOLDER/". The command does
 // that itself, because the relay may be remote or an older release.
 type copyFolder struct {
-	dir  string // "" unless FILE is a folder
-	keep int    // 0 keeps all
+	dir    string        // "" unless FILE is a folder
+	keep   int           // 0 keeps all
+	maxAge time.Duration // of a copy that makes a backup unnecessary; 0 always takes one
 
 	older   *backup.OlderCopies // set by review, unless listErr is
 	listErr error
@@ -44,6 +45,21 @@ func (f *copyFolder) setDestination(cmd *cobra.Command, a admin.BackupArgs) erro
 	return nil
 }
 
+// setMaxAge validates --if-older-than. It must follow setDestination.
+func (f *copyFolder) setMaxAge(cmd *cobra.Command, a admin.BackupArgs) (err error) {
+	const flag = "if-older-than"
+	switch {
+	case !cmd.Flags().Changed(flag):
+		return nil
+	case f.dir == "":
+		return errkind.Usage(errors.New("--if-older-than applies to copies in a folder: name one, as in /mnt/usb/relay/"))
+	case a.Redact:
+		return errkind.Usage(errors.New("a redacted backup has no mail, so it never counts as a recent copy: omit --if-older-than"))
+	}
+	f.maxAge, err = cmdutil.Duration("--"+flag, cmd.Flag(flag).Value.String(), false)
+	return err
+}
+
 // review lists the copies that precede latest, and warns if the relay has lost their store.
 func (f *copyFolder) review(ctx context.Context, e cmdutil.Streams, svc admin.API, latest backup.Manifest) {
 	if f.dir == "" {
@@ -65,13 +81,22 @@ func (f *copyFolder) review(ctx context.Context, e cmdutil.Streams, svc admin.AP
 
 func (f *copyFolder) listOlder(ctx context.Context, svc admin.API, latest backup.Manifest) (*backup.OlderCopies, error) {
 	if latest.StoreCreated.IsZero() { // a dry run
-		status, err := svc.Status(ctx)
+		current, err := identifyStore(ctx, svc)
 		if err != nil {
-			return nil, fmt.Errorf("identify the relay's store: %w", err)
+			return nil, err
 		}
-		latest.RelayKey, latest.Epoch, latest.StoreCreated = status.Key, status.Epoch, status.CreatedAt
+		latest.RelayKey, latest.Epoch, latest.StoreCreated = current.RelayKey, current.Epoch, current.StoreCreated
 	}
 	return backup.ListOlderCopies(ctx, f.dir, latest)
+}
+
+// identifyStore returns the fields that would identify svc's store in a new manifest.
+func identifyStore(ctx context.Context, svc admin.API) (backup.Manifest, error) {
+	status, err := svc.Status(ctx)
+	if err != nil {
+		return backup.Manifest{}, fmt.Errorf("identify the relay's store: %w", err)
+	}
+	return backup.Manifest{RelayKey: status.Key, Epoch: status.Epoch, StoreCreated: status.CreatedAt}, nil
 }
 
 // applyKeep removes the expired copies that review has listed, and adds them to latest.Pruned.

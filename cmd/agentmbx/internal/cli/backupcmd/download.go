@@ -24,8 +24,8 @@ const maxFetches = 3
 
 // fetchBackup has a remote relay take a regular backup, and downloads it to a.File. It returns
 // the copy's manifest and the original's path, even with an error if the relay failed only
-// after it had taken the backup.
-func fetchBackup(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.BackupArgs) (_ backup.Manifest, atRelay string, _ error) {
+// after it had taken the backup. The manifest records source.
+func fetchBackup(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.BackupArgs, source string) (_ backup.Manifest, atRelay string, _ error) {
 	if err := checkFetch(a); err != nil {
 		return backup.Manifest{}, "", err
 	}
@@ -39,6 +39,7 @@ func fetchBackup(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.
 		if err != nil {
 			return backup.Manifest{}, "", err
 		}
+		taken.DownloadedFrom = source
 		var saved backup.Manifest
 		err = connect.AskRunner(ctx, svc, run, func() (err error) {
 			saved, err = Download(ctx, e, svc, admin.DownloadAction{Action: action, Name: taken.File}, taken, a.File)

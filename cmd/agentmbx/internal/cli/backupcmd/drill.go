@@ -51,10 +51,13 @@ failures; --details or a pipe shows every check.
 If the relay is running, it runs the drill. Otherwise this command locks and opens the
 store. If there is no store, or the relay cannot read FILE, this command drills FILE with
 relay.key or MBX_RELAY_KEY, and the result is not logged. The exit code is 5 if a check
-fails. For a remote relay, FILE is the name of one of its backups or a path on its machine.
+fails.
 
-With --upload, FILE and --identity are on this machine, and are sent to the remote relay.
-That requires full access. If the upload is interrupted, repeat the command to continue it.`,
+For a remote relay, FILE is the name of one of its backups or a path on its machine. If it
+is also a different file on this machine, the exit code is 3. With --upload, FILE is on
+this machine, and is sent to the relay. That requires full access. If the upload is
+interrupted, repeat the command to continue it. --identity is sent to the relay too, or is
+a path on its machine if there is no such file here.`,
 		Example: `  agentmbx relay drill --store-dir ./data
   agentmbx relay drill data/backups/relay-20261130T031700Z-000017.db --json
   agentmbx relay drill FILE.db.age --identity ~/relay-backup.key
@@ -76,7 +79,7 @@ func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	asJSON := cmdutil.JSONFlag(cmd)
 	details := cmd.Flags().Bool("details", false, "on a terminal, also show the checks that passed")
 	return target.SettingsBuilder(e).Run(func(ctx context.Context, s config.Settings, args []string) (err error) {
-		format := drillFormat{asJSON: *asJSON, details: *details}
+		format := drillFormat{e: e, asJSON: *asJSON, details: *details}
 		a := admin.DrillArgs{File: cmp.Or(args...), Identity: identity}
 		if upload {
 			a.File, err = uploadPath(a.File)
@@ -92,9 +95,9 @@ func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		if target.Remote() {
 			return target.With(ctx, e, func(svc admin.API) error {
 				if upload {
-					return drillViaUpload(ctx, e, svc, a, format)
+					return format.write(drillViaUpload(ctx, e, svc, a))
 				}
-				return withUploadAdvice(e, a.File, func() error { return drillOnRemote(ctx, e, svc, a, format) })
+				return withUploadAdvice(e, a.File, func() error { return format.write(drillOnRemote(ctx, e, svc, a)) })
 			})
 		}
 		if _, err := os.Stat(a.File); err != nil && filepath.IsAbs(a.File) {
@@ -112,11 +115,23 @@ func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 }
 
 // drillOnRemote has a remote relay drill one of its own files.
-func drillOnRemote(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.DrillArgs, format drillFormat) (err error) {
-	if a.File, err = remoteDrillFile(ctx, e, svc, a.File); err != nil {
-		return err
+func drillOnRemote(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.DrillArgs) (*drill.Receipt, error) {
+	name := a.File
+	identity, err := identityToSend(a.Identity)
+	if err != nil {
+		return nil, err
 	}
-	return drillViaService(ctx, e, svc, a, format)
+	if a.File, err = remoteDrillFile(ctx, e, svc, name); err != nil {
+		return nil, err
+	}
+	receipt, err := drillViaService(ctx, e, svc, a, identity)
+	if err != nil || receipt == nil {
+		return receipt, err
+	}
+	if err := checkSameAsLocal(ctx, name, receipt.SHA256); err != nil {
+		return nil, err
+	}
+	return receipt, nil
 }
 
 // remoteDrillFile returns FILE as a URL or an absolute path. It warns if a name skips a bad backup.
@@ -145,39 +160,42 @@ func runDrill(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin
 	outlivedStore := !exists && a.File != ""
 	isForeignURL := offsite.IsURL(a.File) && !owned
 	if outlivedStore || isForeignURL {
-		return drillWithoutStore(ctx, e, s, a, format)
+		return format.write(drillWithoutStore(ctx, e, s, a))
 	}
-	return daemon.WithService(ctx, e, s, func(svc admin.API) error {
-		if ok, err := connect.CanRead(ctx, svc, a.File); err != nil {
-			return err
-		} else if ok {
-			return drillViaService(ctx, e, svc, a, format)
-		}
-		return drillWithoutStore(ctx, e, s, a, format)
-	})
+	return daemon.WithService(ctx, e, s, func(svc admin.API) error { return format.write(drillLocally(ctx, e, s, svc, a)) })
 }
 
-// drillViaService asks the admin service to drill a backup and prints the result.
-func drillViaService(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.DrillArgs, format drillFormat) error {
+// drillLocally has the local relay svc drill a backup, or does so itself if that cannot read the file.
+func drillLocally(ctx context.Context, e cmdutil.Streams, s config.Settings, svc admin.API, a admin.DrillArgs) (*drill.Receipt, error) {
+	if ok, err := connect.CanRead(ctx, svc, a.File); err != nil {
+		return nil, err
+	} else if ok {
+		return drillViaService(ctx, e, svc, a, nil)
+	}
+	return drillWithoutStore(ctx, e, s, a)
+}
+
+// drillViaService asks the admin service to drill a backup. identity may be nil.
+func drillViaService(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.DrillArgs, identity []byte) (*drill.Receipt, error) {
 	job := admin.JobDrill
-	if a.File != "" {
+	if a.File != "" || a.Upload != "" {
 		job = admin.JobDrillFile
 	}
-	return runReportingJob(ctx, e, svc, job, a, "drill", format.print, format.asJSON)
+	return runReportingJob[drill.Receipt](ctx, e, svc, job, a, identity)
 }
 
 // drillWithoutStore drills a backup without the store. It requires only the relay's key.
-func drillWithoutStore(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin.DrillArgs, format drillFormat) error {
+func drillWithoutStore(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin.DrillArgs) (*drill.Receipt, error) {
 	key, _, err := storage.ReadKey(s, storage.KeyExisting)
 	if errors.Is(err, relay.ErrKeyLost) {
-		return errkind.Refused(errors.New("a drill requires the relay's key: set MBX_RELAY_KEY, or set --store-dir to the folder that contains relay.key"))
+		return nil, errkind.Refused(errors.New("a drill requires the relay's key: set MBX_RELAY_KEY, or set --store-dir to the folder that contains relay.key"))
 	}
 	if err != nil {
-		return classify.Store(err)
+		return nil, classify.Store(err)
 	}
 	ids, err := s.Identities(a.Identity)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	show, finish := cmdutil.ProgressBar(e, admin.JobDrill)
 	o := drill.Options{File: a.File, Key: key, Limits: s.Limits, Identities: ids, Version: cmdutil.Version, Now: time.Now, Progress: show}
@@ -191,30 +209,38 @@ func drillWithoutStore(ctx context.Context, e cmdutil.Streams, s config.Settings
 		receipt, err = drillRemote(ctx, e, s, o, space)
 	} else {
 		o.Scratch = scratchFolder(s, a.File)
-		o.Record = func(r backup.Report, err error) error { recordVerification(e, s, r, err); return nil }
+		o.Record = func(r backup.Report, err error) error { recordVerification(e, backupFolder(s), r, err); return nil }
 		space.FreeForFile(ctx, o.Scratch, o.File)
 		receipt, err = drill.Run(ctx, o)
 	}
 	receipt.Removed, err = space.Dropped(), space.Explain(release(err))
 	finish()
 	if errors.Is(err, backup.ErrEncrypted) {
-		return errkind.Usage(fmt.Errorf("%w with --identity", err))
+		return nil, errkind.Usage(fmt.Errorf("%w with --identity", err))
 	}
 	if err != nil {
-		return classify.Admin(err)
-	}
-	if err := cmdutil.Render(receipt, format.print).Write(e, format.asJSON); err != nil {
-		return err
+		return nil, classify.Admin(err)
 	}
 	fmt.Fprintf(e.Err, "agentmbx: this drill is not in the relay log, because it ran without the store in %s\n", s.StoreDir)
 	if !receipt.Passed {
-		return errkind.Unhealthy(fmt.Errorf("the drill of %s failed: %s", filepath.Base(receipt.File), receipt.FirstFault()))
+		return &receipt, errkind.Unhealthy(fmt.Errorf("the drill of %s failed: %s", filepath.Base(receipt.File), receipt.FirstFault()))
 	}
-	return nil
+	return &receipt, nil
 }
 
 // drillFormat holds the flags that choose a drill's output.
-type drillFormat struct{ asJSON, details bool }
+type drillFormat struct {
+	e               cmdutil.Streams
+	asJSON, details bool
+}
+
+// write prints the receipt of a drill, if it has one, and returns its error.
+func (f drillFormat) write(r *drill.Receipt, err error) error {
+	if r == nil {
+		return err
+	}
+	return cmdutil.Render(*r, f.print).FailWith(err).Write(f.e, f.asJSON)
+}
 
 func (f drillFormat) print(e cmdutil.Streams, r drill.Receipt) error {
 	if f.details || !cmdutil.IsTerminal(e.Out) {

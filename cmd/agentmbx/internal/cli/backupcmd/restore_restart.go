@@ -128,14 +128,26 @@ func (c *restoreCommand) viaRelay(ctx context.Context, relay *api.Client, a admi
 	if a.Identity, err = c.readIdentity(); err != nil {
 		return errkind.Usage(err)
 	}
+	checkPlan := func(plan restore.Receipt) error {
+		if !c.target.Remote() {
+			return nil
+		}
+		return checkSameAsLocal(ctx, a.Name, plan.SHA256)
+	}
 	show, hide := cmdutil.ProgressBar(c.e, "restore")
 	receipt, err := workflow.Restore(ctx, relay, a, func(plan restore.Receipt) error {
 		hide()
+		if err := checkPlan(plan); err != nil {
+			return err
+		}
 		err := c.confirm(plan)
 		show, hide = cmdutil.ProgressBar(c.e, "restore")
 		return err
 	}, func(stage string, done, total int64) { show(cmdutil.Printable(stage), done, total) })
 	hide()
+	if err == nil && c.DryRun {
+		err = checkPlan(receipt)
+	}
 	if err != nil {
 		return err
 	}

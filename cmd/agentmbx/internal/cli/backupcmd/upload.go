@@ -2,7 +2,6 @@ package backupcmd
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -13,9 +12,9 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
-	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/admin/workflow"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/classify"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -37,20 +36,6 @@ func uploadPath(name string) (string, error) {
 		return "", classify.Admin(fmt.Errorf("--upload requires a file on this machine: %w", err))
 	}
 	return filepath.Abs(name)
-}
-
-// withUploadAdvice runs use, which takes name for a file of the remote relay. If this machine has
-// such a file, it prints a note, and adds the flag to the error of a relay that has none.
-func withUploadAdvice(e cmdutil.Streams, name string, use func() error) error {
-	if info, err := os.Stat(name); err != nil || info.IsDir() {
-		return use()
-	}
-	fmt.Fprintln(e.Err, "note: FILE names a file on the remote relay's machine, unless you add --upload")
-	err := use()
-	if errors.Is(err, errkind.ErrNotFound) {
-		return fmt.Errorf("%w; to send the file on this machine, add --upload", err)
-	}
-	return err
 }
 
 // uploadBackup sends a backup and any manifest to the relay, and returns the upload's ID. It
@@ -116,21 +101,18 @@ func (c *restoreCommand) viaUpload(ctx context.Context, relay *api.Client, path 
 
 // drillViaUpload sends a file to a remote relay, and has the relay drill it. Both paths in a are
 // on this machine.
-func drillViaUpload(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.DrillArgs, format drillFormat) error {
-	q := jobs.Request{Job: admin.JobDrillFile}
+func drillViaUpload(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.DrillArgs) (*drill.Receipt, error) {
+	var identity []byte
 	if a.Identity != "" {
 		text, err := readIdentityFile(a.Identity)
 		if err != nil {
-			return errkind.Usage(err)
+			return nil, errkind.Usage(err)
 		}
-		q.Secret = []byte(text)
+		identity = []byte(text)
 	}
 	id, err := uploadBackup(ctx, e, svc, a.File, admin.UploadAction{Action: admin.Action{Actor: cmdutil.Actor()}})
 	if err != nil {
-		return classify.Admin(err)
+		return nil, classify.Admin(err)
 	}
-	if q.Args, err = json.Marshal(admin.DrillArgs{Upload: id}); err != nil {
-		return err
-	}
-	return reportJob(ctx, e, svc, q, "drill", format.print, format.asJSON)
+	return drillViaService(ctx, e, svc, admin.DrillArgs{Upload: id}, identity)
 }

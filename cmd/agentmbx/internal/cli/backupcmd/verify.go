@@ -42,7 +42,13 @@ changed: it is read only to find the relay's key.
 
 FILE is a path, a name or s3:// URL as agentmbx relay backups lists it, or "latest" for
 the newest verified backup. A URL without a backup's name means the newest verified one
-there. For a remote relay, a path names a file on its machine.
+there.
+
+With a remote relay selected, a file on this machine is verified here, without the relay,
+and so may belong to any relay. Any other FILE is verified by the relay, on its machine.
+If a bare name is both a file here and a backup that the relay lists, both must pass; write
+./NAME for the file alone. --identity is sent to the relay only if FILE is not on this
+machine. If there is no such identity file here, it is a path on the relay's machine.
 
 A damaged backup is marked, locally with the file FILE.failed. It is no longer listed as
 verified, kept as a good backup or drilled. A backup that passes loses its mark. One that
@@ -58,8 +64,8 @@ without its identity, and 1 if an error kept it from being checked.`,
 	return BindVerify(e, cmd, false)
 }
 
-// BindVerify completes a command that verifies a backup. With asJob, and for a remote relay,
-// FILE may be the name of a backup, and the admin service does the work if it can read FILE.
+// BindVerify completes a command that verifies a backup. With asJob, a local relay's admin service
+// does the work if it can read FILE. A remote relay does it unless FILE is on this machine.
 func BindVerify(e cmdutil.Streams, cmd *cobra.Command, asJob bool) *cobra.Command {
 	var identity string
 	e = cmdutil.BindQuiet(e, cmd)
@@ -76,19 +82,31 @@ func BindVerify(e cmdutil.Streams, cmd *cobra.Command, asJob bool) *cobra.Comman
 				return err
 			}
 		}
-		if asJob || target.Remote() {
-			noteRemoteFile(e, target, name)
+		switch {
+		case target.Remote() && isLocalFile(name):
+			result, err := verifyLocalFile(ctx, e, target, name, identity)
+			return errors.Join(err, result.Write(e, *asJSON))
+		case target.Remote():
+			secret, err := identityToSend(identity)
+			if err != nil {
+				return err
+			}
+			if filepath.IsAbs(name) {
+				connect.PrintNote(cmd, "this machine has no such file, so FILE names one on the remote relay's machine")
+			} else if name != filepath.Base(name) && !offsite.IsURL(name) {
+				return errkind.NotFound(fmt.Errorf("this machine has no file %s: for one on the relay's machine, give its absolute path", name))
+			}
 			return target.With(ctx, e, func(svc admin.API) error {
-				if restore.IsLatest(name) { // the relay would skip a bad backup without a warning
-					if name, err = findListed(ctx, e, svc, name); err != nil {
-						return err
-					}
-				} else if ok, err := connect.CanRead(ctx, svc, name); err != nil {
+				return verifyViaService(ctx, e, svc, admin.VerifyArgs{File: name, Identity: identity}, secret, *asJSON)
+			})
+		case asJob:
+			return target.With(ctx, e, func(svc admin.API) error {
+				if ok, err := connect.CanRead(ctx, svc, name); err != nil {
 					return err
 				} else if !ok {
 					return runVerify(ctx, e, s, filepath.Clean(name), identity, *asJSON)
 				}
-				return verifyViaService(ctx, e, svc, admin.VerifyArgs{File: name, Identity: identity}, *asJSON)
+				return verifyViaService(ctx, e, svc, admin.VerifyArgs{File: name, Identity: identity}, nil, *asJSON)
 			})
 		}
 		path, err := storage.ResolveBackup(ctx, e.Err, s, name)
@@ -99,7 +117,7 @@ func BindVerify(e cmdutil.Streams, cmd *cobra.Command, asJob bool) *cobra.Comman
 			if _, err := os.Stat(s.AgeIdentityFile); err == nil { // otherwise the relay uses its own setting
 				identity = cmp.Or(identity, s.AgeIdentityFile)
 			}
-			return verifyViaService(ctx, e, c, admin.VerifyArgs{File: path, Identity: identity}, *asJSON)
+			return verifyViaService(ctx, e, c, admin.VerifyArgs{File: path, Identity: identity}, nil, *asJSON)
 		}
 		return runVerify(ctx, e, s, path, identity, *asJSON)
 	})
@@ -115,40 +133,67 @@ func findListed(ctx context.Context, e cmdutil.Streams, svc admin.API, name stri
 	return entry.Path, classify.Admin(err)
 }
 
-// noteRemoteFile prevents a remote relay's file from being taken for a local copy of the same name.
-func noteRemoteFile(e cmdutil.Streams, target *connect.Target, file string) {
-	if _, err := os.Stat(file); err == nil && target.Remote() {
-		fmt.Fprintln(e.Err, "note: FILE names a file on the remote relay's machine; for the one on this machine, use --store-dir, "+
-			"or first copy it and its manifest to the relay's bucket or backup folder")
-	}
-}
-
 // verifyViaService asks the admin service to verify a backup and prints the result.
-func verifyViaService(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.VerifyArgs, asJSON bool) error {
-	return runReportingJob(ctx, e, svc, admin.JobVerify, a, "verification", printReport, asJSON)
-}
-
-// runReportingJob runs a job with args, and prints its report even if the job failed. noun
-// names the report in an error.
-func runReportingJob[R any](ctx context.Context, e cmdutil.Streams, svc admin.API, job string, args any, noun string, print func(cmdutil.Streams, R) error, asJSON bool) error {
-	encoded, err := json.Marshal(args)
-	if err != nil {
+func verifyViaService(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.VerifyArgs, identity []byte, asJSON bool) error {
+	report, err := verifyOnRelay(ctx, e, svc, a, identity)
+	if report == nil {
 		return err
 	}
-	return reportJob(ctx, e, svc, jobs.Request{Job: job, Args: encoded}, noun, print, asJSON)
+	return verification{*report, err}.result().Write(e, asJSON)
 }
 
-// reportJob is runReportingJob for a complete request.
-func reportJob[R any](ctx context.Context, e cmdutil.Streams, svc admin.API, q jobs.Request, noun string, print func(cmdutil.Streams, R) error, asJSON bool) error {
-	run, failed := connect.QueueJob(ctx, e, svc, q)
+// verifyOnRelay runs the admin service's verify job. identity may be nil.
+func verifyOnRelay(ctx context.Context, e cmdutil.Streams, svc admin.API, a admin.VerifyArgs, identity []byte) (_ *backup.Report, err error) {
+	if restore.IsLatest(a.File) { // the relay would skip a bad backup without a warning
+		if a.File, err = findListed(ctx, e, svc, a.File); err != nil {
+			return nil, err
+		}
+	}
+	return runReportingJob[backup.Report](ctx, e, svc, admin.JobVerify, a, identity)
+}
+
+// runReportingJob runs a job with args and any secret. It returns the job's report, if there is
+// one, even with the error of a job that failed.
+func runReportingJob[R any](ctx context.Context, e cmdutil.Streams, svc admin.API, job string, args any, secret []byte) (*R, error) {
+	encoded, err := json.Marshal(args)
+	if err != nil {
+		return nil, err
+	}
+	run, failed := connect.QueueJob(ctx, e, svc, jobs.Request{Job: job, Args: encoded, Secret: secret})
 	if len(run.Result) == 0 {
-		return failed
+		return nil, failed
 	}
-	var report R
-	if err := json.Unmarshal(run.Result, &report); err != nil {
-		return errors.Join(failed, fmt.Errorf("parse the relay's %s report: %w", noun, err))
+	report := new(R)
+	if err := json.Unmarshal(run.Result, report); err != nil {
+		return nil, errors.Join(failed, fmt.Errorf("parse the report of the relay's %s job: %w", job, err))
 	}
-	return cmdutil.Render(report, print).FailWith(failed).Write(e, asJSON)
+	return report, failed
+}
+
+// verification is a report to print, and the error with which the command then fails.
+type verification struct {
+	report backup.Report
+	err    error
+}
+
+func (v verification) result() *cmdutil.Result {
+	return cmdutil.Render(v.report, printReport).FailWith(v.err)
+}
+
+// judgeReport gives the results of [backup.Verify] an exit code. It returns an error if there is
+// no report to print.
+func judgeReport(path string, report backup.Report, err error) (verification, error) {
+	switch {
+	case err == nil:
+		return verification{report, errkind.Unhealthy(report.Err())}, nil
+	case errors.Is(err, fs.ErrNotExist) && len(report.Checks) == 0:
+		return verification{}, errkind.NotFound(err)
+	case !errors.Is(err, backup.ErrEncrypted):
+		return verification{}, err
+	case report.Fault() != "": // the backup is bad even without decrypting it
+		return verification{report, errkind.Unhealthy(fmt.Errorf("%s: %w: %s", path, backup.ErrBad, report.Fault()))}, nil
+	}
+	return verification{report, errkind.Usage(fmt.Errorf("%w with --identity", err))}, nil
 }
 
 func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, identity string, asJSON bool) (err error) {
@@ -177,26 +222,14 @@ func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, 
 		report, err = verifyRemote(ctx, e, s, path, options)
 	} else {
 		report, err = backup.Verify(ctx, path, options)
-		report.MarkCleared = recordVerification(e, s, report, err)
+		report.MarkCleared = recordVerification(e, backupFolder(s), report, err)
 	}
-	err = release(err)
+	v, err := judgeReport(path, report, release(err))
 	finish()
-	switch {
-	case errors.Is(err, fs.ErrNotExist) && len(report.Checks) == 0:
-		return errkind.NotFound(err)
-	case err != nil && !errors.Is(err, backup.ErrEncrypted):
+	if err != nil {
 		return err
 	}
-	err = errors.Join(err, cmdutil.Render(report, printReport).Write(e, asJSON))
-	switch {
-	case err == nil:
-		return errkind.Unhealthy(report.Err())
-	case report.Fault() != "": // the backup is bad even without decrypting it
-		return errkind.Unhealthy(fmt.Errorf("%s: %w: %s", path, backup.ErrBad, report.Fault()))
-	case errors.Is(err, backup.ErrEncrypted):
-		return errkind.Usage(fmt.Errorf("%w with --identity", err))
-	}
-	return err
+	return v.result().Write(e, asJSON)
 }
 
 // claimScratch keeps a check in this process from costing a running relay its backups or its space for mail.
@@ -211,14 +244,17 @@ func scratchFolder(s config.Settings, path string) string {
 	if st, err := os.Stat(path); err == nil {
 		size = st.Size()
 	}
-	return (&backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir}).Scratch(size)
+	return backupFolder(s).Scratch(size)
+}
+
+func backupFolder(s config.Settings) *backup.Folder {
+	return &backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir}
 }
 
 // recordVerification records the result of a verification, and reports whether that cleared a mark.
 // If it fails, as on read-only media, it prints a warning and leaves the exit code to
 // the result.
-func recordVerification(e cmdutil.Streams, s config.Settings, r backup.Report, verifyErr error) bool {
-	folder := &backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir}
+func recordVerification(e cmdutil.Streams, folder *backup.Folder, r backup.Report, verifyErr error) bool {
 	cleared, err := safefile.Within(10*time.Second, func() (bool, error) {
 		err := folder.RecordVerification(&r, verifyErr)
 		return r.MarkCleared, err

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin/describe"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
@@ -17,10 +18,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// checkedCopy is the result of "relay backup FILE" if the command has checked FILE itself.
-type checkedCopy struct {
+// takenBackup is the result of "relay backup".
+type takenBackup struct {
 	backup.Manifest
-	Checked string `json:"checked"` // checkedInFull or checkedByChecksum
+	// Checked is checkedInFull or checkedByChecksum if the command has checked FILE itself.
+	Checked string         `json:"checked,omitempty"`
+	Drill   *drill.Receipt `json:"drill,omitempty"`
 }
 
 const (
@@ -41,13 +44,13 @@ func copyIdentities(file string) ([]age.Identity, error) {
 
 // verifyCopy verifies a new backup that is known to have the SHA-256 in m, if it can be read with
 // o. It removes a damaged one. One that could not be checked stays, as the relay has verified it.
-func verifyCopy(ctx context.Context, e cmdutil.Streams, m backup.Manifest, o backup.VerifyOptions) (checkedCopy, error) {
+func verifyCopy(ctx context.Context, e cmdutil.Streams, m backup.Manifest, o backup.VerifyOptions) (checked string, _ error) {
 	if m.Encrypted && len(o.Identities) == 0 {
-		return checkedCopy{m, checkedByChecksum}, nil
+		return checkedByChecksum, nil
 	}
 	key, err := wire.ParsePublicKey(m.RelayKey)
 	if err != nil {
-		return checkedCopy{}, fmt.Errorf("read the relay key in the manifest of %s: %w", m.File, err)
+		return "", fmt.Errorf("read the relay key in the manifest of %s: %w", m.File, err)
 	}
 	show, finish := cmdutil.ProgressBar(e, "verify")
 	defer finish()
@@ -58,21 +61,26 @@ func verifyCopy(ctx context.Context, e cmdutil.Streams, m backup.Manifest, o bac
 	}
 	switch {
 	case err == nil:
-		return checkedCopy{m, checkedInFull}, nil
+		return checkedInFull, nil
 	case report.Damage() == "":
-		return checkedCopy{}, fmt.Errorf("%w; the copy was kept, because it has the SHA-256 of the backup that the relay verified", err)
+		return "", fmt.Errorf("%w; the copy was kept, because it has the SHA-256 of the backup that the relay verified", err)
 	}
 	if removeErr := errors.Join(os.Remove(m.File), os.Remove(m.File+".json")); removeErr != nil {
-		return checkedCopy{}, errors.Join(err, removeErr)
+		return "", errors.Join(err, removeErr)
 	}
-	return checkedCopy{}, fmt.Errorf("%w; the copy was removed", err)
+	return "", fmt.Errorf("%w; the copy was removed", err)
 }
 
-func (a restoreAdvice) printCopy(e cmdutil.Streams, c checkedCopy) error {
-	how := "verified in full on this machine"
-	if c.Checked == checkedByChecksum {
-		how = "has the SHA-256 of the backup that the relay verified; add --identity to verify it in full"
+func (a restoreAdvice) printBackup(e cmdutil.Streams, b takenBackup) error {
+	facts := e.SuggestInFacts(a.describe(b.Manifest))
+	switch b.Checked {
+	case checkedInFull:
+		facts = append(facts, describe.Fact{Label: "this copy", Value: "verified in full on this machine"})
+	case checkedByChecksum:
+		facts = append(facts, describe.Fact{Label: "this copy", Value: "has the SHA-256 of the backup that the relay verified; add --identity to verify it in full"})
 	}
-	facts := a.describe(c.Manifest)
-	return cmdutil.PrintFacts(e.Out, append(e.SuggestInFacts(facts), describe.Fact{Label: "this copy", Value: how}))
+	if err := cmdutil.PrintFacts(e.Out, facts); err != nil || b.Drill == nil {
+		return err
+	}
+	return errors.Join(cmdutil.PrintLines(e.Out, ""), drillFormat{}.print(e, *b.Drill))
 }
