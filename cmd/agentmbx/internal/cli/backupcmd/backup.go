@@ -51,12 +51,16 @@ other stores or relays, and files that you named, stay. The command warns, even 
 --quiet, if the folder's newest copy of this relay predates its store: the relay may
 have started empty.
 
-With --if-older-than, the command does nothing if the folder has a good copy of this store
-that is younger than AGE. It need not reach a remote relay for that. Of two such runs that
-overlap on one machine, the second waits for the first, for at most 30 minutes or AGE.
+With --if-older-than, the command does nothing if the folder has an undamaged copy of this
+store that is younger than AGE. With --json, it then prints that copy's manifest and
+"skipped": true. A copy that is redacted or dated over five minutes ahead does not count.
+A recent download through the same context or URL needs no network, so a new key or store
+gets its first copy only once that download is AGE old. If two such runs overlap on one
+machine, the second waits for the first. After 30 minutes or AGE, it warns and goes ahead.
 
---drill drills a new backup: FILE for a local relay, and otherwise the relay's own copy, as
-agentmbx relay drill does. If the drill fails, so does the command, and --keep removes nothing.
+--drill drills the new backup: FILE for a local relay, and otherwise the relay's own copy, as
+agentmbx relay drill does. With --json, the result is in "drill". If the drill fails, so does
+the command, and --keep removes nothing. The copy stays, and still counts as recent.
 
 A remote relay takes its backup as without FILE, and the command then downloads it to
 FILE, which requires full or backups access. The copy is verified in full if it is

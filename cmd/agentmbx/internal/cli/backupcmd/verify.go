@@ -47,8 +47,11 @@ there.
 With a remote relay selected, a file on this machine is verified here, without the relay,
 and so may belong to any relay. Any other FILE is verified by the relay, on its machine.
 If a bare name is both a file here and a backup that the relay lists, both must pass; write
-./NAME for the file alone. --identity is sent to the relay only if FILE is not on this
-machine. If there is no such identity file here, it is a path on the relay's machine.
+./NAME for the file alone. With --json, the file's report is then in "local_copy". If the
+relay cannot list its backups, the command warns and verifies only the file.
+
+--identity is sent to a remote relay only if FILE is not on this machine. If there is no
+such identity file here, it is a path on the relay's machine.
 
 A damaged backup is marked, locally with the file FILE.failed. It is no longer listed as
 verified, kept as a good backup or drilled. A backup that passes loses its mark. One that
