@@ -17,6 +17,7 @@ var notOnRailway = []string{
 	"relay/evidence/sink/jsonl.go", "backup/restore/rollback.go", // about another program
 	"sqlite/internal/tsimport/", "backup/restore/current_store.go", // about a TypeScript relay
 	"config/service.go", "rekey/systemd.go", "relaycmd/init", "connect/select.go", "cmdutil/streams.go", // only with the systemd service or sudo
+	"internal/ssh/", "connect/ssh.go", "config/contexts.go", "relaycmd/context.go", // about an SSH context's own server
 	"internal/suggest/",                                      // it reads messages, and prints none
 	"relay/store/sqlite/lock.go", "railway/check_service.go", // they compare the two deployments
 	"relay/mail_damage.go",             // DamageText replaces the released constant

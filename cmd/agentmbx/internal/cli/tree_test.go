@@ -6,14 +6,16 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/ssh"
 )
 
 // eachOperatorCommand calls f for the commands under "relay", apart from a host's and those
-// that only print help. path omits "agentmbx relay".
+// that only print help. It also skips the server's end of an SSH context. path omits "agentmbx relay".
 func eachOperatorCommand(t *testing.T, f func(t *testing.T, cmd *cobra.Command, path string)) {
 	eachCommand(t, func(t *testing.T, cmd *cobra.Command) {
 		path, ok := strings.CutPrefix(cmd.CommandPath(), "agentmbx relay ")
-		if ok && cmd.Flag("home") == nil && (cmd.HasFlags() || !cmd.HasSubCommands()) {
+		if ok && path != ssh.Command && cmd.Flag("home") == nil && (cmd.HasFlags() || !cmd.HasSubCommands()) {
 			f(t, cmd, path)
 		}
 	})

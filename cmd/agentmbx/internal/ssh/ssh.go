@@ -28,7 +28,7 @@ const (
 	// Command is the subcommand of "agentmbx relay" that runs on the server.
 	Command = "dial-stdio"
 	// Greeting separates the stream from whatever a login script has printed.
-	Greeting = "agentmbx admin stream 1\n"
+	Greeting = "agentmbx-admin-stream/1\n"
 
 	maxLoginOutput = 64 << 10
 	maxMessage     = 400 // bytes of ssh's output in an error
@@ -57,7 +57,7 @@ func (s Server) Open(ctx context.Context) (io.ReadWriteCloser, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, loginTimeout, fmt.Errorf("the server did not start agentmbx within %s", loginTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, loginTimeout, fmt.Errorf("the login did not finish within %s", loginTimeout))
 	defer cancel()
 	return s.start(ctx, args, func(cmd *exec.Cmd) {
 		// The ssh for a jump host does not inherit BatchMode, so it must find no terminal and no
