@@ -102,7 +102,7 @@ func describeTheft(theft admin.TokenTheft) (lines []string) {
 		lines = append(lines, fmt.Sprintf("  and %s: see agentmbx relay admin log --op %s", display.PluralOf(theft.Omitted[op], "older entry", "older entries"), op))
 	}
 	lines = slices.Concat(lines, LogGaps(theft.LogGaps), describeUnattributed(theft))
-	return append(lines, "Finish the checklist in docs/operate/admin.md#an-admin-laptop-was-stolen")
+	return append(lines, "Finish the checklist in docs/operate/stolen-laptop.md")
 }
 
 func descendantNames(r admin.TokenResult, match func(relay.TokenDescendant) bool) (names []string) {

@@ -78,11 +78,8 @@ curl -sf -o /dev/null -H "Authorization: Bearer $(cat metrics.token)" https://re
 	{page: "docs/operate/admin.md", except: []string{"From another machine"}, scenes: []scene{ // see TestSSHContextCommands
 		{"Over TCP", "the admin API is set to listen on loopback", `
 echo MBX_ADMIN_LISTEN=127.0.0.1:7375 >>"$DOCS_ROOT/etc/agentmbx/relay.env"`},
-		{"Report a problem", "the configured token is in effect, and the stolen one is replaced", `
-agentmbx relay admin hosts --url https://relay.example:7375 --token-file emergency.token
-if agentmbx relay admin hosts --url https://relay.example:7375 --token-file admin.token; then exit 1; fi
-rm admin.token
-agentmbx relay admin tokens create owner --out admin.token`},
+		{"Report a problem", "the configured token is in effect", `
+agentmbx relay admin hosts --url https://relay.example:7375 --token-file emergency.token`},
 	}},
 	{page: "docs/operate/contexts.md", scenes: []scene{
 		{"Work with several relays", "the operator is on another machine, which runs a staging relay", `
