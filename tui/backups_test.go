@@ -128,3 +128,13 @@ func TestBackupOnAnotherReplica(t *testing.T) {
 	s.press("R").sees("replica web-2: restore it there").press("enter").sees("use the machine of that replica").lacks("Do not restore")
 	s.press("esc", "j", "enter").sees("Do not restore")
 }
+
+func TestBackupFromBeforeARekey(t *testing.T) {
+	t.Parallel()
+	f := newServiceWithBucket()
+	f.backups = []backup.Entry{f.backups[3], f.backups[6]} // a wrong clock has dated the former key's later
+	f.backups[1].FormerKey = true
+	s := newDriver(t, f).press("5").inOrder("verified", "local", "before rekey", "bucket")
+	s.press("j", "enter").sees("from before a rekey", "restore "+f.backups[1].Path[:10]).lacks("Do not restore")
+	s.press("R").lacks("only a verified backup")
+}

@@ -6,7 +6,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -344,7 +347,38 @@ func (s *scenario) rekey() bool {
 	settings := s.someSettings()
 	settings.bucket = d.settings.bucket
 	s.start(settings)
+	if s.seed%2 == 1 && settings.bucket && !d.bucketDown { // other seeds restore the old key's backups
+		s.pruneOldKeys()
+	}
 	return true
+}
+
+// pruneOldKeys deletes the backups from before a rekey, which loses no fact. The relay may refuse,
+// or keep some, as beside another relay with its key.
+func (s *scenario) pruneOldKeys() {
+	d := s.relay
+	s.takeBackup()
+	d.online("drill").want(s.t, 0, "")
+	s.logf("delete the backups of old keys")
+	got := d.online("backups", "prune", "--old-keys", "--yes", "--json")
+	if got.code != 0 && got.code != cmdutil.CodeRefused {
+		s.t.Fatalf("got exit code %d\n%s%s", got.code, got.out, got.errw)
+	}
+	if got.out == "" {
+		s.logf("  %s", strings.TrimSpace(got.errw))
+		return
+	}
+	removed := backup.RemovedPaths(decode[admin.OldKeysResult](s.t, got).Decisions)
+	s.logf("  %d copies deleted", len(removed))
+	s.backups = slices.DeleteFunc(s.backups, func(b storeCopy) bool {
+		if !slices.Contains(removed, b.source) {
+			return false
+		}
+		if b.key.Public() == d.key.Public() {
+			s.t.Fatalf("backup %d has the current keys, but was deleted", b.number)
+		}
+		return true
+	})
 }
 
 func (s *scenario) migrate() bool {

@@ -18,19 +18,17 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
-// replaceRelayKey stops the relay, and rekeys its store.
+// replaceRelayKey rekeys the stopped relay's store.
 func (r *bucketRelay) replaceRelayKey() {
 	r.t.Helper()
-	r.Stop()
 	key := newRelayKey(r.t)
 	r.env = append(r.env, "MBX_RELAY_KEY="+key.Seed())
 	r.run("rekey", "--confirm", r.key.Fingerprint(), "--reason", "test").want(r.t, 0, "")
 	r.key = key.Public()
 }
 
-// replaceAgeKey stops the relay, and gives it a new recipient. It keeps the old identity for reading.
+// replaceAgeKey gives the stopped relay a new recipient. It keeps the old identity for reading.
 func (r *bucketRelay) replaceAgeKey() {
-	r.Stop()
 	old := r.identity
 	r.identity = newIdentity(r.t)
 	r.env = append(r.env, "MBX_BACKUP_AGE_RECIPIENT="+r.identity.Recipient().String(), "MBX_BACKUP_AGE_IDENTITY="+r.identity.String()+"\n"+old.String())
@@ -73,12 +71,16 @@ func TestBackupsFromBeforeRekeysAreTheRelaysOwn(t *testing.T) {
 	r.serveHosts()
 	r.backup()
 	first, _ := r.backup()
+	r.Stop()
 	r.replaceRelayKey()
+	r.run("admin", "backups", "download", "latest", t.TempDir()).want(t, cmdutil.CodeNotFound, "no verified backup under its current key")
 	r.serve()
-	r.run("verify", "latest").want(t, cmdutil.CodeNotFound, "no verified backup under its current key")
+	r.awaitBackup()
 	second, _ := r.backup()
+	r.Stop()
 	r.replaceRelayKey()
 	r.serve()
+	r.awaitBackup()
 	current, _ := r.backup()
 	wantOrder := func(when string, former int) {
 		t.Helper()
@@ -92,7 +94,7 @@ func TestBackupsFromBeforeRekeysAreTheRelaysOwn(t *testing.T) {
 				former--
 			}
 		}
-		if want := []string{current.Fingerprint, second.Fingerprint, first.Fingerprint}; !slices.Equal(slices.Compact(keys), want) || former != 0 {
+		if want := []string{current.Fingerprint, second.Fingerprint, first.Fingerprint}; !slices.Equal(slices.Compact(slices.Clone(keys)), want) || former != 0 {
 			t.Errorf("%s: got the keys %q, and %d copies too few; want %q", when, keys, former, want)
 		}
 	}
@@ -105,22 +107,22 @@ func TestBackupsFromBeforeRekeysAreTheRelaysOwn(t *testing.T) {
 	}
 	r.run("backups", "prune").want(t, 0, "from before a rekey")
 	r.run("backups", "prune", filepath.Base(first.File), "--yes").want(t, cmdutil.CodeRefused, "before a rekey")
-	wantOrder("running", 6)
+	wantOrder("running", 8)
 	use(filepath.Base(first.File))
 	r.Stop()
-	wantOrder("stopped", 6)
+	wantOrder("stopped", 8)
 	use(first.Offsite)
 
 	r.serve()
 	r.loseVolume()
-	wantOrder("without a store", 3)
+	wantOrder("without a store", 4)
 	r.serve()
 	r.awaitBackup()
-	wantOrder("recovered", 3)
+	wantOrder("recovered", 4)
 	use(filepath.Base(first.Offsite))
 	r.run("restore", filepath.Base(first.Offsite), "--restart", "--yes").want(t, 0, "predates a rekey")
 	r.awaitBackup()
-	wantOrder("restored", 3)
+	wantOrder("restored", 4)
 }
 
 // After the old keys' backups are gone, a lost volume recovers with its revocations and waiting mail.
@@ -142,6 +144,7 @@ func TestLostVolumeAfterPruningOldKeys(t *testing.T) {
 			r.bucket.Delete(hidden + ".json")
 			r.revoke("gamma")
 			r.push()
+			r.Stop()
 			if c.ageKey {
 				r.replaceAgeKey()
 			}
@@ -190,6 +193,7 @@ func TestPruningOldKeysReportsWhatItCannotDelete(t *testing.T) {
 	old, _ := r.backup()
 	oldRecipient := "MBX_BACKUP_AGE_RECIPIENT=" + r.identity.Recipient().String()
 	r.run("drill").want(t, 0, "")
+	r.Stop()
 	r.replaceAgeKey()
 	identity := filepath.Join(t.TempDir(), "identity")
 	writeFile(t, identity, r.identity.String())
