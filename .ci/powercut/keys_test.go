@@ -4,7 +4,6 @@ package powercut
 
 import (
 	"errors"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -34,10 +33,9 @@ type service struct {
 }
 
 func installService(m *machine, variables ...string) *service {
-	m.check(os.MkdirAll(m.path("etc/agentmbx"), 0o700))
 	variables = append(variables, "MBX_RELAY_DIR="+m.path(storeDir), "MBX_RELAY_AUTHORITY=host-key", "MBX_RELAY_INIT=true")
-	m.check(os.WriteFile(m.path(envFile), []byte(strings.Join(variables, "\n")+"\n"), 0o600))
-	m.check(os.WriteFile(m.path("etc/passwd"), []byte("agentmbx-relay:x:999:999::/:/bin/false\n"), 0o600))
+	m.startProgram("sh", "-ec", `cd "$0"; umask 077; mkdir -p etc/agentmbx; echo "$1" >`+envFile+`; echo "$2" >etc/passwd`,
+		m.path(""), strings.Join(variables, "\n"), "agentmbx-relay:x:999:999::/:/bin/false").succeed()
 	m.check(os.WriteFile(filepath.Join(m.dir, "systemctl"), []byte(systemctl), 0o700))
 	m.env = append(m.env, "PATH="+m.dir+":"+os.Getenv("PATH"))
 	return &service{machine: m}
@@ -45,11 +43,10 @@ func installService(m *machine, variables ...string) *service {
 
 // read returns "" for a missing file.
 func (s *service) read(name string) string {
-	data, err := os.ReadFile(s.path(name))
-	if !errors.Is(err, fs.ErrNotExist) {
-		s.check(err)
+	if !s.exists(name) {
+		return ""
 	}
-	return strings.TrimSpace(string(data))
+	return strings.TrimSpace(s.startProgram("cat", s.path(name)).succeed().stdout.String())
 }
 
 var assignment = regexp.MustCompile(`(?m)^(\w+)=(?:"([^"]*)"|(.*))$`)
@@ -156,7 +153,7 @@ func (s *service) checkNewIdentity(onRelay bool) {
 	if onRelay {
 		file = envFile
 	}
-	ids, err := backup.ReadIdentities(s.path(file))
+	ids, err := backup.ParseIdentities(file, []byte(s.read(file)))
 	s.check(err)
 	if !slices.Contains(s.variables(), "MBX_BACKUP_AGE_RECIPIENT="+backup.RecipientsOf(ids)[0]) {
 		s.Fatalf("%s lacks the identity for the relay's recipient", file)
