@@ -25,11 +25,11 @@ func TestFindOffsiteReportsTheBucketsError(t *testing.T) {
 	// Without Folder.Key, resolving a prefix requires a listing.
 	m := &Manager{env: &env{Options: Options{Folder: &backup.Folder{}, Bucket: client.Folder(prefix, wire.PublicKey{1})}}}
 
-	if _, err := m.findOffsite(t.Context(), prefix.String()); !errors.Is(err, offsite.ErrRejected) {
+	if _, _, err := m.findOffsite(t.Context(), prefix.String()); !errors.Is(err, offsite.ErrRejected) {
 		t.Errorf("a refused listing: got %v; want the bucket's refusal", err)
 	}
 	other := client.Folder(prefix, wire.PublicKey{2})
-	if _, err := m.findOffsite(t.Context(), other.URL()); !errors.Is(err, errkind.ErrBadRequest) {
+	if _, _, err := m.findOffsite(t.Context(), other.URL()); !errors.Is(err, errkind.ErrBadRequest) {
 		t.Errorf("another relay's folder: got %v; want a bad request", err)
 	}
 }
