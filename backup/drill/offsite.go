@@ -23,11 +23,6 @@ import (
 func RunOffsite(ctx context.Context, f *offsite.Folder, b offsite.Backup, o Options) (r Receipt, err error) {
 	began, at := time.Now(), o.Now().UTC().Truncate(time.Millisecond)
 	r = Receipt{V: 1, Type: "relay-drill", SHA256: b.Receipt.SHA256, Source: FromOffsite, TakenAt: b.Receipt.At}
-	if f.Fingerprint() != o.Key.Public().Fingerprint() && len(o.FormerKeys) == 0 { // there may be no store to ask
-		if o.FormerKeys, err = f.FormerKeys(ctx, o.Key); err != nil {
-			return r, err
-		}
-	}
 	var downloaded time.Duration
 	run := func(path string) (err error) {
 		downloaded = time.Since(began)

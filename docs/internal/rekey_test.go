@@ -202,7 +202,18 @@ identities=$(value_of MBX_BACKUP_AGE_IDENTITY)
 agentmbx relay rekey --relay-key
 check_rekeyed
 [ "$(value_of MBX_BACKUP_AGE_IDENTITY)" = "$identities" ]
-check_recovery` + checkDelivery)
+
+# The old backup is the relay's own for a shell without the bucket's credentials, and without the store.
+old_url=$(value_of MBX_BACKUP_URL)/$OLD_FINGERPRINT/${old_backup##*/}
+cp "$old_backup" "$old_backup.json" "$usb/"
+"$DOCS_BINARY" relay verify "$old_url" --store-dir "$store"
+kill_and_lose_store
+for check in verify drill; do
+	agentmbx relay $check "$old_url"
+	agentmbx relay $check "$usb/${old_backup##*/}"
+done
+systemctl start agentmbx-relay
+check_contents` + checkDelivery)
 	s.run()
 }
 

@@ -21,7 +21,7 @@ const (
 // removeKeyFiles saves the files that the shell finds for names, and follows the guide to remove them.
 func (o *owner) removeKeyFiles(names string) {
 	block := strings.Replace(o.guide.blocks(o.t, "Remove the key files", 1)[0], "relay.key backup.key", names, 1)
-	files := strings.Fields(o.run("ls -d " + names))
+	files := strings.Fields(o.run("echo " + names))
 	var pasted, mistyped string
 	for _, file := range files {
 		text := readFile(o.t, o.clone, file)

@@ -175,7 +175,7 @@ func (o *owner) step(name string, job func()) {
 
 func (o *owner) checkHealth() {
 	testkit.Contains(o.t, "railway check", o.run(quoted(o.t, "railway ssh -- agentmbx railway check")), "railway check: healthy")
-	o.run(quoted(o.t, "railway ssh -- agentmbx relay status"))
+	o.run("railway ssh -- agentmbx relay status")
 
 	d := o.platform.latest()
 	testkit.Equal(o.t, "exits of the container", d.exits.Load(), 0)

@@ -53,7 +53,7 @@ func lockFolder(parent string) (keyFolder, error) {
 		return f, fmt.Errorf("lock %s: %w", parent, err)
 	}
 	if !locked {
-		return f, errkind.Refused(errors.New("another agentmbx relay rekey is running: wait for it to end"))
+		return f, errkind.Refused(errors.New("another replacement of keys is running: wait for it to end"))
 	}
 	return f, nil
 }

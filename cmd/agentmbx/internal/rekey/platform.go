@@ -49,7 +49,7 @@ type description struct {
 func readState(ctx context.Context, p Platform) (State, error) {
 	state, err := runRelayCommand[State](ctx, p, StateCommand)
 	if err == nil && !state.Database && state.Fingerprint == "" {
-		err = fmt.Errorf("agentmbx relay %s printed no key", StateCommand)
+		err = fmt.Errorf("%s printed no key", StateCommand)
 	}
 	return state, err
 }

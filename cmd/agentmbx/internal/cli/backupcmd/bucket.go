@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/api"
@@ -17,6 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -39,7 +42,36 @@ func owningRelay(ctx context.Context, s config.Settings, source string) (*api.Cl
 		return nil, false
 	}
 	folder, _, err := offsite.NewClient(s.S3).Resolve(ctx, at, key) // sends no request when given a key
-	return c, err == nil && folder.URL() == status.Offsite.URL
+	if err == nil && folder.URL() == status.Offsite.URL {
+		return c, true
+	}
+	list, _ := c.Backups(ctx) // after an error, the caller reads the bucket itself
+	return c, slices.ContainsFunc(list, func(e backup.Entry) bool { return e.FormerKey && e.Path == source })
+}
+
+// findFormerKeys returns the relay's former keys, for a check of the backup at path. It asks the store
+// or, if that is lost, the bucket. Without them, only the current key is accepted.
+func findFormerKeys(ctx context.Context, e cmdutil.Streams, s config.Settings, current wire.PublicKey, path string) []string {
+	if former, err := storage.Locate(s).FormerKeys(ctx, current); err == nil && len(former) > 0 {
+		return former
+	}
+	mayHaveOtherKey := offsite.IsURL(path) && !strings.Contains(path, current.Fingerprint())
+	if m, err := backup.ReadManifest(path); err == nil {
+		mayHaveOtherKey = m.Key() != current
+	}
+	bucket := s.Catalog().Offsite(current)
+	if !mayHaveOtherKey || bucket == nil || current.IsZero() {
+		return nil
+	}
+	key, err := storage.OptionalKey(s)
+	var former []string
+	if err == nil && !key.IsZero() {
+		former, err = bucket.FormerKeys(ctx, key)
+	}
+	if err != nil {
+		cmdutil.WarnEvenIfQuiet(e, "a backup from before a rekey will count as another relay's: "+display.OneLine(err))
+	}
+	return former
 }
 
 // remoteBackup is a backup that this process reads from a bucket itself.

@@ -197,8 +197,9 @@ func drillWithoutStore(ctx context.Context, e cmdutil.Streams, s config.Settings
 	if err != nil {
 		return nil, err
 	}
+	former := findFormerKeys(ctx, e, s, key.Public(), a.File)
 	show, finish := cmdutil.ProgressBar(e, admin.JobDrill)
-	o := drill.Options{File: a.File, Key: key, Limits: s.Limits, Identities: ids, Version: cmdutil.Version, Now: time.Now, Progress: show}
+	o := drill.Options{File: a.File, Key: key, FormerKeys: former, Limits: s.Limits, Identities: ids, Version: cmdutil.Version, Now: time.Now, Progress: show}
 	space := storage.NewReclaimer(s, key.Public(), nil)
 	if storage.IsListening(ctx, s.StoreDir) { // only the relay knows which copies are in use
 		space.InBucket = nil

@@ -204,7 +204,7 @@ func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, 
 	if options.Key, err = expectedKey(ctx, e, s); err != nil {
 		return err
 	}
-	options.FormerKeys, _ = storage.Locate(s).FormerKeys(ctx, options.Key) // without them, only the current key is accepted
+	options.FormerKeys = findFormerKeys(ctx, e, s, options.Key, path)
 	if options.Identities, err = s.Identities(identity); err != nil {
 		return err
 	}
