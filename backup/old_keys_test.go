@@ -14,7 +14,7 @@ func TestAgeKeysFindAnOldRecipient(t *testing.T) {
 	t.Parallel()
 	keys := map[rune]*age.X25519Identity{}
 	for _, name := range "abc" {
-		keys[name] = testkit.Must(age.GenerateX25519Identity())
+		keys[name] = testkit.AgeIdentity()
 	}
 	recipients := func(names string) (list []age.Recipient) {
 		for _, name := range names {

@@ -46,6 +46,8 @@ var intendedBreaks = []intendedBreak{
 		"TestOperatorScripts": `^a store and a URL .*: relay (restore copy\.db|backup new\.db|config (show|check))$`,
 	}},
 	{what: "a variable does not replace the store that a flag names", phrase: "that a flag names"},
+	{what: "with a remote relay, verify and --identity prefer files on this machine", phrase: "mean files on this machine"},
+	{what: "a remote drill or restore refuses a name that is a different file here", phrase: "a different file on this machine"},
 	{what: "a staging copy forgets its open alerts once", phrase: "staging copy"},
 	{what: "the Railway file declares its volume also on PostgreSQL", phrase: "keptVolumes"},
 	{what: "relay restore of a stopped relay asks on a terminal", phrase: "relay restore"},

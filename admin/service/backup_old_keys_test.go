@@ -19,7 +19,7 @@ import (
 
 func TestPruneOldKeysDeletesOnlyWhatWasConfirmed(t *testing.T) {
 	t.Parallel()
-	old, current := testkit.Must(age.GenerateX25519Identity()), testkit.Must(age.GenerateX25519Identity())
+	old, current := testkit.AgeIdentity(), testkit.AgeIdentity()
 	var folder *backup.Folder
 	r := newRig(t, func(o *service.Options) {
 		folder, o.Identities = o.Backups, []age.Identity{current}

@@ -257,8 +257,9 @@ func (c *backupCommand) backUp(ctx context.Context, s config.Settings, svc admin
 	c.folder.warnOfClocks(e, m, start)
 	advice := adviseRestore(ctx, svc, m, cmp.Or(atRelay, m.File), e.Target.Pinned(s.StoreDir))
 	taken := takenBackup{Manifest: m}
+	var checked string
 	if checkCopy {
-		if taken.Checked, err = c.checkCopy(ctx, s, m, options); err != nil {
+		if checked, err = c.checkCopy(ctx, s, m, options); err != nil {
 			return nil, errors.Join(err, uploadErr)
 		}
 	}
@@ -270,7 +271,11 @@ func (c *backupCommand) backUp(ctx context.Context, s config.Settings, svc admin
 	if drillErr == nil { // otherwise the older copies may be the only ones that can be restored
 		keepErr = c.folder.applyKeep(&taken.Manifest)
 	}
-	return cmdutil.Render(taken, advice.printBackup).FailWith(errors.Join(uploadErr, drillErr, keepErr)), nil
+	result := cmdutil.Render(taken, advice.printBackup)
+	if checkCopy {
+		result = cmdutil.Render(checkedCopy{taken, checked}, advice.printCopy)
+	}
+	return result.FailWith(errors.Join(uploadErr, drillErr, keepErr)), nil
 }
 
 // checkCopy is verifyCopy, in a local relay's scratch folder if there is one.

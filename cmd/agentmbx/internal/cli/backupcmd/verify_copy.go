@@ -21,9 +21,13 @@ import (
 // takenBackup is the result of "relay backup".
 type takenBackup struct {
 	backup.Manifest
-	// Checked is checkedInFull or checkedByChecksum if the command has checked FILE itself.
-	Checked string         `json:"checked,omitempty"`
-	Drill   *drill.Receipt `json:"drill,omitempty"`
+	Drill *drill.Receipt `json:"drill,omitempty"`
+}
+
+// checkedCopy is the result of "relay backup FILE" if the command has checked FILE itself.
+type checkedCopy struct {
+	takenBackup
+	Checked string `json:"checked"` // checkedInFull or checkedByChecksum
 }
 
 const (
@@ -71,14 +75,18 @@ func verifyCopy(ctx context.Context, e cmdutil.Streams, m backup.Manifest, o bac
 	return "", fmt.Errorf("%w; the copy was removed", err)
 }
 
-func (a restoreAdvice) printBackup(e cmdutil.Streams, b takenBackup) error {
-	facts := e.SuggestInFacts(a.describe(b.Manifest))
-	switch b.Checked {
-	case checkedInFull:
-		facts = append(facts, describe.Fact{Label: "this copy", Value: "verified in full on this machine"})
-	case checkedByChecksum:
-		facts = append(facts, describe.Fact{Label: "this copy", Value: "has the SHA-256 of the backup that the relay verified; add --identity to verify it in full"})
+func (a restoreAdvice) printCopy(e cmdutil.Streams, c checkedCopy) error {
+	how := "verified in full on this machine"
+	if c.Checked == checkedByChecksum {
+		how = "has the SHA-256 of the backup that the relay verified; add --identity to verify it in full"
 	}
+	return a.printWith(e, c.takenBackup, describe.Fact{Label: "this copy", Value: how})
+}
+
+func (a restoreAdvice) printBackup(e cmdutil.Streams, b takenBackup) error { return a.printWith(e, b) }
+
+func (a restoreAdvice) printWith(e cmdutil.Streams, b takenBackup, more ...describe.Fact) error {
+	facts := append(e.SuggestInFacts(a.describe(b.Manifest)), more...)
 	if err := cmdutil.PrintFacts(e.Out, facts); err != nil || b.Drill == nil {
 		return err
 	}
