@@ -48,6 +48,7 @@ var intendedBreaks = []intendedBreak{
 	{what: "a variable does not replace the store that a flag names", phrase: "that a flag names"},
 	{what: "with a remote relay, verify and --identity prefer files on this machine", phrase: "mean files on this machine"},
 	{what: "a remote drill or restore refuses a name that is a different file here", phrase: "a different file on this machine"},
+	{what: "a lost store is not recovered with a key that has been replaced", phrase: "shows to be replaced"},
 	{what: "a staging copy forgets its open alerts once", phrase: "staging copy"},
 	{what: "the Railway file declares its volume also on PostgreSQL", phrase: "keptVolumes"},
 	{what: "relay restore of a stopped relay asks on a terminal", phrase: "relay restore"},

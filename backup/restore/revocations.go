@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/revocation"
 	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // recordsRereadTimeout is how long a relay that restarts for a restore waits for the revocation
@@ -57,9 +58,7 @@ func (r *restorer) readRevocations(ctx context.Context, in store.Info) (list []r
 		case err == nil:
 			r.lastRecords[f.URL()], r.mailFolders = read, append(r.mailFolders, f)
 		case required || ctx.Err() != nil:
-			step := "run agentmbx relay restore FILE --force"
-			step = display.Advice(step, cmp.Or(r.ForceHint, step))
-			return nil, fmt.Errorf("%w; without them, revoked hosts would be admitted again: to restore anyway, %s", err, step)
+			return nil, fmt.Errorf("%w; without them, revoked hosts would be admitted again: to restore anyway, %s", err, r.forceStep())
 		case wasRead && len(read.records) == 0: // a damaged store may lack the revocations that the plan has shown
 			read = earlier
 			r.warnings.addLosses("the revocations in the bucket were merged only as they were when the backup was checked: " + err.Error())
@@ -77,7 +76,34 @@ func (r *restorer) readRevocations(ctx context.Context, in store.Info) (list []r
 		}
 		list = append(list, read.review.Merge...)
 	}
-	return list, nil
+	return list, r.checkKeyIsCurrent(ctx)
+}
+
+// checkKeyIsCurrent refuses to recover a lost store with a key that has been replaced, as from an
+// outdated copy of the relay's variables. The revocations since then are under the new key.
+func (r *restorer) checkKeyIsCurrent(ctx context.Context) error {
+	if r.hadStore || r.own == nil || r.PrivateKey.IsZero() {
+		return nil
+	}
+	successor, err := r.own.FindSuccessor(ctx, r.PrivateKey)
+	if err != nil {
+		err = fmt.Errorf("check whether the relay key has been replaced: %w", err)
+	} else if successor != "" {
+		err = errkind.Refused(fmt.Errorf("the bucket shows that the relay key %s was replaced by %s, whose revocations are newer", r.own.Fingerprint(), successor))
+	}
+	switch {
+	case err == nil || ctx.Err() != nil:
+		return err
+	case r.Force:
+		r.warnings.addLosses(err.Error())
+		return nil
+	}
+	return fmt.Errorf("%w; use the variables that you saved after the last rekey or, to restore anyway, %s", err, r.forceStep())
+}
+
+func (r *restorer) forceStep() string {
+	const step = "run agentmbx relay restore FILE --force"
+	return display.Advice(step, cmp.Or(r.ForceHint, step))
 }
 
 // readRecords returns what it has read, even with an error.
