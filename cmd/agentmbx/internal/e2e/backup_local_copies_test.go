@@ -197,14 +197,18 @@ func TestFailedDrillKeepsOlderCopies(t *testing.T) {
 	t.Parallel()
 	l := newLaptop(t, false)
 	l.local("backup", l.copies, "--drill", "--identity", l.identity).want(t, 0, "drill passed")
-	l.local("backup", l.copies, "--drill", "--keep", "1", "--quiet").want(t, cmdutil.CodeUsage, "its drill did not pass")
-	l.wantCopies(2)
+
+	// The server's cron line needs no identity, and its drill is in the relay log.
+	l.local("backup").want(t, 0, "")
+	l.local("backup", l.copies, "--drill", "--keep", "1", "--quiet").want(t, 0, "")
+	l.wantCopies(1)
+	testkit.Equal(t, "logged drills", strings.Count(l.local("log", "--op", "drill", "--json").out, `"relay-drill"`), 2)
 
 	// The relay's own identity does not fit its recipient.
 	l.Stop()
 	l.process = serve(t, l.dir, append(l.env, "MBX_BACKUP_AGE_IDENTITY="+newIdentity(t).String())...)
 	l.run("backup", "./", "--drill", "--keep", "1", "--quiet").want(t, cmdutil.CodeUnhealthy, "its drill did not pass")
-	l.wantCopies(3)
+	l.wantCopies(2)
 }
 
 func TestOverlappingBackups(t *testing.T) {

@@ -58,9 +58,9 @@ A recent download through the same context or URL needs no network, so a new key
 gets its first copy only once that download is AGE old. If two such runs overlap on one
 machine, the second waits for the first. After 30 minutes or AGE, it warns and goes ahead.
 
---drill drills the new backup: FILE for a local relay, and otherwise the relay's own copy, as
-agentmbx relay drill does. With --json, the result is in "drill". If the drill fails, so does
-the command, and --keep removes nothing. The copy stays, and still counts as recent.
+--drill then runs agentmbx relay drill, on the relay's own newest backup or, if it has none,
+on FILE. With --json, the result is in "drill". If the drill fails, so does the command, and
+--keep removes nothing. The copy stays, and still counts as recent.
 
 A remote relay takes its backup as without FILE, and the command then downloads it to
 FILE, which requires full or backups access. The copy is verified in full if it is
@@ -289,18 +289,21 @@ func (c *backupCommand) checkCopy(ctx context.Context, s config.Settings, m back
 	return checked, release(err)
 }
 
-// drillBackup drills the new backup m. That is the relay's newest, unless a local relay wrote it to FILE.
+// drillBackup runs the relay's own drill, which needs none of its keys here, and is logged. A remote
+// relay does not get the identity, which is for the downloaded copy.
 func (c *backupCommand) drillBackup(ctx context.Context, s config.Settings, svc admin.API, m backup.Manifest) (_ *drill.Receipt, err error) {
-	if c.target.Remote() || c.args.File == "" {
-		return drillViaService(ctx, c.e, svc, admin.DrillArgs{}, nil)
-	}
-	a := admin.DrillArgs{File: m.File}
-	if c.identity != "" {
+	var a admin.DrillArgs
+	if c.identity != "" && !c.target.Remote() {
 		if a.Identity, err = filepath.Abs(c.identity); err != nil {
 			return nil, err
 		}
 	}
-	return drillLocally(ctx, c.e, s, svc, a)
+	receipt, err := drillViaService(ctx, c.e, svc, a, nil)
+	if errors.Is(err, errkind.ErrNotFound) && !c.target.Remote() { // m is the only backup, as without a schedule
+		a.File = m.File
+		return drillLocally(ctx, c.e, s, svc, a)
+	}
+	return receipt, err
 }
 
 func planBackup(ctx context.Context, s config.Settings, svc admin.API, a admin.BackupArgs, fetch, newFolder bool) (admin.Plan, error) {
