@@ -17,7 +17,7 @@ import (
 func (j *job) merge(ctx context.Context) error {
 	j.receipt.AgeSeconds = int64(j.startedAt.Sub(j.receipt.TakenAt) / time.Second)
 	if j.KeyLost {
-		j.addWarning("the store keeps the lost relay key: replace it with agentmbx relay rekey --confirm %s", j.report.Info.RelayKey.Fingerprint())
+		j.addWarning("the store keeps the lost relay key %s: replace it before you start the relay", j.report.Info.RelayKey.Fingerprint())
 	}
 	if err := j.nameRollback(); err != nil {
 		return err

@@ -217,6 +217,72 @@ check_contents` + checkDelivery)
 	s.run()
 }
 
+// The old key's folder in the bucket lacks the later revocations.
+//
+//test:slow
+func TestRecoveryRefusesReplacedKey(t *testing.T) {
+	t.Parallel()
+	for _, flags := range []string{"--relay-key", "--relay-key --backup-key"} {
+		t.Run(flags, func(t *testing.T) {
+			t.Parallel()
+			requireNamespaces(t)
+			s := newSessionWithBucket(t)
+			s.afterwards = s.rewrite.Replace(fleet + confirmChanges + `
+cp "$env_file" old.env
+agentmbx relay rekey ` + flags + `
+new=$(relay_key)
+cp "$env_file" new.env
+lose_store
+cp old.env "$env_file"
+if systemctl start agentmbx-relay; then exit 1; fi
+grep -q "was replaced by $new" "$DOCS_STATE/unit.log"
+code=0 && agentmbx relay restore "$(value_of MBX_BACKUP_URL)" || code=$?
+[ $code = 3 ]
+
+# A forced recovery is degraded. What it writes under the old key does not stop one with the new key.
+agentmbx relay restore "$(value_of MBX_BACKUP_URL)" --force
+systemctl start agentmbx-relay
+[[ $(agentmbx relay status) == *recovery-degraded* ]]
+agentmbx relay admin hosts revoke laptop --reason test
+if [ "` + flags + `" = --relay-key ]; then # it can read the successor's record, so its next start would fail
+	[[ $(agentmbx relay rekey --relay-key 2>&1) == *"nothing was changed"*"already replaced by $new"* ]]
+fi
+lose_store
+cp new.env "$env_file"
+systemctl start agentmbx-relay
+[ "$(relay_key)" = "$new" ]
+check_contents`)
+			s.run()
+		})
+	}
+}
+
+//test:slow
+func TestRekeyWithFailingStorage(t *testing.T) {
+	t.Parallel()
+	requireNamespaces(t)
+	s := newSessionWithBucket(t)
+	s.afterwards = s.rewrite.Replace(fleet + confirmChanges + `
+remember_keys
+cp "$env_file" good.env
+echo AWS_ACCESS_KEY_ID=wrong >>"$env_file"
+code=0 && agentmbx relay rekey --relay-key --backup-key 2>error.txt || code=$?
+[[ $code == 5 && $(<error.txt) == *"nothing was changed"*policy* && $(relay_key) == "$OLD_FINGERPRINT" ]]
+cp good.env "$env_file"
+
+# The keys are in use although no backup can be taken, so the operator must learn what to save and send.
+mkdir bin
+printf '%s\n' '#!/bin/sh -e' '"$DOCS_STUBS/systemctl" "$@"' "mv '$store/backups' ." "touch '$store/backups'" >bin/systemctl
+chmod +x bin/systemctl
+if PATH=$PWD/bin:$PATH agentmbx relay rekey --relay-key --backup-key >report.txt; then exit 1; fi
+[[ $(<report.txt) == */etc/agentmbx/relay.env*"--key $(relay_key)"* ]]
+rm "$store/backups"
+mv backups "$store/"
+agentmbx relay rekey --relay-key --backup-key >report.txt
+check_replaced report.txt`)
+	s.run()
+}
+
 //test:slow
 func TestRefusedRekeyChangesNothing(t *testing.T) {
 	t.Parallel()

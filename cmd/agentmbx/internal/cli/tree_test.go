@@ -23,7 +23,7 @@ func eachOperatorCommand(t *testing.T, f func(t *testing.T, cmd *cobra.Command, 
 
 func TestEveryChangeHasADryRun(t *testing.T) {
 	// These only read, check, or write a new file for the caller. A group lists its subject.
-	verbs := strings.Fields("list show status log check verify drill download profile token keygen serve overview stats replicas trace runs pending support-bundle")
+	verbs := strings.Fields("list show status log check verify drill download profile token keygen serve overview stats replicas trace runs pending support-bundle key-state")
 	eachOperatorCommand(t, func(t *testing.T, cmd *cobra.Command, path string) {
 		if cmd.Flag("dry-run") == nil && !cmd.HasSubCommands() && !slices.Contains(verbs, cmd.Name()) && path != "admin drills run" {
 			t.Error("add --dry-run, or list the command here if it changes nothing")

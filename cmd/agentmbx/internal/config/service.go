@@ -148,6 +148,14 @@ func (s Settings) StartCommand() string {
 	return display.Advice(s.startCommand(installedService()), "railway redeploy")
 }
 
+// RekeyCommand returns the command that gives a stopped relay's store a new key, for use in hints.
+func (s Settings) RekeyCommand() string {
+	if installed := installedService(); installed != nil && installed.storeDir == filepath.Clean(s.StoreDir) && s.DatabaseURL == "" {
+		return "sudo agentmbx relay rekey --relay-key"
+	}
+	return "agentmbx relay rekey --store-dir " + input.ShellQuote(s.StoreDir)
+}
+
 // CreateCommand returns the next step towards a relay that has no store yet: "relay init",
 // unless that has already saved its settings.
 func (s Settings) CreateCommand() string {

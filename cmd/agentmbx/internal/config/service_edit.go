@@ -43,9 +43,12 @@ type EnvFile struct {
 	parts []string // each is an assignment, which may span lines, or any other line
 }
 
-// ReadEnvFile reads the file at path, which may be a link. It refuses a file with a malformed line,
-// because an unclosed quote could swallow an added one.
+// ReadEnvFile reads the file at path, which may be a link or be missing. It refuses a file with a
+// malformed line, because an unclosed quote could swallow an added one.
 func ReadEnvFile(path string) (*EnvFile, error) {
+	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
+		return &EnvFile{path: path}, nil
+	}
 	path, err := filepath.EvalSymlinks(path)
 	if err != nil {
 		return nil, err
@@ -126,7 +129,9 @@ func (f *EnvFile) Save() error {
 		return fmt.Errorf("%s would be over %d bytes: remove its old comments", f.path, maxEnvFile)
 	}
 	info, err := os.Stat(f.path)
-	if err != nil {
+	if errors.Is(err, fs.ErrNotExist) {
+		return safefile.Write(f.path, []byte(text), false)
+	} else if err != nil {
 		return err
 	}
 	// A fixed name, so that the next Save removes the copy of the keys that a crash leaves.

@@ -39,6 +39,13 @@ func TestEnvFileEdits(t *testing.T) {
 	}
 }
 
+func TestMissingEnvFileIsCreated(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "relay.env")
+	testkit.Equal(t, "the file", editFile(t, path, func(f *EnvFile) { f.Set("KEY", "new") }), "KEY=new\n")
+	testkit.Equal(t, "its mode", testkit.Must(os.Stat(path)).Mode(), 0o600)
+}
+
 func TestEnvFileKeepsLinkAndMode(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -85,7 +85,8 @@ func TestLostKeyAndStoreAreRecoveredFromTheBucket(t *testing.T) {
 		}
 
 		restored := r.run("restore", folder, "--key-lost")
-		restored.want(t, 0, "agentmbx relay rekey --confirm "+old)
+		restored.want(t, 0, "keeps the lost relay key "+old)
+		restored.want(t, 0, "agentmbx relay rekey --store-dir")
 		wantSubstrings(t, restored.out, "1 revocation,", "unknown: senders resend")
 		if !strings.HasSuffix(t.Name(), "postgres") {
 			r.runWith([]string{"MBX_RELAY_KEY="}, "serve").want(t, 3, "agentmbx relay rekey")

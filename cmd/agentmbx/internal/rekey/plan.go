@@ -29,6 +29,9 @@ func refuseSource(obstacle string) error {
 	return errkind.Refused(fmt.Errorf("%s, which this command does not edit: follow %s", obstacle, stepsByHand))
 }
 
+// bucketFlag asks for a test of the bucket, which only a start with a new relay key requires.
+func (o Options) bucketFlag() string { return fmt.Sprintf("--%s=%t", BucketFlag, o.RelayKey) }
+
 // planNew generates the keys of a new replacement.
 func (r *Replacement) planNew(ctx context.Context, o Options) error {
 	variables, err := r.readVariables(ctx, o)
@@ -39,7 +42,7 @@ func (r *Replacement) planNew(ctx context.Context, o Options) error {
 	if err := r.platform.awaitRestart(ctx); err != nil {
 		return err
 	}
-	state, err := readState(ctx, r.platform)
+	state, err := readState(ctx, r.platform, o.bucketFlag())
 	if err != nil {
 		return fmt.Errorf("%w; %s", err, r.platform.describe().stateAdvice)
 	}
@@ -88,8 +91,8 @@ func (r *Replacement) planRelayKey(state State, variables map[string]string) err
 	if state.RelayKeyObstacle != "" {
 		return refuseSource(state.RelayKeyObstacle)
 	}
-	if state.BucketError != "" { // the relay would stay down until it can read the revocations
-		return errkind.Unhealthy(fmt.Errorf("a start with a new key must read the bucket, which fails: %s; fix that first", state.BucketError))
+	if state.BucketError != "" { // the restart would take a working relay down
+		return errkind.Unhealthy(errors.New(state.BucketError))
 	}
 	key, err := wire.GenerateKey()
 	if err != nil {
@@ -191,7 +194,10 @@ func (r *Replacement) planRest(ctx context.Context, o Options) error {
 		return err
 	}
 	// The relay may be unable to start until the rest is done, so its state is optional.
-	state, _ := readState(ctx, r.platform)
+	state, _ := readState(ctx, r.platform, o.bucketFlag())
+	if state.Running && state.Fingerprint == r.From && state.BucketError != "" {
+		return errkind.Unhealthy(errors.New(state.BucketError))
+	}
 	if r.isOvertaken(state, variables) {
 		return errkind.Refused(fmt.Errorf("the relay has got other keys since the replacement in %s began: save that folder's keys, and delete it", r.folder.path))
 	}

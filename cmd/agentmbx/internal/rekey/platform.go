@@ -46,12 +46,15 @@ type description struct {
 	stateAdvice string // follows an error of readState
 }
 
-func readState(ctx context.Context, p Platform) (State, error) {
-	state, err := runRelayCommand[State](ctx, p, StateCommand)
+func readState(ctx context.Context, p Platform, flags ...string) (State, error) {
+	state, err := runRelayCommand[State](ctx, p, append([]string{StateCommand}, flags...)...)
 	if err == nil && !state.Database && state.Fingerprint == "" {
-		err = fmt.Errorf("%s printed no key", StateCommand)
+		err = errors.New("the relay reported none")
 	}
-	return state, err
+	if err != nil {
+		return State{}, fmt.Errorf("read the relay's keys: %w", err)
+	}
+	return state, nil
 }
 
 // runRelayCommand returns what a command prints with --json on the relay's machine.
@@ -59,19 +62,11 @@ func runRelayCommand[T any](ctx context.Context, p Platform, args ...string) (re
 	cmd := p.command(ctx, append(args, "--json")...)
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	err = cmd.Run()
-	switch {
-	case ctx.Err() != nil:
-		err = errors.New("interrupted")
-	case err != nil:
-		err = explainExit(err, stdout.String()+stderr.String())
-	default:
-		err = decodeResult(stdout.String(), &result)
+	if err := cmd.Run(); err != nil {
+		return result, explainExit(err, stdout.String()+stderr.String())
 	}
-	if err != nil {
-		return result, fmt.Errorf("%sagentmbx relay %s: %w", p.describe().prefix, args[0], err)
-	}
-	return result, nil
+	err = decodeResult(stdout.String(), &result)
+	return result, err
 }
 
 // decodeResult skips the lines around the result, because a remote shell may mix in standard error.
@@ -79,7 +74,7 @@ func runRelayCommand[T any](ctx context.Context, p Platform, args ...string) (re
 func decodeResult[T any](output string, result *T) error {
 	start := strings.Index("\n"+output, "\n{")
 	if start < 0 {
-		return fmt.Errorf("it printed no result: %s", lastLine(output))
+		return fmt.Errorf("the command printed no result: %s", lastLine(output))
 	}
 	if err := findFailure(output); err != nil {
 		return err

@@ -92,8 +92,8 @@ func (r *Replacement) listVariables() (list []variable) {
 	return list
 }
 
-// Run does the steps, and names each on progress. It passes the result to report before it deletes
-// the journal, so that no interruption can hide what the operator must save.
+// Run does the steps, and names each on progress. Once the keys are in use, it calls report even if a
+// step fails. It deletes the journal last, so that no interruption can hide what the operator must save.
 func (r *Replacement) Run(ctx context.Context, progress io.Writer, report func(Result) error) error {
 	if !r.resumed {
 		fmt.Fprintln(progress, "saving the new keys in", r.folder.path)
@@ -104,50 +104,69 @@ func (r *Replacement) Run(ctx context.Context, progress io.Writer, report func(R
 			return fmt.Errorf("nothing was changed, because the new keys could not be saved: %w", err)
 		}
 	}
-	result, err := r.replace(ctx, progress)
+	err := r.replace(ctx, progress, report)
 	if err == nil {
-		err = report(result)
+		return nil
 	}
-	if err == nil {
-		err = r.finish(ctx)
+	if ctx.Err() != nil {
+		err = errors.New("interrupted")
 	}
-	if err != nil {
-		return fmt.Errorf("%w; the replacement is unfinished: keep %s, and run this command again", err, r.folder.path)
-	}
-	return nil
+	return fmt.Errorf("%w; the replacement is unfinished: keep %s, and run this command again", err, r.folder.path)
 }
 
-func (r *Replacement) replace(ctx context.Context, progress io.Writer) (result Result, err error) {
+func (r *Replacement) replace(ctx context.Context, progress io.Writer, report func(Result) error) error {
 	if err := r.folder.sync(); err != nil {
-		return result, err
+		return err
 	}
-	result = r.newResult()
+	result := r.newResult()
 	fmt.Fprintln(progress, "setting", strings.Join(result.Variables, ", "))
 	if err := r.platform.setVariables(ctx, r.listVariables()); err != nil {
-		return result, err
+		return err
 	}
 	fmt.Fprintln(progress, r.platform.describe().restarting)
 	state, err := r.activate(ctx)
 	if err != nil {
-		return result, err
+		return err
 	}
 	if r.To != "" {
 		result.Confirm = admin.ConfirmKeyCommand(state.PublicURL, r.To)
 	}
+	if result.Save, err = r.listFilesToSave(); err != nil {
+		return err
+	}
+	// The keys are in use, so they must be saved and confirmed even if no backup can be taken.
+	err = r.backUp(ctx, progress, state, &result)
+	result.Finished = err == nil
+	if err := errors.Join(err, report(result)); err != nil {
+		return err
+	}
+	return r.finish(ctx)
+}
+
+// backUp takes and drills a backup, and lists the old ones. It adds each success to result.
+func (r *Replacement) backUp(ctx context.Context, progress io.Writer, state State, result *Result) error {
 	fmt.Fprintln(progress, "taking a backup")
-	if result.Backup, err = r.takeBackup(ctx, state); err != nil {
-		return result, err
+	m, err := runRelayCommand[backup.Manifest](ctx, r.platform, "backup")
+	if err == nil && m.Fingerprint != state.Fingerprint {
+		err = fmt.Errorf("it has the relay key %q, not %s", m.Fingerprint, state.Fingerprint)
 	}
+	if err != nil {
+		return fmt.Errorf("take a backup: %w", err)
+	}
+	result.Backup = &m
+
 	fmt.Fprintln(progress, "drilling the backup")
-	if result.Drill, err = r.drillBackup(ctx); err != nil {
-		return result, err
+	receipt, err := runRelayCommand[drill.Receipt](ctx, r.platform, r.withIdentity("drill")...)
+	if err == nil && !receipt.Passed {
+		err = errkind.Unhealthy(errors.New("it did not pass"))
 	}
+	if err != nil {
+		return fmt.Errorf("drill the backup: %w", err)
+	}
+	result.Drill = &receipt
+
 	fmt.Fprintln(progress, "listing the backups of the old keys")
-	if err := r.listOldBackups(ctx, &result); err != nil {
-		return result, err
-	}
-	result.Save, err = r.listFilesToSave()
-	return result, err
+	return r.listOldBackups(ctx, result)
 }
 
 // activate returns the state of the relay once it runs with the new keys.
@@ -180,22 +199,6 @@ func (r *Replacement) isInUse(state State) bool {
 	return state.Running && hasRecipient && slices.Contains(state.Identities, r.Recipient) == r.HasIdentity
 }
 
-func (r *Replacement) takeBackup(ctx context.Context, state State) (*backup.Manifest, error) {
-	m, err := runRelayCommand[backup.Manifest](ctx, r.platform, "backup")
-	if err == nil && m.Fingerprint != state.Fingerprint {
-		err = fmt.Errorf("the backup has the relay key %q, not %s", m.Fingerprint, state.Fingerprint)
-	}
-	return &m, err
-}
-
-func (r *Replacement) drillBackup(ctx context.Context) (*drill.Receipt, error) {
-	receipt, err := runRelayCommand[drill.Receipt](ctx, r.platform, r.withIdentity("drill")...)
-	if err == nil && !receipt.Passed {
-		err = errkind.Unhealthy(errors.New("the drill did not pass"))
-	}
-	return &receipt, err
-}
-
 // listOldBackups only notes a refusal. A relay without an identity refuses until the operator has
 // drilled a backup with one.
 func (r *Replacement) listOldBackups(ctx context.Context, result *Result) error {
@@ -207,8 +210,11 @@ func (r *Replacement) listOldBackups(ctx context.Context, result *Result) error 
 	if errors.Is(err, errkind.ErrRefused) {
 		list.Notes, err = []string{"the old backups cannot be listed yet: " + err.Error()}, nil
 	}
+	if err != nil {
+		return fmt.Errorf("list the old keys' backups: %w", err)
+	}
 	result.OldBackups, result.Notes = list.Decisions, list.Notes
-	return err
+	return nil
 }
 
 // withIdentity gives a command the new identity, if the relay lacks it and runs on this machine.

@@ -12,10 +12,11 @@ import (
 
 // Result is what "relay rekey --json" prints for a [Replacement]. It has no secrets.
 type Result struct {
-	DryRun  bool   `json:"dry_run,omitempty"`
-	Relay   string `json:"relay"`
-	Resumed bool   `json:"resumed,omitempty"` // an earlier run began it
-	From    string `json:"from"`              // the relay key's fingerprint
+	DryRun   bool   `json:"dry_run,omitempty"`
+	Relay    string `json:"relay"`
+	Resumed  bool   `json:"resumed,omitempty"` // an earlier run began it
+	Finished bool   `json:"finished"`          // otherwise the command must be run again
+	From     string `json:"from"`              // the relay key's fingerprint
 	// To and Recipient are "" for a key that stays. They are also "" in a dry run that resumes
 	// nothing, because the real run generates other keys.
 	To        string   `json:"to,omitempty"`
@@ -97,11 +98,15 @@ func (r *Replacement) DescribeResult(result Result) (lines []string) {
 	if r.Recipient != "" {
 		lines = append(lines, row("backup key", shortRecipient(r.Recipient)))
 	}
-	lines = append(lines, row("backup", result.Backup.File))
-	if result.Backup.Offsite != "" {
+	if result.Backup != nil {
+		lines = append(lines, row("backup", result.Backup.File))
+	}
+	if result.Backup != nil && result.Backup.Offsite != "" {
 		lines = append(lines, row("off-site", result.Backup.Offsite))
 	}
-	lines = append(lines, row("drill", "passed on "+result.Drill.Source))
+	if result.Drill != nil {
+		lines = append(lines, row("drill", "passed on "+result.Drill.Source))
+	}
 	for _, d := range result.OldBackups {
 		lines = append(lines, row("old backup", d.Path+": "+d.Why))
 	}
@@ -124,9 +129,6 @@ func (r *Replacement) listNextSteps(result Result) [][]string {
 		save = "Save these in a password manager now. You cannot restore a new backup without the new keys:"
 	}
 	steps := [][]string{append([]string{save}, result.Save...)}
-	if r.keepsFolder() {
-		steps = append(steps, []string{"Compare the saved copies with the files, and then delete the folder " + r.folder.path + "."})
-	}
 	if sealed := slices.DeleteFunc(slices.Clone(result.Variables), func(name string) bool { return !slices.Contains(r.sealed, name) }); len(sealed) > 0 {
 		steps = append(steps, append([]string{"Check in Railway's dashboard that these variables are still sealed:"}, sealed...))
 	}
@@ -135,7 +137,10 @@ func (r *Replacement) listNextSteps(result Result) [][]string {
 	}
 	if len(result.OldBackups) > 0 || len(result.Notes) > 0 {
 		steps = append(steps, []string{"If an old key was stolen, delete the backups that it protects:",
-			r.platform.describe().prefix + "agentmbx relay backups prune --old-keys"})
+			r.platform.describe().prefix + strings.Join(r.withIdentity("agentmbx relay backups prune --old-keys"), " ")})
+	}
+	if r.keepsFolder() && result.Finished {
+		steps = append(steps, []string{"Compare the saved copies with the files, and then delete the folder " + r.folder.path + "."})
 	}
 	return steps
 }

@@ -12,11 +12,19 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// StateCommand is the subcommand of "agentmbx relay" that prints a [State] on the relay's machine.
-const StateCommand = "key-state"
+const (
+	// StateCommand is the subcommand of "agentmbx relay" that prints a [State] on the relay's machine.
+	StateCommand = "key-state"
+	// BucketFlag makes it test the bucket too.
+	BucketFlag = "test-bucket"
+)
 
 // State describes a relay's keys. It has no secrets.
 type State struct {
@@ -26,14 +34,14 @@ type State struct {
 	Recipients  []string `json:"recipients"`
 	Identities  []string `json:"identities"` // the recipient of each
 	PublicURL   string   `json:"public_url"`
-	BucketError string   `json:"bucket_error"`
+	BucketError string   `json:"bucket_error"` // why a new relay key would fail; set only on request
 	// These say why a change of the relay's variables would not replace that key, or are "".
 	RelayKeyObstacle  string `json:"relay_key_obstacle"`
 	BackupKeyObstacle string `json:"backup_key_obstacle"`
 }
 
 // ReadState returns the state of the relay with the settings s, which r has just read.
-func ReadState(ctx context.Context, r *config.Reader, s config.Settings) (State, error) {
+func ReadState(ctx context.Context, r *config.Reader, s config.Settings, testBucket bool) (State, error) {
 	if storage.Locate(s).Shared() {
 		return State{Database: true}, nil
 	}
@@ -58,31 +66,46 @@ func ReadState(ctx context.Context, r *config.Reader, s config.Settings) (State,
 	if s.AgeIdentityFile != "" {
 		st.BackupKeyObstacle = "the backup key comes from the file " + s.AgeIdentityFile
 	}
-	client, err := storage.Dial(ctx, s.StoreDir)
+	key, err := st.addStore(ctx, s)
 	if err != nil {
 		return State{}, err
 	}
+	st.Fingerprint = key.Fingerprint()
+	if testBucket {
+		if err := storage.CheckBucketForRekey(ctx, s, key); err != nil {
+			st.BucketError = display.OneLine(err)
+		}
+	}
+	return st, nil
+}
+
+// addStore returns the store's key, and adds what a running relay shows.
+func (st *State) addStore(ctx context.Context, s config.Settings) (none wire.PublicKey, err error) {
+	client, err := storage.Dial(ctx, s.StoreDir)
+	if err != nil {
+		return none, err
+	}
 	if client == nil {
-		key, err := storage.FolderKey(ctx, s.StoreDir)
-		st.Fingerprint = key.Fingerprint()
-		return st, err
+		if exists, err := sqlite.Exists(s.StoreDir); err != nil || !exists {
+			return none, cmp.Or(err, errkind.NotFound(fmt.Errorf("%s: %w", s.StoreDir, store.ErrNoStore)))
+		}
+		return storage.FolderKey(ctx, s.StoreDir)
 	}
 	status, err := client.Status(ctx)
 	if err != nil {
-		return State{}, fmt.Errorf("read the relay's status: %w", err)
+		return none, fmt.Errorf("read the relay's status: %w", err)
 	}
-	err = st.addRunning(s, status)
-	return st, err
+	if err := st.addRunning(s, status); err != nil {
+		return none, err
+	}
+	return wire.ParsePublicKey(status.Key)
 }
 
 // addRunning compares a running relay with the settings. It may have been started before an edit,
 // or get a key from its supervisor.
 func (st *State) addRunning(s config.Settings, status admin.Status) error {
 	const differs = " from the one in its settings: restart it if you have edited them; otherwise the key comes from elsewhere"
-	st.Running, st.Fingerprint = true, status.Fingerprint
-	if status.Offsite != nil {
-		st.BucketError = status.Offsite.Error
-	}
+	st.Running = true
 	key, _, err := storage.ReadKey(s, storage.KeyReadOnly)
 	if err != nil && !errors.Is(err, relay.ErrKeyLost) {
 		return err

@@ -42,7 +42,7 @@ func (systemd) describe() description {
 	return description{
 		name: "the service " + unit, id: unit, parent: filepath.Dir(config.ServiceEnvFile), envFile: config.ServiceEnvFile, isLocal: true, prefix: "sudo ",
 		restart: "restart the relay once", restarting: "restarting the relay",
-		stateAdvice: "if the store is lost or damaged, restore it first",
+		stateAdvice: "a relay that is new must start once, and a lost or damaged store must be restored first",
 	}
 }
 

@@ -75,6 +75,32 @@ func alreadyReplacedError(s config.Settings, successor string) error {
 		s.RekeyFrom, successor))
 }
 
+// CheckBucketForRekey returns why a start could not replace the store's key, or could not use the bucket
+// with a new one. Unless the bucket is read-only, it writes and removes a small object.
+func CheckBucketForRekey(ctx context.Context, s config.Settings, current wire.PublicKey) error {
+	at, ok := s.Catalog().Bucket()
+	if !ok {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
+	defer cancel()
+	s.RekeyFrom = current.Fingerprint()
+	successors, err := findSuccessors(ctx, s)
+	if len(successors) > 0 {
+		return fmt.Errorf("the bucket shows that the relay key %s was already replaced by %s: recover from the bucket with that relay's variables instead", s.RekeyFrom, successors[0])
+	}
+	if err == nil && !s.S3.ReadOnly {
+		err = offsite.NewClient(s.S3).Probe(ctx, at)
+	}
+	if errors.Is(err, offsite.ErrRejected) {
+		return fmt.Errorf("a new relay key gets a new folder, so the bucket's policy must allow all of %s/*: %w", at, err)
+	}
+	if err != nil {
+		return fmt.Errorf("a start with a new relay key requires the bucket: %w", err)
+	}
+	return nil
+}
+
 // backupKeys returns the relay keys in the manifests of all known backups, by fingerprint.
 func backupKeys(ctx context.Context, s config.Settings) (map[string]wire.PublicKey, error) {
 	list, err := s.Catalog().List(ctx, wire.PublicKey{})

@@ -186,7 +186,7 @@ func (c *restoreCommand) onStore(ctx context.Context, s config.Settings, name st
 	}
 	next := "start the relay, which will take a backup: " + s.StartCommand()
 	if c.KeyLost {
-		next = "replace the lost key: agentmbx relay rekey --store-dir " + input.ShellQuote(s.StoreDir)
+		next = "replace the lost key: " + s.RekeyCommand()
 	}
 	err = storage.Restore(ctx, c.e, s, file, c.Options, func(r restore.Receipt) error { return c.print(r, next) })
 	return errkind.With(errkind.Of(err), err) // it is classified already

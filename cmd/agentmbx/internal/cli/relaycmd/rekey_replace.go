@@ -90,9 +90,10 @@ func NewKeyState(e cmdutil.Streams) *cobra.Command {
 		Example: "  agentmbx relay " + rekey.StateCommand + " --json",
 		Hidden:  true,
 	}
+	testBucket := cmd.Flags().Bool(rekey.BucketFlag, false, "also test whether a new relay key could use the bucket")
 	reader := config.Bind(cmd, "store-dir")
 	return reader.Builder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
-		state, err := rekey.ReadState(ctx, reader, s)
+		state, err := rekey.ReadState(ctx, reader, s, *testBucket)
 		return cmdutil.Render(state, func(e cmdutil.Streams, state rekey.State) error { return cmdutil.PrintJSON(e.Out, state) }), err
 	})
 }
