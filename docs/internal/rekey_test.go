@@ -177,7 +177,11 @@ agentmbx relay backups prune --old-keys
 kill_and_lose_store
 agentmbx relay restore "$(value_of MBX_BACKUP_URL)" --identity backup.key
 systemctl start agentmbx-relay
-check_contents`
+check_contents
+
+# Without the new identity at hand, the drill checks only a hash, which is not enough to delete backups.
+agentmbx relay rekey --relay-key >report.txt
+[[ $(<report.txt) == *"cannot be listed yet"*"--identity"* && ! -e $new ]]`
 	s.follow([]procedure{afterScene(relayKeyPage, replaceSection, "the identity is kept off the relay", fleet+`
 recipient=$(value_of MBX_BACKUP_AGE_IDENTITY | age-keygen -y)
 sed -i -e /MBX_BACKUP_AGE_IDENTITY/d -e /MBX_RELAY_RESTORE_IF_EMPTY/d "$env_file"
