@@ -172,7 +172,8 @@ if grep AGE-SECRET-KEY "$env_file"; then exit 1; fi
 grep -q '^drill  *passed on the off-site copy$' "$DOCS_ROOT/out/log"
 code=0 && agentmbx relay rekey --backup-key || code=$?
 [ $code = 3 ] # the folder still has the only copy of the identity
-mv "$new/backup.key" backup.key
+cp "$new/backup.key" backup.key
+rm -r "$new"
 agentmbx relay backups prune --old-keys
 kill_and_lose_store
 agentmbx relay restore "$(value_of MBX_BACKUP_URL)" --identity backup.key
