@@ -311,6 +311,9 @@ expect() { # an exit code, a part of the output, and flags
 by_hand=relay-key.md#replace-a-key-by-hand
 expect 0 "step 3       restart the relay once" --relay-key --backup-key --dry-run
 expect 2 "add --yes" --relay-key
+expect 2 "requires --relay-key, --backup-key or both" --railway
+expect 2 "use --yes" --relay-key --confirm "$(relay_key)"
+expect 2 "requires --backup-key" --relay-key --identity own.key
 expect 3 $by_hand --relay-key --yes --store-dir "$PWD/other"
 sed -i "s#^MBX_RELAY_KEY=.*#MBX_RELAY_KEY_FILE=$PWD/relay.key#" "$env_file"
 expect 3 $by_hand --relay-key --yes
