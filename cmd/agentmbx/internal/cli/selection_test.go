@@ -157,6 +157,10 @@ func operatorLines(t *testing.T) (lines []operatorLine) {
 				flags += " --" + name + "=" + value
 			}
 		}
+		if path == "rekey" { // each of its two forms takes only one of these flags
+			lines = append(lines, operatorLine{path, "--reason=test", cmd}, operatorLine{path, "--relay-key --yes", cmd})
+			return
+		}
 		variants := arguments[path]
 		if variants == nil {
 			variants = []string{placeholders}
