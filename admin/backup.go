@@ -28,8 +28,8 @@ type BackupWriter interface {
 	// PruneReplaced removes replaced stores, except one that a pending restore needs.
 	PruneReplaced(ctx context.Context, a PruneReplacedAction) ([]backup.Decision, error)
 	// PruneOldKeys deletes the backups that old keys protect, in the backup folder and the bucket. It returns
-	// errkind.ErrRefused unless a backup under the current keys has passed a drill. A backup that it cannot
-	// delete is no error, but a decision without Remove.
+	// errkind.ErrRefused unless a backup under the current keys has passed a drill. If it cannot delete a
+	// backup, it returns a decision without Remove instead of an error.
 	PruneOldKeys(ctx context.Context, a PruneOldKeysAction) (OldKeysResult, error)
 	// DownloadBackup writes a backup to w as it is stored. The caller compares it with the size and
 	// SHA-256 that Backups lists. It is no read, because a backup has every host's sealed mail and metadata.

@@ -37,7 +37,7 @@ var ErrUnknownRecipient = errors.New("its manifest does not name its age recipie
 // MaxHeaderBytes is enough of an age file for its header, even with dozens of post-quantum recipients.
 const MaxHeaderBytes = 64 << 10
 
-// AgeKeys tells backups that only the current recipients can decrypt from those that an old key can.
+// AgeKeys determines whether an old key can decrypt a backup.
 type AgeKeys struct {
 	recipientIDs []string
 	current, old []age.Identity
@@ -117,7 +117,7 @@ func (f *Folder) CheckIntact(ctx context.Context, e Entry) error {
 }
 
 // Erase deletes one of the relay's listed backups, of any key. The manifest goes last, so that
-// what an interruption leaves is still listed, and can be erased again.
+// a backup whose deletion was interrupted is still listed, and can be erased again.
 func (f *Folder) Erase(e Entry) error {
 	if !e.Ours || filepath.Dir(e.Path) != f.Dir {
 		return fmt.Errorf("%w: it is not one of this relay's backups", ErrRefused)

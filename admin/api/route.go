@@ -125,7 +125,8 @@ func prefixActor(request any, from string) {
 	}
 	actor := reflect.ValueOf(request).Elem().FieldByName(field)
 	claimed := strings.ToLower(strings.TrimSpace(actor.String()))
-	if from == "" && (strings.HasPrefix(claimed, "token:") || strings.HasPrefix(claimed, admin.SSHActor)) {
+	looksVerified := strings.HasPrefix(claimed, "token:") || strings.HasPrefix(claimed, admin.SSHActor)
+	if from == "" && looksVerified {
 		from = "socket " // only a verified name may start an actor that way
 	}
 	if strings.TrimSpace(actor.String()) != "" {

@@ -50,7 +50,9 @@ func (f *Folder) TakeInventory(ctx context.Context, dryRun bool) (inv Inventory,
 		return inv, err
 	}
 	inv.LastWrite = s.now
-	inv.Contested = f.member != nil && (s.isCopy() || s.now.Before(s.self.Conflict.Until))
+	if f.member != nil {
+		inv.Contested = s.isCopy() || s.now.Before(s.self.Conflict.Until)
+	}
 	keys, err := f.client.listVersions(ctx, f.at.join("relay-"))
 	inv.VersionsErr = err
 	found := map[string]Remnant{}
@@ -122,7 +124,7 @@ func (f *Folder) ReadStart(ctx context.Context, r Remnant) ([]byte, error) {
 var ErrAppendOnly = errors.New("the bucket is append-only: delete it with the provider's tools")
 
 // Erase deletes a backup and its manifest with all their versions. The manifest goes last, so that
-// the next inventory still describes what an interruption leaves.
+// the next inventory still lists a backup whose deletion was interrupted.
 func (f *Folder) Erase(ctx context.Context, r Remnant) error {
 	if f.client.appendOnly {
 		return ErrAppendOnly

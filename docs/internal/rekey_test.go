@@ -26,7 +26,7 @@ func requireNamespaces(t *testing.T) {
 	t.Skipf("a replacement of keys needs namespaces: %v: %s", err, out)
 }
 
-// confirmChanges answers the questions of the commands that ask one.
+// confirmChanges adds --yes to the commands that ask for confirmation.
 const confirmChanges = `
 agentmbx() {
 	case " $* " in *" --dry-run "*) ;; *" rekey "* | *" prune "* | *" revoke "*) set -- "$@" --yes ;; esac

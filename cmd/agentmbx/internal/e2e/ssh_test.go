@@ -177,7 +177,7 @@ func TestSSHUserWithoutAccessToTheSocket(t *testing.T) {
 	t.Parallel()
 	setpriv, err := exec.LookPath("setpriv")
 	if err != nil {
-		t.Skip(err)
+		t.Skipf("running the server's end as another user requires setpriv: %v", err)
 	}
 	l, home := newSSHLaptop(t), relayUserFolder(t)
 	serve(t, l.dir)

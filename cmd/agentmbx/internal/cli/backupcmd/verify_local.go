@@ -92,7 +92,8 @@ type reportPair struct {
 // so only one side needs the identity. A wrong identity on this machine still fails.
 func combineVerifications(here, there verification) *cmdutil.Result {
 	if here.report.SHA256 == there.report.SHA256 {
-		relayLacksIdentity := there.report.Encrypted && (there.report.Fault() == "" || there.report.Unopened) && there.report.Damage() == ""
+		onlyDecryptionFailed := there.report.Fault() == "" || there.report.Unopened
+		relayLacksIdentity := there.report.Encrypted && onlyDecryptionFailed && there.report.Damage() == ""
 		switch {
 		case there.err == nil && errors.Is(here.err, backup.ErrEncrypted):
 			here.passAsCopyOf("the relay's backup")

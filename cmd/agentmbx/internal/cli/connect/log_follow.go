@@ -53,10 +53,11 @@ func pollLog(ctx context.Context, e cmdutil.Streams, r Relay, f admin.LogFilter,
 		noDatabase := errors.Is(err, store.ErrUnavailable)
 		stopped := noDatabase || errors.Is(err, api.ErrNotRunning)
 		isUnreachable := stopped && isRemote(r.Service) && !api.Unsent(err) // the relay may well be running
+		errorExplainsWait := noDatabase || isUnreachable
 		switch {
 		case ctx.Err() != nil:
 			return nil
-		case (noDatabase || isUnreachable) && !waiting:
+		case errorExplainsWait && !waiting:
 			e.Advise("waiting: " + cmdutil.Printable(err.Error()))
 		case stopped && !waiting:
 			fmt.Fprintf(e.Err, "waiting for the relay at %s to start\n", cmdutil.Printable(r.Where))
