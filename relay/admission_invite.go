@@ -34,10 +34,11 @@ type Invite struct {
 	ExpiresAt time.Time `json:"expires_at"`
 	Actor     string    `json:"actor"`
 	Reason    string    `json:"reason"`
+	Jobs      bool      `json:"jobs,omitzero"` // it admits any number of jobs, and counts no uses
 }
 
 func describeInvite(id string, i store.Invite, now time.Time) Invite {
-	return Invite{id, i.State(now), i.Uses, i.MaxUses, i.CreatedAt, i.ExpiresAt, i.Actor, i.Reason}
+	return Invite{id, i.State(now), i.Uses, i.MaxUses, i.CreatedAt, i.ExpiresAt, i.Actor, i.Reason, i.Jobs}
 }
 
 // inviteEntry describes an invite in a log entry.
@@ -46,11 +47,12 @@ type inviteEntry struct {
 	Uses      int       `json:"uses"`
 	MaxUses   int       `json:"max_uses"`
 	ExpiresAt time.Time `json:"expires_at"`
+	Jobs      bool      `json:"jobs,omitzero"`
 }
 
 // putInvite stores an invite and names it in the log entry.
 func (tx *txn) putInvite(id string, i store.Invite, entry *actionEntry) error {
-	entry.Change = inviteEntry{id, i.Uses, i.MaxUses, i.ExpiresAt}
+	entry.Change = inviteEntry{id, i.Uses, i.MaxUses, i.ExpiresAt, i.Jobs}
 	return tx.setPolicy(state.PolicyInvite, id, i)
 }
 
@@ -110,11 +112,11 @@ func admittersOf(v store.Reader, keys []wire.PublicKey) (found map[string]bool, 
 	found = map[string]bool{}
 	store.PrefetchEach(v, keys, func(key wire.PublicKey) {
 		_, _ = readAdmission(v, key)
-		_, _ = v.Enrolment(key)
+		prefetchLastEnrolment(v, key)
 	})
 	for _, key := range keys {
 		a, errAdmission := readAdmission(v, key)
-		e, errEnrolment := v.Enrolment(key)
+		e, errEnrolment := lastEnrolment(v, key) // only its departure shows the invite of a job that has ended
 		readErr = cmp.Or(readErr, errAdmission, ignoreNotFound(errEnrolment))
 		found[a.authorizedBy()], found[e.AuthorizedBy] = true, true
 	}
@@ -152,10 +154,23 @@ func readInviteLog(v store.Reader, op string) ([]loggedInvite, error) {
 // CreateInvite creates an invite for the given number of hosts. The token cannot be
 // retrieved later. A dry run returns neither a token nor an ID.
 func (r *Control) CreateInvite(ctx context.Context, uses int, life time.Duration, act Action) (created Invite, token string, err error) {
-	switch {
-	case uses < 1 || uses > MaxInviteUses:
+	if uses < 1 || uses > MaxInviteUses {
 		return created, "", fmt.Errorf("%w: an invite must have 1 to %d uses", ErrBadAction, MaxInviteUses)
-	case life < time.Second || life > MaxInviteLife:
+	}
+	return r.createInvite(ctx, store.Invite{MaxUses: uses}, life, act)
+}
+
+// CreateJobInvite is like [Control.CreateInvite], for any number of jobs and no other host.
+func (r *Control) CreateJobInvite(ctx context.Context, life time.Duration, act Action) (created Invite, token string, err error) {
+	if r.admission.hasSessions() {
+		return created, "", newError(Conflict, "DENIED", errNoJobs.Text)
+	}
+	return r.createInvite(ctx, store.Invite{Jobs: true}, life, act)
+}
+
+// createInvite completes and stores i, which says whom it admits.
+func (r *Control) createInvite(ctx context.Context, i store.Invite, life time.Duration, act Action) (created Invite, token string, err error) {
+	if life < time.Second || life > MaxInviteLife {
 		return created, "", fmt.Errorf("%w: an invite must expire after 1 second to 365 days", ErrBadAction)
 	}
 	secret := wire.NewInvite()
@@ -166,7 +181,8 @@ func (r *Control) CreateInvite(ctx context.Context, uses int, life time.Duration
 		if err := tx.pruneInvites(); err != nil {
 			return false, err
 		}
-		i := store.Invite{Hash: secret.Hash(), MaxUses: uses, CreatedAt: entry.at, ExpiresAt: entry.at.Add(life), Actor: act.Actor, Reason: act.Reason}
+		i.Hash, i.CreatedAt, i.ExpiresAt = secret.Hash(), entry.at, entry.at.Add(life)
+		i.Actor, i.Reason = act.Actor, act.Reason
 		created = describeInvite(secret.ID(), i, entry.at)
 		return true, tx.putInvite(secret.ID(), i, entry)
 	})
@@ -230,26 +246,47 @@ func (r *Control) RevokeInvite(ctx context.Context, id string, act Action) (revo
 
 // presentedInvite returns the open invite that an enrolment proof contains. Without
 // one, it returns the refusal for a host that has to wait for approval.
-func (r *Relay) presentedInvite(v store.Reader, key wire.PublicKey, proof json.RawMessage) (id string, i store.Invite, err error) {
+func (r *Relay) presentedInvite(v store.Reader, key wire.PublicKey, proof json.RawMessage) (storedInvite, error) {
 	var p wire.InviteProof
 	if json.Unmarshal(proof, &p) != nil || p.Token == "" {
-		return "", i, errWaiting(key, wire.ReasonPending, "")
+		return storedInvite{}, errWaiting(key, wire.ReasonPending, "")
 	}
-	secret, err := wire.ParseInvite(p.Token)
+	i, problem, err := r.findInvite(v, p.Token, false)
+	if problem != "" {
+		return i, errWaiting(key, wire.ReasonBadInvite, problem+"; ")
+	}
+	return i, err
+}
+
+// findInvite returns the invite with a token, or why it does not admit a job or another host.
+func (r *Relay) findInvite(v store.Reader, token string, forJob bool) (found storedInvite, problem string, err error) {
+	secret, malformed := wire.ParseInvite(token)
+	if malformed != nil {
+		return found, "the invite is malformed", nil
+	}
+	i, _, err := readPolicy[store.Invite](v, state.PolicyInvite, secret.ID())
 	if err != nil {
-		return "", i, errWaiting(key, wire.ReasonBadInvite, "the invite is malformed; ")
+		return found, "", err
 	}
-	i, ok, err := readPolicy[store.Invite](v, state.PolicyInvite, secret.ID())
-	state := i.State(r.now())
-	switch {
-	case err != nil:
-		return "", i, err
-	case !ok || subtle.ConstantTimeCompare([]byte(i.Hash), []byte(secret.Hash())) != 1:
-		return "", i, errWaiting(key, wire.ReasonBadInvite, "the invite is unknown; ")
+	if subtle.ConstantTimeCompare([]byte(i.Hash), []byte(secret.Hash())) != 1 {
+		i = store.Invite{}
+	}
+	return storedInvite{secret.ID(), i}, inviteProblem(i, forJob, r.now()), nil
+}
+
+// inviteProblem returns why an invite, which is zero if it is unknown, does not admit a host, or "".
+func inviteProblem(i store.Invite, forJob bool, now time.Time) string {
+	switch state := i.State(now); {
+	case i.Hash == "":
+		return "the invite is unknown"
 	case state != store.InviteOpen:
-		return "", i, errWaiting(key, wire.ReasonBadInvite, "the invite is "+state+"; ")
+		return "the invite is " + state
+	case forJob && !i.Jobs:
+		return "the invite is not for jobs"
+	case !forJob && i.Jobs:
+		return "the invite is only for jobs"
 	}
-	return secret.ID(), i, nil
+	return ""
 }
 
 // useInvite counts one use and approves the key, so that a retry costs no second use.

@@ -85,7 +85,7 @@ func (r *Relay) Leave(ctx context.Context, caller Caller, challenge string) erro
 		case q.Items > 0:
 			refusal = errHasHeldMail
 		default:
-			return tx.leave(e)
+			return tx.leave(e, Action{Actor: "host", Reason: "the host has left"})
 		}
 		return nil
 	})
@@ -109,9 +109,9 @@ func (tx *txn) checkMayLeave(key wire.PublicKey) (store.Enrolment, error) {
 	return e, err
 }
 
-func (tx *txn) leave(e store.Enrolment) error {
+func (tx *txn) leave(e store.Enrolment, act Action) error {
 	// The log keeps each kind separately, so hosts that leave cannot displace other entries.
-	entry := newActionEntry("leave", "host", "the host has left", tx.r.now())
+	entry := newActionEntry("leave", act.Actor, act.Reason, tx.r.now())
 	entry.Host = &hostEntry{e.Key, e.Key.Fingerprint(), e.Name}
 	if err := tx.endWatch(e.Key); err != nil {
 		return err

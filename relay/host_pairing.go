@@ -18,6 +18,7 @@ var (
 	errLinkUnknown = newError(NotFound, wire.CodeLinkUnknown, "the relay does not know this link")
 	errLinkUsed    = newError(Conflict, wire.CodeLinkUsed, "another host has used this link")
 	errLinkExpired = newError(Conflict, wire.CodeLinkExpired, "the link has expired or was cancelled")
+	errLinkBusy    = newError(Conflict, wire.CodeLinkBusy, "other jobs have all the slots of this link")
 )
 
 // OfferPairings creates or updates the caller's pairing slots, and returns them with any
@@ -26,40 +27,61 @@ func (r *Relay) OfferPairings(ctx context.Context, caller Caller, offers []wire.
 	if len(offers) > wire.MaxPairSlots || slices.ContainsFunc(offers, func(o wire.PairSlot) bool { return !o.WellFormed() }) {
 		return nil, errBadSlot
 	}
-	latest := r.now().Add(wire.MaxLinkLife + wire.MaxAhead).UnixMilli()
-	err = r.changeSlots(ctx, caller, caller.Key, func(_ store.Reader, slots []wire.PairSlot) ([]wire.PairSlot, error) {
+	limit := r.rates.allowHost
+	if slices.ContainsFunc(offers, func(o wire.PairSlot) bool { return o.Pool != "" }) {
+		limit = r.rates.allowJobSlots
+	}
+	now := r.now()
+	err = r.changeSlots(ctx, caller, caller.Key, limit, func(v store.Reader, slots []wire.PairSlot) ([]wire.PairSlot, error) {
 		for _, o := range offers {
 			i := slotIndex(slots, o.ID)
 			if i < 0 {
 				i, slots = len(slots), append(slots, wire.PairSlot{ID: o.ID})
 			}
-			// Another process of the host may send an outdated offer, which must not remove a reply.
-			slots[i].Expires, slots[i].Reply = min(o.Expires, latest), cmp.Or(o.Reply, slots[i].Reply)
+			applyOffer(&slots[i], o, now)
 		}
+		dropDecidedRequests(slots)
 		excess := len(slots) - wire.MaxPairSlots
 		result = nil
-		return slices.DeleteFunc(slots, func(s wire.PairSlot) bool { // oldest first
+		slots = slices.DeleteFunc(slots, func(s wire.PairSlot) bool { // oldest first
 			if slotIndex(offers, s.ID) >= 0 {
 				result = append(result, s)
 				return false
 			}
 			excess--
 			return excess >= 0
-		}), nil
+		})
+		return slots, markDepartures(v, result)
 	})
 	return result, err
 }
 
+func applyOffer(s *wire.PairSlot, o wire.PairSlot, now time.Time) {
+	life := wire.MaxJobLinkLife
+	if o.Pool == "" {
+		// Another process of the host may send an outdated offer, which must not remove a reply.
+		life, o.Reply = wire.MaxLinkLife, cmp.Or(o.Reply, s.Reply)
+	}
+	s.Pool, s.Reply, s.Expires = o.Pool, o.Reply, min(o.Expires, now.Add(life+wire.MaxAhead).UnixMilli())
+}
+
 // RequestPairing leaves the caller's request in a slot of the inviting host, and returns that
 // host's reply if there is one. It ignores sender lists, because only a holder of the link
-// knows the slot's ID.
+// knows the slot's ID. A job gives the ID of a pool.
 func (r *Relay) RequestPairing(ctx context.Context, caller Caller, inviter wire.PublicKey, id string, q wire.PairRequest) (reply wire.PairReply, err error) {
 	if q.HostKey != caller.Key || !(wire.PairSlot{ID: id, Request: q}).WellFormed() {
 		return reply, errBadSlot
 	}
-	err = r.changeSlots(ctx, caller, inviter, func(v store.Reader, slots []wire.PairSlot) ([]wire.PairSlot, error) {
+	if caller.IsJob() != (q.Deadline != 0) {
+		return reply, errBadSlot
+	}
+	err = r.changeSlots(ctx, caller, inviter, r.rates.allowHost, func(v store.Reader, slots []wire.PairSlot) (_ []wire.PairSlot, err error) {
+		if caller.IsJob() {
+			reply, err = requestInPool(slots, id, q, r.now())
+			return slots, err
+		}
 		i := slotIndex(slots, id)
-		if i < 0 {
+		if i < 0 || slots[i].Pool != "" {
 			return nil, errLinkUnknown
 		}
 		s := &slots[i]
@@ -84,13 +106,16 @@ func slotIndex(slots []wire.PairSlot, id string) int {
 	return slices.IndexFunc(slots, func(s wire.PairSlot) bool { return s.ID == id })
 }
 
+// slotChange returns the new content of a host's slots. It may modify its argument.
+type slotChange func(store.Reader, []wire.PairSlot) ([]wire.PairSlot, error)
+
 // changeSlots applies change to the slots of the host that has or had the key owner. Hosts
-// poll, so it takes the write lock and counts against the push rate only if something changes.
-func (r *Relay) changeSlots(ctx context.Context, caller Caller, owner wire.PublicKey, change func(store.Reader, []wire.PairSlot) ([]wire.PairSlot, error)) error {
-	var name string
+// poll, so it takes the write lock and counts against the rate limit only if something changes.
+func (r *Relay) changeSlots(ctx context.Context, caller Caller, owner wire.PublicKey, allow func(Caller) bool, change slotChange) error {
+	var current wire.PublicKey
 	var stored, slots []wire.PairSlot
 	apply := func(v store.Reader) (err error) {
-		if name, stored, err = r.readSlots(v, owner); err != nil {
+		if current, stored, err = r.readSlots(v, owner); err != nil {
 			return err
 		}
 		if slots, err = usableSlots(v, stored, r.now()); err == nil {
@@ -101,31 +126,33 @@ func (r *Relay) changeSlots(ctx context.Context, caller Caller, owner wire.Publi
 	if err := r.view(ctx, apply); err != nil || slices.Equal(stored, slots) {
 		return err
 	}
-	if !r.rates.allowHost(caller) {
+	if !allow(caller) {
 		return errHostRate
 	}
 	return r.updateAs(ctx, caller, func(tx *txn) error {
 		if err := apply(tx); err != nil {
 			return err
 		}
-		return tx.saveSlots(name, slots)
+		if caller.IsJob() {
+			tx.wakeAfterCommit(current)
+		}
+		return tx.saveSlots(state.Pairing+current.String(), slots)
 	})
 }
 
-// readSlots returns the name and the content of a host's row. A revoked or blocked host has none.
-func (r *Relay) readSlots(v store.Reader, owner wire.PublicKey) (name string, slots []wire.PairSlot, err error) {
+// readSlots returns a host's current key and its slots. A revoked or blocked host has none.
+func (r *Relay) readSlots(v store.Reader, owner wire.PublicKey) (current wire.PublicKey, slots []wire.PairSlot, err error) {
 	// After a lost store, only the host's published rotations lead on from the key in its link.
 	chain := &chainCursor{keys: []wire.PublicKey{owner}}
 	if _, err := r.followChains(v, []*chainCursor{chain}); err != nil {
-		return "", nil, err
+		return current, nil, err
 	}
-	owner, allowed, err := mayPair(v, chain.lastKey(), r.now())
+	current, allowed, err := mayPair(v, chain.lastKey(), r.now())
 	if err != nil || !allowed {
-		return "", nil, cmp.Or[error](err, errLinkUnknown)
+		return current, nil, cmp.Or[error](err, errLinkUnknown)
 	}
-	name = state.Pairing + owner.String()
-	slots, err = store.StateJSON[[]wire.PairSlot](v, name)
-	return name, slots, err
+	slots, err = store.StateJSON[[]wire.PairSlot](v, state.Pairing+current.String())
+	return current, slots, err
 }
 
 // mayPair returns the current key of the host that has or had key, and whether that host is
@@ -159,7 +186,7 @@ func usableSlots(v store.Reader, slots []wire.PairSlot, now time.Time) (usable [
 		if !s.Request.IsZero() {
 			if _, allowed, err := mayPair(v, s.Request.HostKey, now); err != nil {
 				return nil, err
-			} else if !allowed {
+			} else if !allowed || s.Request.HasEnded(now.UnixMilli()) {
 				s.Request = wire.PairRequest{}
 			}
 		}

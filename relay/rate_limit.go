@@ -84,6 +84,12 @@ func (l *rateLimits) allowHost(from Caller) bool {
 	return l.push.Allow(string(from.Key[:]), l.now())
 }
 
+// allowJobSlots is allowHost for a host that changes the slots of a job link. It counts separately,
+// so that a burst of jobs cannot hold up that host's mail.
+func (l *rateLimits) allowJobSlots(from Caller) bool {
+	return l.push.Allow("jobs "+string(from.Key[:]), l.now())
+}
+
 // hostResetsIn returns how long a host must wait once allowHost has refused it.
 func (l *rateLimits) hostResetsIn(from Caller) time.Duration {
 	return l.push.ResetsIn(string(from.Key[:]), l.now())

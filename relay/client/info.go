@@ -59,7 +59,11 @@ func parseInfo(body []byte, caller *Caller) (Info, error) {
 	in := Info{RelayKey: key, Epoch: *a.Epoch, Version: printable(*a.Version), Limits: parseLimits(a.Limits), Served: map[string]int64{}, Move: a.Move}
 	in.Issuer, in.Tag = printable(JSONString(a.Issuer)), JSONString(a.Tag)
 	features, _ := a.Features.([]any) // any other value advertises nothing
-	in.Features = Features{Rotations: slices.Contains(features, "rotations"), Redeliver: slices.Contains(features, "redeliver")}
+	in.Features = Features{
+		Rotations: slices.Contains(features, "rotations"),
+		Redeliver: slices.Contains(features, "redeliver"),
+		Jobs:      slices.Contains(features, "jobs"),
+	}
 	for name, v := range a.Limits {
 		if n, ok := jsonInteger(v); ok {
 			in.Served[name] = n

@@ -3,12 +3,14 @@ package client
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// pairingBody has the members of both pairing requests and their responses.
+// pairingBody has the members of all pairing requests and their responses.
 type pairingBody struct {
+	wire.JobInvite
 	Slots   []wire.PairSlot  `json:"slots,omitzero"`
 	Inviter wire.PublicKey   `json:"inviter,omitzero"`
 	ID      string           `json:"id,omitzero"`
@@ -28,6 +30,19 @@ func (c *Client) OfferPairings(ctx context.Context, caller Caller, offers []wire
 func (c *Client) RequestPairing(ctx context.Context, caller Caller, link wire.LinkKey) (wire.PairReply, error) {
 	a, err := c.exchangePairing(ctx, caller, "requests", pairingBody{Inviter: link.HostKey, ID: link.SlotID(), Request: link.Request(caller.Host, caller.Key.Public())})
 	return a.Reply, err
+}
+
+// RequestJobPairing is like [Client.RequestPairing] for a job link. The relay must advertise [Features.Jobs].
+func (c *Client) RequestJobPairing(ctx context.Context, caller Caller, link wire.LinkKey, deadline time.Time) (wire.PairReply, error) {
+	a, err := c.exchangePairing(ctx, caller, "requests", pairingBody{Inviter: link.HostKey, ID: link.SlotID(), Request: link.JobRequest(caller.Key.Public(), deadline)})
+	return a.Reply, err
+}
+
+// CheckJobInvite returns the refusal that a job would get with the invite that has an ID, which is ""
+// for no invite. The relay must advertise [Features.Jobs].
+func (c *Client) CheckJobInvite(ctx context.Context, caller Caller, id string) (wire.JobInvite, error) {
+	a, err := c.exchangePairing(ctx, caller, "invite", pairingBody{ID: id})
+	return a.JobInvite, err
 }
 
 func (c *Client) exchangePairing(ctx context.Context, caller Caller, path string, body pairingBody) (_ pairingBody, err error) {

@@ -46,6 +46,8 @@ type PageQuery struct {
 	// PeersTag, if not "", asks for Page.PeersTag, and ends the wait when that changes. It is the
 	// last value that the caller knows.
 	PeersTag string
+	// JobsTag, if not "", asks for Page.JobsTag, and ends the wait when that is neither "" nor this value.
+	JobsTag string
 	// Stream lets the poll last this long, with a keep-alive after each Wait. The relay declines
 	// if InfoTag or PeersTag is out of date.
 	Stream  time.Duration
@@ -86,6 +88,9 @@ func (c *Client) PollPage(ctx context.Context, caller Caller, q PageQuery, onDat
 	if q.PeersTag != "" {
 		pull.target += "&peers_tag=" + url.QueryEscape(q.PeersTag)
 	}
+	if q.JobsTag != "" {
+		pull.target += "&jobs_tag=" + url.QueryEscape(q.JobsTag)
+	}
 	if stream := int(min(q.Stream, maxStream) / time.Second); stream > seconds && seconds > 0 {
 		pull.target += "&stream=" + strconv.Itoa(stream) + "&info_tag=" + url.QueryEscape(q.InfoTag)
 		pull.keepAlives = stream/seconds + 1 // one read more finds the page
@@ -102,6 +107,7 @@ func parsePage(body []byte, limit int) (Page, error) {
 		More    *bool          `json:"more"`
 		InfoTag jsontext.Value `json:"info_tag"`
 		Peers   jsontext.Value `json:"peers_tag"`
+		Jobs    jsontext.Value `json:"jobs_tag"`
 	}{Items: pageItems{limit: limit}}
 	err := decode(body, &a)
 	switch {
@@ -113,7 +119,7 @@ func parsePage(body []byte, limit int) (Page, error) {
 		return Page{}, errMembers
 	}
 	return Page{Epoch: *a.Epoch, HeadSeq: *a.HeadSeq, LastSeq: *a.LastSeq, More: *a.More, Items: a.Items.list,
-		InfoTag: JSONString(a.InfoTag), PeersTag: jsonTag(a.Peers)}, nil
+		InfoTag: JSONString(a.InfoTag), PeersTag: jsonTag(a.Peers), JobsTag: jsonTag(a.Jobs)}, nil
 }
 
 // pageItems decodes at most limit items of a page.

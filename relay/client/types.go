@@ -47,6 +47,7 @@ type Info struct {
 type Features struct {
 	Rotations bool // Client.Rotations and Client.PublishRotations
 	Redeliver bool // Item.Redeliver
+	Jobs      bool // Client.RequestJobPairing, Client.CheckJobInvite and PageQuery.JobsTag
 }
 
 // Limits holds the published limits that a host uses. A missing or invalid one gets the
@@ -121,6 +122,7 @@ type Page struct {
 	InfoTag string // the current Info.Tag, or ""; see PageQuery.WatchInfo
 
 	PeersTag string // see PageQuery.PeersTag
+	JobsTag  string // identifies the jobs that wait for the caller's reply; see PageQuery.JobsTag
 }
 
 // Acked is the response to an ack.

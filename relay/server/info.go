@@ -76,7 +76,7 @@ type encKeyInfo struct {
 func marshalInfo(in relay.Info) ([]byte, error) {
 	r := infoResponse{V: 2, Key: in.Key.String(), Epoch: in.Epoch, Version: in.Version,
 		Limits: relay.LimitFields(&in.Limits), PushesPerMinute: in.Limits.PushesPerMinute, Issuer: in.Issuer, Tag: in.Tag,
-		StartID: in.StartID, MaxStreamS: in.Limits.StreamSeconds(), Features: []string{"rotations", "redeliver"}}
+		StartID: in.StartID, MaxStreamS: in.Limits.StreamSeconds(), Features: []string{"rotations", "redeliver", "jobs"}}
 	if in.Move != nil {
 		r.Move = in.Move.Signed
 	}

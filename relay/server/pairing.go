@@ -11,7 +11,7 @@ func (c *call) handleOfferPairings() (err error) {
 	var q struct {
 		Slots []wire.PairSlot `json:"slots"`
 	}
-	// A slot has up to ten values. Decoded, even an empty one takes 200 bytes.
+	// A slot has up to 15 values. Decoded, even an empty one takes 200 bytes.
 	if bytes.Count(c.body, []byte(",")) > 20*wire.MaxPairSlots {
 		return &httpError{http.StatusBadRequest, "BAD_PAIRING", "too many pairing slots"}
 	}
@@ -40,4 +40,18 @@ func (c *call) handleRequestPairing() error {
 	return c.sendMarshalled(wire.Marshal(struct {
 		Reply wire.PairReply `json:"reply,omitzero"`
 	}{reply}))
+}
+
+func (c *call) handleCheckJobInvite() error {
+	var q struct {
+		ID string `json:"id"`
+	}
+	if err := c.decodeBody(&q); err != nil {
+		return err
+	}
+	invite, err := c.relay.CheckJobInvite(c.ctx, q.ID)
+	if err != nil {
+		return err
+	}
+	return c.sendMarshalled(wire.Marshal(invite))
 }

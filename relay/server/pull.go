@@ -108,7 +108,7 @@ func (c *call) awaitPage(pull *parkedPull, stream streamRequest) (relay.Page, er
 }
 
 func (c *call) parsePullQuery() (q relay.PullQuery, stream streamRequest, err error) {
-	got, err := c.queryParams("after", "limit", "max_bytes", "epoch", "wait", "watch", "stream", "info_tag", "peers_tag")
+	got, err := c.queryParams("after", "limit", "max_bytes", "epoch", "wait", "watch", "stream", "info_tag", "peers_tag", "jobs_tag")
 	if err != nil {
 		return q, stream, err
 	}
@@ -129,6 +129,7 @@ func (c *call) parsePullQuery() (q relay.PullQuery, stream streamRequest, err er
 	q.Epoch, q.WatchInfo = got["epoch"], got["watch"] == "info"
 	if q.WatchInfo {
 		q.WatchPeers = got["peers_tag"] != ""
+		q.WatchJobs, q.JobsTag = got["jobs_tag"] != "", got["jobs_tag"]
 		stream = streamRequest{time.Duration(min(length, limits.StreamSeconds())) * time.Second, q.Wait, got["info_tag"], got["peers_tag"]}
 	}
 	return q, stream, nil
@@ -157,6 +158,9 @@ func (p *pageWriter) appendPage(pg relay.Page) {
 	}
 	if pg.PeersTag != "" {
 		p.b = wire.AppendString(append(p.b, `,"peers_tag":`...), pg.PeersTag)
+	}
+	if pg.JobsTag != "" {
+		p.b = wire.AppendString(append(p.b, `,"jobs_tag":`...), pg.JobsTag)
 	}
 	p.b = append(p.b, '}')
 }

@@ -34,6 +34,7 @@ var routes = map[string]func(*call) error{
 
 	"POST /v2/relay/rotations":        requireSignature((*call).handlePublishRotations),
 	"POST /v2/relay/rotations/lookup": requireSignature((*call).handleLookUpRotations),
+	"POST /v2/relay/pairing/invite":   requireSignature((*call).handleCheckJobInvite),
 	"POST /v2/relay/pairing/offers":   requireSignature((*call).handleOfferPairings),
 	"POST /v2/relay/pairing/requests": requireSignature((*call).handleRequestPairing),
 
@@ -57,7 +58,7 @@ func bodyLimit(method, path string) int {
 	case "/v2/relay/rotations/lookup", "/v2/relay/pairing/offers": // 1,100 keys, or 50 slots
 		return 64 << 10
 	case "/v2/relay/ack", "/v1/relay/ack", "/v2/relay/enc-key", "/v1/relay/enc-key", "/v2/relay/pairing/requests",
-		"/v2/relay/challenge", "/v2/relay/leave":
+		"/v2/relay/pairing/invite", "/v2/relay/challenge", "/v2/relay/leave":
 		return smallBody
 	}
 	return 1 << 20 // a newer host detects a missing endpoint by its 404

@@ -84,7 +84,14 @@ type Invite struct {
 	Actor     string    `json:"actor"`
 	Reason    string    `json:"reason,omitempty"`
 	Ended     string    `json:"ended,omitempty"` // InviteRevoked, InviteClosed or ""
+
+	// Jobs means that it admits any number of jobs, and no other host. MaxUses is then 0, so that
+	// version 0.12.0 takes it for spent.
+	Jobs bool `json:"jobs,omitzero"`
 }
+
+// IsReusable reports whether the invite was made for more than one use.
+func (i Invite) IsReusable() bool { return i.Jobs || i.MaxUses > 1 }
 
 // States of an invite.
 const (
@@ -100,7 +107,7 @@ func (i Invite) State(now time.Time) string {
 	switch {
 	case i.Ended != "":
 		return i.Ended
-	case i.Uses >= i.MaxUses:
+	case !i.Jobs && i.Uses >= i.MaxUses:
 		return InviteSpent
 	case !now.Before(i.ExpiresAt):
 		return InviteExpired

@@ -105,8 +105,11 @@ type Enrolment struct {
 	ClientID     string // the account's credential, or ""
 	EnrolledAt   time.Time
 	RevokedAt    time.Time // zero while live; never cleared once set
-	SessionEnds  time.Time // zero if the host has no session
+	SessionEnds  time.Time // zero if the host has no session; for a job, its deadline
 }
+
+// IsJob reports whether the enrolment is that of a job, which lasts only until SessionEnds.
+func (e Enrolment) IsJob() bool { return wire.IsJob(e.Name, e.Key) }
 
 // Live reports whether the host may still use the relay.
 func (e Enrolment) Live() bool { return e.RevokedAt.IsZero() }

@@ -54,7 +54,14 @@ func (i Invite) Token() string { return InvitePrefix + hex.EncodeToString(i.secr
 func (i Invite) Hash() string { return HashHex([]byte(i.Token())) }
 
 // ID returns the invite's public name.
-func (i Invite) ID() string { return i.Hash()[:12] }
+func (i Invite) ID() string { return i.Hash()[:inviteIDLength] }
+
+const inviteIDLength = 12
+
+// ValidInviteID reports whether text has the form of an invite's ID.
+func ValidInviteID(text string) bool {
+	return len(text) == inviteIDLength && strings.Trim(text, "0123456789abcdef") == ""
+}
 
 // String returns the ID.
 func (i Invite) String() string { return i.ID() }
@@ -66,4 +73,7 @@ type InviteProof struct {
 	// NoWait means that the key will not wait for approval, so a refusal removes it from the
 	// pending list instead of adding it. It needs no Token. A 0.12.0 relay ignores it.
 	NoWait bool `json:"no_wait,omitempty"`
+
+	// Deadline is when the enrolment of a job ends, in Unix milliseconds. A job on an open relay has no Token.
+	Deadline int64 `json:"deadline_ms,omitzero"`
 }

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/base32"
 	"encoding/binary"
@@ -51,17 +52,22 @@ type LinkHost struct {
 	Uses     int    // how many hosts may join the host's group; 0 if the link is not for a group
 	Serial   int64  // the serial number of the first use
 	Replaces string // the name that the joining host takes over, or ""
+
+	// Jobs is how many jobs may be paired with the host at once, or 0 if this is not a job link. It
+	// excludes the other terms. Hosts before 0.13.0 reject a job link.
+	Jobs int
 }
 
-// MaxLinkUses is the most hosts that can use one link. Each needs one of the [MaxPairSlots].
+// MaxLinkUses is the most hosts that can use one link, and the most jobs at once. Each needs one of the [MaxPairSlots].
 const MaxLinkUses = 40
 
 // encodeTerms returns the bytes that follow the host's name in a link.
 func (h *LinkHost) encodeTerms() []byte {
-	if h.Uses == 0 && h.Replaces == "" {
+	count := cmp.Or(h.Jobs, h.Uses) // a count without a serial is that of jobs
+	if count == 0 && h.Replaces == "" {
 		return nil
 	}
-	return append(binary.BigEndian.AppendUint64([]byte{0, byte(h.Uses)}, uint64(h.Serial)), h.Replaces...)
+	return append(binary.BigEndian.AppendUint64([]byte{0, byte(count)}, uint64(h.Serial)), h.Replaces...)
 }
 
 // decodeName sets the name and the terms, and reports whether they are valid.
@@ -75,6 +81,10 @@ func (h *LinkHost) decodeName(text string) bool {
 		return false
 	}
 	h.Uses, h.Serial, h.Replaces = int(terms[0]), int64(binary.BigEndian.Uint64([]byte(terms[1:9]))), terms[9:]
+	if h.Serial == 0 && h.Replaces == "" {
+		h.Jobs, h.Uses = h.Uses, 0
+		return 1 <= h.Jobs && h.Jobs <= MaxLinkUses
+	}
 	if h.Serial < 0 || h.Serial > maxSafeInteger || (h.Uses == 0) != (h.Serial == 0) {
 		return false
 	}

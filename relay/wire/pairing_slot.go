@@ -2,6 +2,7 @@ package wire
 
 import (
 	"crypto/hmac"
+	"strconv"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
@@ -26,6 +27,7 @@ const (
 	CodeLinkUnknown = "LINK_UNKNOWN"
 	CodeLinkUsed    = "LINK_USED"
 	CodeLinkExpired = "LINK_EXPIRED"
+	CodeLinkBusy    = "LINK_BUSY" // a job link has no free slot
 )
 
 // PairSlot is the place at a relay where the two hosts of one link leave their messages.
@@ -34,6 +36,11 @@ type PairSlot struct {
 	Expires int64       `json:"expires_ms"`
 	Request PairRequest `json:"request,omitzero"`
 	Reply   PairReply   `json:"reply,omitzero"`
+
+	// Pool is set in the slots of a job link, which are reused. It is the ID to which jobs send their requests.
+	Pool string `json:"pool,omitzero"`
+	// Left is set by the relay in its response to an offer, if the job that Reply accepts has left it.
+	Left bool `json:"left,omitzero"`
 }
 
 // PairRequest asks the inviting host to pair with a host.
@@ -41,6 +48,9 @@ type PairRequest struct {
 	Host    string    `json:"host"`
 	HostKey PublicKey `json:"host_pubkey"`
 	MAC     string    `json:"mac"`
+
+	// Deadline is when the pairing of a job ends, in Unix milliseconds. It is 0 for any other host.
+	Deadline int64 `json:"deadline_ms,omitzero"`
 }
 
 // PairReply is the inviting host's decision on the first valid request for a link.
@@ -53,6 +63,9 @@ type PairReply struct {
 // IsZero reports whether there is no request.
 func (r PairRequest) IsZero() bool { return r == PairRequest{} }
 
+// HasEnded reports whether r is the request of a job whose deadline has passed.
+func (r PairRequest) HasEnded(now int64) bool { return r.Deadline != 0 && r.Deadline <= now }
+
 // IsZero reports whether there is no reply.
 func (r PairReply) IsZero() bool { return r == PairReply{} }
 
@@ -64,6 +77,9 @@ func (s PairSlot) WellFormed() bool {
 	if !pairingMACForm().MatchString(s.ID) || s.Expires < 0 {
 		return false
 	}
+	if s.Pool != "" && !pairingMACForm().MatchString(s.Pool) {
+		return false
+	}
 	if !s.Request.IsZero() && !s.Request.wellFormed() {
 		return false
 	}
@@ -71,7 +87,8 @@ func (s PairSlot) WellFormed() bool {
 }
 
 func (r PairRequest) wellFormed() bool {
-	return ValidHostName(r.Host) && !r.HostKey.IsZero() && pairingMACForm().MatchString(r.MAC)
+	validDeadline := 0 <= r.Deadline && r.Deadline <= maxSafeInteger
+	return ValidHostName(r.Host) && !r.HostKey.IsZero() && validDeadline && pairingMACForm().MatchString(r.MAC)
 }
 
 func (r PairReply) wellFormed() bool {
@@ -104,9 +121,20 @@ func (k LinkKey) ForRetry() LinkKey {
 }
 
 // transcriptMAC returns a MAC of the pairing with the host in q. A slot is used once, so its
-// ID serves as the nonce.
+// ID serves as the nonce. A job link's slots are reused, so its host must admit each key only once.
 func (k LinkKey) transcriptMAC(label string, q PairRequest) string {
-	return PairingMAC(k.Key, "relay-"+label, Transcript(PairSide{Host: k.Host, HostKey: k.HostKey, Nonce: k.SlotID()}, PairSide{Host: q.Host, HostKey: q.HostKey}))
+	joiner := PairSide{Host: q.Host, HostKey: q.HostKey}
+	if q.Deadline != 0 {
+		joiner.Nonce = strconv.FormatInt(q.Deadline, 10)
+	}
+	return PairingMAC(k.Key, "relay-"+label, Transcript(PairSide{Host: k.Host, HostKey: k.HostKey, Nonce: k.SlotID()}, joiner))
+}
+
+// JobRequest returns the request of the job with the given key.
+func (k LinkKey) JobRequest(key PublicKey, deadline time.Time) PairRequest {
+	q := PairRequest{Host: JobName(key), HostKey: key, Deadline: deadline.UnixMilli()}
+	q.MAC = k.transcriptMAC(PairJoin, q)
+	return q
 }
 
 // Request returns the request of the given joining host.

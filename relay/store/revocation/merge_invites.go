@@ -46,7 +46,7 @@ func (m *Merger) SettleInvites(trustRecords bool) (alert string, err error) {
 		switch {
 		case json.Unmarshal(p.Value, &invite) != nil: // a malformed invite admits no host
 		case invite.State(m.At) != store.InviteOpen, slices.Contains(replaced[id], value):
-		case invite.MaxUses > 1 && slices.Contains(recorded[id], value) && succeedsAll(invite, all[id]):
+		case invite.IsReusable() && slices.Contains(recorded[id], value) && succeedsAll(invite, all[id]):
 			outcome.kept = append(outcome.kept, namedInvite{id, invite.Reason})
 		default:
 			if err := m.closeInvite(id, invite); err != nil {

@@ -110,7 +110,7 @@ const (
 	// LegacyHost is followed by a key, and is a relay.legacyState.
 	LegacyHost = "legacy-host/"
 	// Pairing is followed by a key, and is a list of wire.PairSlot. Both hosts repeat their messages
-	// until the pairing ends, so a restore or a rotation need not preserve it.
+	// until the pairing ends, so a restore or a rotation need not preserve it. 0.13.0 added "pool" and "deadline_ms".
 	Pairing = "pairing "
 	// Presence is followed by a key, and is a telemetry.PresenceRow.
 	Presence = "presence/"

@@ -132,12 +132,12 @@ func (w *hostWatcher) scanHosts(ctx context.Context, newest *backup.Entry, now t
 	return false, wait, nil
 }
 
-// readJoinTimes returns when each live host enrolled. It follows a host's rotations back only as far
-// as backedUp, because a recovery gives a host in that backup its current key.
+// readJoinTimes returns when each live host enrolled, except jobs. It follows a host's rotations back only
+// as far as backedUp, because a recovery gives a host in that backup its current key.
 func readJoinTimes(r store.Reader, backedUp time.Time) (times []time.Time, _ error) {
 	var hosts []store.Enrolment
 	err := r.Enrolments(nil, func(e store.Enrolment) bool {
-		if e.Live() {
+		if e.Live() && !e.IsJob() {
 			hosts = append(hosts, e)
 		}
 		return true

@@ -34,7 +34,7 @@ func (m *merger) findLostHosts() error {
 	}
 	if m.replacedSchema > 0 {
 		if err := m.replaced.Conn.Query(func(r tables.Row) error {
-			if !known[r.Key(0)] {
+			if !known[r.Key(0)] && !wire.IsJob(r.Text(1), r.Key(0)) { // a job that still runs has its invite
 				known[r.Key(0)] = true
 				m.result.LostHosts = append(m.result.LostHosts, r.Text(1))
 			}
