@@ -33,7 +33,7 @@ func (d *dispatcher) startPass(ctx context.Context) error {
 	// A pass changes the inputs too, so they alone must not start the next one.
 	changed := false
 	if d.woken {
-		changed = inputs.supersedes(d.relay.inputs) || inputs.Groups != d.relay.inputs.Groups
+		changed = inputs.supersedes(d.relay.inputs) || inputs.Groups != d.relay.inputs.Groups || d.relay.jobs.isAsked()
 	}
 	d.woken = false
 	if b.isEmpty() && !changed && d.mustWait(time.Until(d.nextPass)) {
@@ -200,7 +200,7 @@ func (d *dispatcher) startUpkeep(ctx context.Context) {
 		if d.relay.sessions.current() == nil { // no more notices are coming for now
 			err = errors.Join(err, d.reportDiscards(ctx))
 		}
-		err = errors.Join(err, d.catchUpOnRemovals(ctx), d.forgetWithdrawn(ctx))
+		err = errors.Join(err, d.catchUpOnRemovals(ctx), d.forgetWithdrawn(ctx), d.endJobs(ctx))
 		err = errors.Join(err, d.reportLinkEvents(ctx), d.reportRevocations(ctx), d.enforceDeadlines(ctx, started, &report))
 		return report, err
 	}, func(report Report) {

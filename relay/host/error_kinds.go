@@ -11,14 +11,14 @@ import (
 var hostRules = []errkind.Rule{
 	{Kind: errkind.ErrRefused, Matches: errkind.HasType[*KeyMismatchError]},
 	{Kind: errkind.ErrNotFound, Matches: errkind.IsAnyOf(ErrNoHome, account.ErrNoRecord, ErrNoPeer, errNotPaused, errNoRelay, ErrNoMessage, ErrNotQuarantined)},
-	{Kind: errkind.ErrNotFound, Matches: errkind.IsAnyOf(ErrNoMailbox)},
+	{Kind: errkind.ErrNotFound, Matches: errkind.IsAnyOf(ErrNoMailbox, errNoLink)},
 	{Kind: errkind.ErrTimeout, Matches: errkind.IsAnyOf(ErrNoResponse)},
-	{Kind: errkind.ErrBadRequest, Matches: errkind.IsAnyOf(ErrAmbiguousID, errBadLease, errBadLinkUses)},
+	{Kind: errkind.ErrBadRequest, Matches: errkind.IsAnyOf(ErrAmbiguousID, errBadLease, errBadLinkUses, errBadJobs)},
 	{Kind: errkind.ErrBadRequest, Matches: errkind.IsAnyOf(ErrBadMail, ErrBadName, ErrBadRelayKey, ErrBadTokenLife, errBadLinkLife, wire.ErrBadToken)},
 	{Kind: errkind.ErrRefused, Matches: errkind.IsAnyOf(homefile.ErrUnsafe, ErrExists, ErrDaemonRuns, claim.ErrInUse, ErrForeignDB, ErrNewerDB)},
 	{Kind: errkind.ErrRefused, Matches: errkind.IsAnyOf(ErrTaken, ErrPairRefused, ErrUnproven, ErrTooManyOpen, errGroupFull, errNotIntroducer)},
 	{Kind: errkind.ErrRefused, Matches: errkind.IsAnyOf(ErrNotEnrolled, ErrLinkRefused, errOtherRelay, errTooManyLinks, ErrDeclined)},
-	{Kind: errkind.ErrRefused, Matches: errkind.IsAnyOf(ErrNoMemberList)},
+	{Kind: errkind.ErrRefused, Matches: errkind.IsAnyOf(ErrNoMemberList, errNoJobs)},
 }
 
 // Classify classifies an error of a host.

@@ -115,6 +115,8 @@ func (h *Host) rotatePeer(t *hostdb.Tx, record []byte) (string, error) {
 		return "rotated", nil
 	case p.Key != r.OldPub:
 		return "rejected:not the paired key", nil
+	case p.IsJob(): // with another key, it would no longer count as one
+		return "rejected:a job cannot rotate its key", nil
 	}
 	taken, err := hostdb.IsKeyTaken(t, r.NewPub, p.HostID)
 	if err != nil {

@@ -167,8 +167,8 @@ func (h *Host) applyLeave(t *hostdb.Tx, from *hostdb.Peer, notice wire.Envelope)
 // briefMembership is the time within which a member's departure is routine, as a CI job's is.
 const briefMembership = 24 * time.Hour
 
-// closeRoutineNotice acks the notice of a host that was a peer only as a member of a group, and only
-// briefly. Mail that it had not confirmed causes its own alerts.
+// closeRoutineNotice acks the notice of a job, and of a host that was a peer only as a member of a group,
+// and only briefly. Mail that it had not confirmed causes its own alerts.
 func closeRoutineNotice(t *hostdb.Tx, from *hostdb.Peer, origin hostdb.Origin, notice wire.Envelope) error {
 	g, err := hostdb.LoadGroups(t)
 	if err != nil {
@@ -177,12 +177,15 @@ func closeRoutineNotice(t *hostdb.Tx, from *hostdb.Peer, origin hostdb.Origin, n
 	_, isOwnMember := g.Own.Named(from.HostID)
 	isMember := isOwnMember || origin.Introducer != ""
 	isBrief := t.Now-from.PairedAt < briefMembership.Milliseconds()
-	if !isMember || !isBrief || g.JoinedVia(from.Name) != nil {
+	note := "closed automatically: it was a member for less than a day"
+	if from.IsJob() {
+		note = "closed automatically: it was a job"
+	} else if !isMember || !isBrief || g.JoinedVia(from.Name) != nil {
 		return nil
 	}
 	id, _, err := hostdb.LocalMessageID(t, notice.ID, from.HostID)
 	if err != nil {
 		return err
 	}
-	return hostdb.SetDeliveryState(t, id, "owner", StateAcked, "closed automatically: it was a member for less than a day", "")
+	return hostdb.SetDeliveryState(t, id, "owner", StateAcked, note, "")
 }

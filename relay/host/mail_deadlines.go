@@ -120,6 +120,11 @@ func (h *Host) applyExpiryNotice(t *hostdb.Tx, relay wire.PublicKey, itemID stri
 }
 
 func (h *Host) markExpired(t *hostdb.Tx, msg, hostID string) error {
+	if p, err := hostdb.PeerOrGone(t, hostID); err != nil {
+		return err
+	} else if p.IsJob() { // the relay has ended it
+		return cancelMailForJob(t, p)
+	}
 	uncertain, err := hostdb.MayHaveArrived(t, msg, hostID)
 	if err != nil || uncertain { // an earlier copy may have arrived, so the deadline decides
 		return err

@@ -18,7 +18,7 @@ import (
 // Draft is a message to send. From is a local mailbox, or "" for "owner". Each entry of To
 // is name@host, a bare name, role:NAME, or * for everyone. A bare name means the local
 // mailbox of that name if there is one, and otherwise that mailbox on every peer that has
-// it.
+// it. A job gets only mail for name@host.
 type Draft struct {
 	From       string
 	To         []string
@@ -260,7 +260,9 @@ func (h *Host) resolveRecipients(t *hostdb.Tx, d Draft) (routePlan, error) {
 			}
 		}
 		for _, peer := range peers {
-			p.addHost(peer, to)
+			if !peer.IsJob() {
+				p.addHost(peer, to)
+			}
 		}
 		return nil
 	}

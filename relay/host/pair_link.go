@@ -21,6 +21,7 @@ const LinkLife = 24 * time.Hour
 var (
 	errBadLinkLife   = errors.New("a pairing link's lifetime must be between 1s and 7d")
 	errBadLinkUses   = fmt.Errorf("a group link must have 1 to %d uses: for more hosts, make another link after these have joined", wire.MaxLinkUses)
+	errBadJobs       = fmt.Errorf("a job link must be for 1 to %d jobs at once, and last between 1s and 365d", wire.MaxLinkUses)
 	errTooManyLinks  = errors.New("too many unused pairing links, so no use is free: use one, or run agentmbx pair --cancel")
 	errNoRelay       = errors.New("this host has no relay: run agentmbx join with the operator's invite, or agentmbx relay set URL")
 	errGroupFull     = fmt.Errorf("a group has at most %d hosts", group.MaxSize)
@@ -42,6 +43,10 @@ type LinkOptions struct {
 	// and its membership of this host's group. GroupUses is then ignored.
 	Replace string
 
+	// Jobs, if not 0, makes a job link, with which that many jobs can be paired with this host at once. It
+	// may last for wire.MaxJobLinkLife, but no longer than its invite. Token, GroupUses and Replace must be unset.
+	Jobs int
+
 	// RelayTimeout, if positive, limits the time to connect to the relay, and then the time to offer
 	// the link. Unlike a context's deadline, it does not count the slow derivation of the link's keys.
 	RelayTimeout time.Duration
@@ -55,16 +60,43 @@ func (o LinkOptions) limitRelayWait(ctx context.Context) (context.Context, conte
 	return context.WithTimeout(ctx, o.RelayTimeout)
 }
 
-// NewPairLink creates a link with which a host can pair with this one through the relay.
-func (h *Host) NewPairLink(ctx context.Context, o LinkOptions) (wire.Link, error) {
+func (o LinkOptions) validate() error {
+	switch {
+	case o.Jobs == 0:
+	case o.Jobs < 0, o.Jobs > wire.MaxLinkUses, o.Life < time.Second, o.Life > wire.MaxJobLinkLife:
+		return errBadJobs
+	case o.Token != "", o.GroupUses != 0, o.Replace != "":
+		return fmt.Errorf("%w, and can have no other terms", errBadJobs)
+	default:
+		return nil
+	}
 	if o.Life < time.Second || o.Life > wire.MaxLinkLife {
-		return wire.Link{}, errBadLinkLife
+		return errBadLinkLife
 	}
 	if o.GroupUses < 0 || o.GroupUses > wire.MaxLinkUses {
-		return wire.Link{}, errBadLinkUses
+		return errBadLinkUses
+	}
+	return nil
+}
+
+// inviteID returns the ID of the link's invite, or "" if it has none.
+func (o LinkOptions) inviteID() string {
+	if o.Invite.Invite == nil {
+		return ""
+	}
+	return o.Invite.Invite.ID()
+}
+
+// NewPairLink creates a link with which a host can pair with this one through the relay.
+func (h *Host) NewPairLink(ctx context.Context, o LinkOptions) (wire.Link, error) {
+	if err := o.validate(); err != nil {
+		return wire.Link{}, err
 	}
 	return h.withCurrentKey(ctx, func() (wire.Link, error) { return h.offerLink(ctx, o) })
 }
+
+// LinkID returns the ID under which [Host.Links] lists a link that this host has created.
+func (h *Host) LinkID(link wire.Link) string { return h.pairLinkOf(link.Host).ID() }
 
 func (h *Host) offerLink(ctx context.Context, o LinkOptions) (wire.Link, error) {
 	if h.relayURL() != "" {
@@ -84,7 +116,14 @@ func (h *Host) offerLink(ctx context.Context, o LinkOptions) (wire.Link, error) 
 	if named := o.Invite.Fingerprint; named != "" && named != s.relayKey.Fingerprint() {
 		return wire.Link{}, fmt.Errorf("%w: ask the operator of %s for an invite", errOtherRelay, s.url)
 	}
-	self := wire.NewLinkHost(h.Name(), h.Key(), h.now().Add(o.Life+time.Second-1))
+	expires := h.now().Add(o.Life + time.Second - 1)
+	if o.Jobs != 0 {
+		if expires, err = s.limitToInvite(connectCtx, o.inviteID(), expires); err != nil {
+			return wire.Link{}, err
+		}
+	}
+	self := wire.NewLinkHost(h.Name(), h.Key(), expires)
+	self.Jobs = o.Jobs
 	var first hostdb.PairOffer
 	err = h.commitTrust(ctx, func(t *hostdb.Tx, p *hostdb.Pairings, g *group.State) (err error) {
 		self.Uses = o.GroupUses
@@ -102,6 +141,9 @@ func (h *Host) offerLink(ctx context.Context, o LinkOptions) (wire.Link, error) 
 		return wire.Link{}, err
 	}
 	first.PairLink = h.pairLinkOf(self)
+	if o.Jobs != 0 {
+		first.InviteID, first.Relay = o.inviteID(), s.relayKey.Fingerprint()
+	}
 	if o.Token != "" {
 		plain, err := wire.NormalizeToken(o.Token)
 		if err != nil {
@@ -175,7 +217,9 @@ func checkSpace(t *hostdb.Tx, p *hostdb.Pairings, g *group.State, link *wire.Lin
 	case links >= maxTokens, free <= 0:
 		return errTooManyLinks
 	case link.Uses > free:
-		return tooManyUsesError{free}
+		return tooManyUsesError{free, "--uses"}
+	case link.Jobs > free:
+		return tooManyUsesError{free, "--jobs"}
 	}
 	return nil
 }
@@ -184,19 +228,27 @@ func checkSpace(t *hostdb.Tx, p *hostdb.Pairings, g *group.State, link *wire.Lin
 const maxOpenUses = wire.MaxPairSlots - 5
 
 // tooManyUsesError is errTooManyLinks for a link that would fit with fewer uses.
-type tooManyUsesError struct{ free int }
+type tooManyUsesError struct {
+	free int
+	flag string // that sets the number of uses
+}
 
 func (e tooManyUsesError) Unwrap() error { return errTooManyLinks }
 
 func (e tooManyUsesError) Error() string {
-	return fmt.Sprintf("too many unused pairing links: only %s of %d %s free; pass --uses %d, or end the other links with agentmbx pair --cancel",
-		display.Plural(e.free, "use"), maxOpenUses, display.Agree(e.free, "is", "are"), e.free)
+	return fmt.Sprintf("too many unused pairing links: only %s of %d %s free; pass %s %d, or end the other links with agentmbx pair --cancel",
+		display.Plural(e.free, "use"), maxOpenUses, display.Agree(e.free, "is", "are"), e.flag, e.free)
 }
 
-// offersFor returns an offer for each use of a link, and for a group link one more, which only
-// reports an attempt to use the link too often.
+// offersFor returns an offer for each use of a link, or for each job at once. A group link has one
+// more, which only reports an attempt to use the link too often.
 func offersFor(first hostdb.PairOffer, link *wire.LinkHost) []hostdb.PairOffer {
 	offers := []hostdb.PairOffer{first}
+	for slot := 1; slot < link.Jobs; slot++ {
+		o := first
+		o.Use = slot
+		offers = append(offers, o)
+	}
 	for use := 1; first.IsForNewMember() && use <= link.Uses; use++ {
 		o := first
 		o.LinkKey, o.Use, o.Excess = first.ForUse(use), use, use == link.Uses
@@ -207,17 +259,17 @@ func offersFor(first hostdb.PairOffer, link *wire.LinkHost) []hostdb.PairOffer {
 
 func (h *Host) pairLinkOf(l *wire.LinkHost) hostdb.PairLink {
 	key := wire.LinkKey{Key: h.pairingKey(l.Token()), Host: l.Name, HostKey: l.Key}
-	return hostdb.PairLink{LinkKey: key, Saved: h.now().UnixMilli(), Expires: l.Expires.UnixMilli(), Serial: l.Serial, Replaces: l.Replaces}
+	return hostdb.PairLink{LinkKey: key, Saved: h.now().UnixMilli(), Expires: l.Expires.UnixMilli(), Serial: l.Serial, Replaces: l.Replaces, Jobs: l.Jobs}
 }
 
 func slotsOf(offers []hostdb.PairOffer) (slots []wire.PairSlot) {
 	for _, o := range offers {
-		slots = append(slots, wire.PairSlot{ID: o.SlotID(), Expires: o.Expires, Reply: o.Reply})
+		slots = append(slots, o.Slot())
 	}
 	return slots
 }
 
-// CancelPairing makes every unused link and token invalid, and returns how many there were.
+// CancelPairing makes every unused link and token and every job link invalid, and returns how many there were.
 func (h *Host) CancelPairing(ctx context.Context) (links, tokens int, err error) {
 	err = h.commitTrust(ctx, func(t *hostdb.Tx, p *hostdb.Pairings, g *group.State) error {
 		links = cancelLinks(t, p, g, func(hostdb.PairLink) bool { return true })
@@ -236,7 +288,7 @@ func (h *Host) CancelPairing(ctx context.Context) (links, tokens int, err error)
 func cancelLinks(t *hostdb.Tx, p *hostdb.Pairings, g *group.State, match func(hostdb.PairLink) bool) int {
 	before := p.OpenLinks(t.Now)
 	for i, o := range p.Offers {
-		if !o.Reply.IsZero() || o.Excess || !match(o.PairLink) {
+		if o.IsUsed() || o.Excess || !match(o.PairLink) {
 			continue
 		}
 		if o.Serial != 0 && o.IsOpen(t.Now) && g.Own.IsUnused(o.MemberSerial()) {

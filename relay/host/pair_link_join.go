@@ -45,6 +45,7 @@ var refusalTexts = map[string]string{
 	wire.CodeLinkExpired: "the link has expired or was cancelled",
 	wire.CodeLinkUsed:    "another host has used the link",
 	wire.CodeLinkUnknown: "the relay does not know the link",
+	wire.CodeLinkBusy:    "other jobs have all the slots of the link",
 }
 
 func (e *env) linkRefusal(reason string, link hostdb.PairLink) error {
@@ -76,6 +77,9 @@ func (e *env) linkRefusal(reason string, link hostdb.PairLink) error {
 // the daemon undoes the pairing if the reply is a refusal. JoinLink is safe to repeat, also after
 // the link has expired. If the error matches ErrRateLimited or ErrRelayDown, repeat it after a few seconds.
 func (h *Host) JoinLink(ctx context.Context, link wire.Link) (confirmed bool, err error) {
+	if link.Host != nil && link.Host.Jobs != 0 {
+		return false, fmt.Errorf("%w: the link is only for jobs", ErrLinkRefused)
+	}
 	return h.withCurrentKey(ctx, func() (bool, error) { return h.joinLink(ctx, link) })
 }
 

@@ -30,16 +30,21 @@ var errForgedPairing = errors.New("the relay passed on a pairing message that wa
 // hold up mail, so it is only logged and stored for doctor.
 func (s *session) syncPairings(ctx context.Context) error {
 	p, err := s.db.ReadValue(ctx, hostdb.LoadPairings)
-	if err != nil || len(p.Offers)+len(p.Joins) == 0 {
+	if err != nil {
 		return err
 	}
 	now := s.now().UnixMilli()
+	isOpenForJobs := func(o hostdb.PairOffer) bool { return o.IsForJobs() && o.IsOpen(now) }
+	jobsDue := s.transport.jobs.startSync(s.now(), slices.ContainsFunc(p.Offers, isOpenForJobs), s.isDaemon.Load() && s.usesLongPoll())
+	if len(p.Offers)+len(p.Joins) == 0 {
+		return nil
+	}
 	for _, o := range p.Offers {
 		if o.IsOpen(now) && now-o.Saved < eagerPairing.Milliseconds() {
 			s.pairing = true
 		}
 	}
-	failure := s.syncOffers(ctx)
+	failure := s.syncOffers(ctx, jobsDue || s.pairing)
 	for _, join := range p.Joins {
 		s.pairing = s.pairing || now-join.Saved < eagerPairing.Milliseconds()
 		if !errors.Is(failure, client.ErrUnreachable) {
@@ -99,18 +104,28 @@ func currentOffers(t *hostdb.Tx) ([]hostdb.PairOffer, error) {
 	return p.Offers, nil
 }
 
-// syncOffers publishes this host's links and replies to the requests that they have received.
-// Once no request can come, it publishes again only if the relay may lack the replies.
-func (s *session) syncOffers(ctx context.Context) error {
+// offersToPublish returns the current offers, without the job links if the relay would misread them.
+func (s *session) offersToPublish(ctx context.Context) ([]hostdb.PairOffer, error) {
 	offers, err := s.db.ReadValue(ctx, currentOffers)
+	if !s.published.features.Jobs {
+		offers = slices.DeleteFunc(offers, hostdb.PairOffer.IsForJobs)
+	}
+	return offers, err
+}
+
+// syncOffers publishes this host's links and replies to the requests that they have received.
+// Once no request can come, it publishes again only if the relay may lack the replies. For job
+// links alone, it also does so if due is set.
+func (s *session) syncOffers(ctx context.Context, due bool) error {
+	offers, err := s.offersToPublish(ctx)
 	if err != nil {
 		return err
 	}
-	watched := slices.ContainsFunc(offers, func(o hostdb.PairOffer) bool { return o.AwaitsRequest(s.now().UnixMilli()) })
+	watched := slices.ContainsFunc(offers, func(o hostdb.PairOffer) bool { return !o.IsForJobs() && o.AwaitsRequest(s.now().UnixMilli()) })
 	published := slotsOf(offers)
 	state := fmt.Sprint(s.enrolmentID(), watched, published)
 	last := s.transport.offered.Load()
-	upToDate := !watched && !s.enrolled && last != nil && *last == state
+	upToDate := !watched && !due && !s.enrolled && last != nil && *last == state
 	if len(offers) == 0 || upToDate {
 		return nil
 	}
@@ -120,8 +135,16 @@ func (s *session) syncOffers(ctx context.Context) error {
 	}
 	var forged error
 	var decided []wire.LinkKey
+	decidedJobs := false
 	for _, slot := range slots {
 		i := slices.IndexFunc(published, func(o wire.PairSlot) bool { return o.ID == slot.ID })
+		if i >= 0 && offers[i].IsForJobs() {
+			if err := s.transport.host.updateJobSlot(ctx, offers[i], slot); err != nil {
+				return err
+			}
+			decidedJobs = decidedJobs || !slot.Request.IsZero()
+			continue
+		}
 		if i < 0 || slot.Request.IsZero() || !offers[i].Reply.IsZero() {
 			continue
 		}
@@ -137,12 +160,13 @@ func (s *session) syncOffers(ctx context.Context) error {
 		}
 		decided = append(decided, offers[i].LinkKey)
 	}
-	if len(decided) > 0 {
+	if len(decided) > 0 || decidedJobs {
 		if err := s.publishReplies(ctx, decided); err != nil {
 			return err
 		}
 	}
 	s.transport.offered.Store(&state)
+	s.transport.jobs.finishSync(s.now())
 	return forged
 }
 
@@ -152,7 +176,7 @@ func (s *session) publishReplies(ctx context.Context, decided []wire.LinkKey) er
 	if err := s.admitNewPeers(ctx); err != nil {
 		return err
 	}
-	offers, err := s.db.ReadValue(ctx, currentOffers)
+	offers, err := s.offersToPublish(ctx)
 	if err != nil {
 		return err
 	}

@@ -33,6 +33,8 @@ type Peer struct {
 	IntroducedBy string `json:"introduced_by,omitempty"` // empty if it was paired directly
 	Introducer   bool   `json:"introducer,omitempty"`    // this host is in its group, and accepts its lists
 	Member       bool   `json:"member,omitempty"`        // it is in this host's group
+
+	Deadline time.Time `json:"deadline,omitzero"` // when it is unpaired, if it is a job
 }
 
 // ErrTaken is returned when pairing if another host already has the same name or key.
@@ -104,6 +106,9 @@ func listPeers(t *hostdb.Tx) ([]Peer, error) {
 		}
 		out.IntroducedBy, out.Introducer = origin.Introducer, groups.JoinedVia(p.Name) != nil
 		_, out.Member = groups.Own.Named(p.HostID)
+		if p.IsJob() {
+			out.Deadline = time.UnixMilli(origin.Deadline).UTC()
+		}
 		if p.SeenAt > 0 {
 			out.SeenAt = new(time.UnixMilli(p.SeenAt).UTC())
 		}

@@ -178,6 +178,10 @@ func (h *Host) expelPeer(t *hostdb.Tx, p *hostdb.Peer, event string) (sent Aband
 
 // forgetPeer removes a peer at its own request. Its open mail stays available.
 func (h *Host) forgetPeer(t *hostdb.Tx, p *hostdb.Peer, event string) error {
+	if p.IsJob() { // it is in no group and cannot be replaced, so nothing needs its record
+		_, err := h.dropPeer(t, p, event)
+		return err
+	}
 	if p.Paused {
 		return deferLeave(t, p, event)
 	}
@@ -218,11 +222,16 @@ func cancelRepliesToStopped(t *hostdb.Tx, p *hostdb.Peer) error {
 	return err
 }
 
-// dropPeer deletes a peer. It gives up on outstanding mail to the peer, alerts the senders,
-// and discards the receipts queued for the peer.
+// dropPeer deletes a peer. It gives up on outstanding mail to the peer, alerts the senders unless
+// it is a job, and discards the receipts queued for the peer.
 func (h *Host) dropPeer(t *hostdb.Tx, p *hostdb.Peer, event string) (mail Abandoned, err error) {
 	if err := h.applyOlderRemovals(t); err != nil { // MarkRemovalsApplied below covers them too
 		return mail, err
+	}
+	if p.IsJob() {
+		if err := cancelMailForJob(t, p); err != nil {
+			return mail, err
+		}
 	}
 	resent, err := hostdb.HandedOverTo(t, p.HostID)
 	for _, msg := range resent {
@@ -255,6 +264,9 @@ func (h *Host) dropPeer(t *hostdb.Tx, p *hostdb.Peer, event string) (mail Abando
 	notAcked, err := countByMailbox(findNotAcked(t, p.HostID))
 	if err != nil {
 		return mail, err
+	}
+	if p.IsJob() {
+		clear(notAcked)
 	}
 	if err := errors.Join(hostdb.RecordDeparture(t, p), hostdb.RememberKeys(t, p)); err != nil {
 		return mail, err

@@ -100,6 +100,11 @@ func isChallengeLost(err error) bool {
 // sendEnrolment makes the two requests of an enrolment. Both count against the rate limit, so it
 // keeps the challenge if only the second is limited.
 func (s *session) sendEnrolment(ctx context.Context, cred *credential) (err error) {
+	if s.transport.jobProof.Load() != nil { // an older relay would enrol it for ever
+		if err := s.checkServesJobs(); err != nil {
+			return err
+		}
+	}
 	caller := s.relayCaller()
 	c := enrolChallenge{url: s.url, enrolment: s.enrolmentID()}
 	kept := s.transport.challenge.Swap(nil)

@@ -107,13 +107,16 @@ func (s *session) requestPage(ctx context.Context, q client.PageQuery) (client.P
 		return s.client.Pull(ctx, s.relayCaller(), q)
 	}
 	rt := s.transport
-	q.WatchInfo = true
+	q.WatchInfo, q.JobsTag = true, rt.jobs.queryTag()
 	if !s.published.olderRelay {
 		q.PeersTag = cmp.Or(rt.peers.knownTag(), "unknown")
 	}
 	rt.streams.prepare(&q, s.published.maxStream, s.stamp.tag)
 	page, err := s.awaitPage(ctx, q)
 	rt.streams.recordResult(page, err)
+	if rt.jobs.recordPoll(page.JobsTag) {
+		rt.requestTick()
+	}
 	if err != nil || !s.stamp.isConfirmedBy(page, rt.streams.lastPoll()) {
 		rt.sessions.doubtInfo()
 		rt.requestTick()
@@ -125,12 +128,13 @@ func (s *session) requestPage(ctx context.Context, q client.PageQuery) (client.P
 func (in infoStamp) isConfirmedBy(page client.Page, poll pollRecord) bool {
 	q := poll.query
 	peersChanged := q.PeersTag != "" && page.PeersTag != "" && page.PeersTag != q.PeersTag
+	jobAsked := page.JobsTag != "" && page.JobsTag != q.JobsTag
 	switch {
 	case page.InfoTag != in.tag, page.Epoch != q.Epoch, page.HeadSeq < q.After:
 		return false
 	case len(page.Items) > 0:
 		return true
-	case poll.endedEarly() && !peersChanged: // the relay is stopping, and may come back with older data
+	case poll.endedEarly() && !peersChanged && !jobAsked: // the relay is stopping, and may come back with older data
 		return false
 	}
 	// If items have come and gone, a copy of this home may have acked them.

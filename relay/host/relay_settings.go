@@ -285,9 +285,13 @@ func (rt *relayTransport) readInvite(url string) (string, error) {
 	return saved.Token, nil
 }
 
-// inviteProof returns the enrolment proof for a saved invite, or nil. An unusable
+// inviteProof returns the enrolment proof for a job or a saved invite, or nil. An unusable
 // file is only logged, because the operator can still approve the host.
 func (rt *relayTransport) inviteProof(url string) jsontext.Value {
+	if job := rt.jobProof.Load(); job != nil {
+		proof, _ := json.Marshal(job) // a string and a number always encode
+		return proof
+	}
 	token, err := rt.readInvite(url)
 	if err != nil {
 		rt.log.Warn("enrolling without the saved invite", "err", err)

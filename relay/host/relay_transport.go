@@ -47,6 +47,9 @@ type relayTransport struct {
 	triedEnrolment atomic.Bool // this process has sent an enrolment request
 	leaving        atomic.Bool // this process has called Leave
 
+	jobs     jobWatch
+	jobProof atomic.Pointer[wire.InviteProof] // with which this host enrols, if it is a job
+
 	// Only one function uses each of these.
 	triedRelay atomic.Bool                    // openSession has been called in this process
 	resentAt   atomic.Int64                   // when resendAfterOutage last resent in this process, or 0
@@ -123,7 +126,7 @@ func (rt *relayTransport) requestPeerSync() {
 
 // isFresh reports whether s is recent and still valid, so that a pass need not open another.
 func (rt *relayTransport) isFresh(s *session) bool {
-	if !rt.isUsable(s) || s.pairing {
+	if !rt.isUsable(s) || s.pairing || rt.jobs.isAsked() {
 		return false
 	}
 	if rt.hasCurrentInfo(s) {

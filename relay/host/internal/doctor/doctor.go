@@ -101,9 +101,10 @@ func (c *checker) relayURL() string { return c.config.RelayURL(c.opts.RelayURL) 
 func (c *checker) checkContents(ctx context.Context, t *hostdb.Tx) error {
 	checkRevoked := func(t *hostdb.Tx) error { return c.checkRevoked(ctx, t) }
 	checkRelay := func(t *hostdb.Tx) error { return c.checkRelay(ctx, t) }
+	checkJobLinks := func(t *hostdb.Tx) error { return c.checkJobLinks(ctx, t) }
 	for _, check := range []func(*hostdb.Tx) error{
 		c.checkClock, c.checkDaemon, c.checkIdentity, checkRelay, c.checkSession, c.checkClone, c.checkRelayedMail, c.checkQuarantine,
-		c.checkRotations, checkRevoked, c.checkPeers, c.checkPeerRecords, c.checkGroups, c.checkTokens, c.checkJobLink,
+		c.checkRotations, checkRevoked, c.checkPeers, c.checkPeerRecords, c.checkGroups, c.checkTokens, checkJobLinks,
 		c.checkMailboxes, c.checkOutbox, c.checkReceipts, c.checkStuck, c.checkWorkers,
 	} {
 		if err := check(t); err != nil {

@@ -1,82 +1,73 @@
 package doctor
 
 import (
-	"cmp"
+	"context"
+	"errors"
 	"fmt"
+	"net/http"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/host/internal/group"
+	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/util/display"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// groupLink sums up the offers of one group link.
-type groupLink struct {
-	hostdb.PairLink
-	uses, left int
-	cancelled  bool
-}
+// jobLinkNotice is how long before its end a job link causes a warning.
+const jobLinkNotice = 30 * 24 * time.Hour
 
-// groupLinks returns the links for new members, oldest first.
-func groupLinks(p *hostdb.Pairings, now int64) (links []*groupLink) {
-	bySerial := map[int64]*groupLink{}
-	for _, o := range p.Offers {
-		if !o.IsForNewMember() || o.Excess {
-			continue
-		}
-		l := bySerial[o.Serial]
-		if l == nil {
-			l = &groupLink{PairLink: o.PairLink}
-			bySerial[o.Serial], links = l, append(links, l)
-		}
-		l.uses, l.cancelled = max(l.uses, o.Use+1), l.cancelled || o.Cancelled
-		if o.IsOpen(now) {
-			l.left++
-		}
-	}
-	return links
-}
-
-// isUsedByJobs reports whether the link has several uses, and a host that used it is no longer a member.
-func (l *groupLink) isUsedByJobs(members group.List) bool {
-	if l.uses == 1 || l.cancelled { // cancelling removes the unused serials too
-		return false
-	}
-	for use := range l.uses {
-		if members.HasRemoved(l.Serial + int64(use)) {
-			return true
-		}
-	}
-	return false
-}
-
-// isRunningOut reports whether the link is in the last quarter of its uses or its lifetime.
-func (l *groupLink) isRunningOut(now int64) bool {
-	return l.left <= max(l.uses/4, 1) || l.Expires-now <= (l.Expires-l.Saved)/4
-}
-
-// checkJobLink warns before the newest link that CI jobs have used runs out, unless a later link can replace it.
-func (c *checker) checkJobLink(t *hostdb.Tx) error {
+// checkJobLinks fails for each job link that no longer works, and warns of those that end soon.
+func (c *checker) checkJobLinks(ctx context.Context, t *hostdb.Tx) error {
 	p, errPairings := hostdb.LoadPairings(t)
-	g, errGroups := hostdb.LoadGroups(t)
-	if err := cmp.Or(errPairings, errGroups); err != nil {
+	r, errRelay := hostdb.LoadRelay(t, c.relayURL())
+	if err := errors.Join(errPairings, errRelay); err != nil {
 		return err
 	}
-	var current *groupLink
-	for _, l := range groupLinks(p, t.Now) {
-		mayReplace := current != nil && !l.isRunningOut(t.Now)
-		if l.isUsedByJobs(g.Own) || mayReplace {
-			current = l
+	for _, l := range p.JobLinks() {
+		name, left := "the job link "+l.ID(), time.UnixMilli(l.Expires).Sub(c.now)
+		fix := fmt.Sprintf("make another with agentmbx pair --jobs %d, with a new invite on a private relay; give it to the pipeline; and run agentmbx pair --cancel %s", l.Jobs, l.ID())
+		switch problem := c.findJobLinkProblem(ctx, l, r); {
+		case problem != "":
+			c.fail("jobs", name+" admits no job, because "+problem, fix)
+		case left <= jobLinkNotice:
+			c.warn("jobs", name+" expires in "+display.Approx(left), fix)
+		default:
+			c.ok("jobs", fmt.Sprintf("%s admits %s at once, and expires in %s", name, display.Plural(l.Jobs, "job"), display.Approx(left)))
 		}
 	}
-	const fix = "if jobs still need it, run agentmbx pair --group --uses 20 --ttl 168h, and give them the new link"
-	switch {
-	case current == nil, !current.isRunningOut(t.Now):
-	case current.left == 0:
-		c.info("pairing", "the group link that jobs have used is used up or has expired", fix)
-	default:
-		c.warn("pairing", fmt.Sprintf("the group link that jobs have used is running out: it has %s left, and expires in %s",
-			display.Plural(current.left, "use"), display.Approx(time.UnixMilli(current.Expires).Sub(c.now))), fix)
-	}
 	return nil
+}
+
+// findJobLinkProblem returns why jobs cannot use a link, or "". It uses no text from the relay.
+func (c *checker) findJobLinkProblem(ctx context.Context, l hostdb.PairOffer, r *hostdb.Relay) (problem string) {
+	switch {
+	case c.now.UnixMilli() >= l.Expires:
+		return "it has expired"
+	case !l.IsOpen(c.now.UnixMilli()):
+		return "this host's clock is earlier than the link's creation"
+	case r.Key.IsZero() || r.Key.Fingerprint() != l.Relay:
+		return "it names another relay key than the one that this host uses"
+	case c.opts.Client == nil || c.keys == nil || c.config.Host == "":
+		return ""
+	}
+	err := c.withRelay(ctx, r, func(ctx context.Context, relay *client.Client, info client.Info) error {
+		if !info.Features.Jobs {
+			problem = "the relay is older than 0.13.0"
+			return nil
+		}
+		_, err := relay.CheckJobInvite(ctx, client.Caller{Host: c.config.Host, Key: c.keys.Key}, l.InviteID)
+		return err
+	})
+	status, responded := errors.AsType[*client.StatusError](err)
+	switch {
+	case responded && status.ReasonCode == wire.ReasonBadInvite && l.InviteID == "":
+		return "the relay now requires an invite"
+	case responded && status.ReasonCode == wire.ReasonBadInvite:
+		return "the relay refuses its invite " + l.InviteID
+	case responded && status.Status == http.StatusForbidden:
+		return "the relay enrols no jobs"
+	case err != nil:
+		c.info("jobs", "could not ask the relay whether the job link "+l.ID()+" works: "+askFailure(err), "")
+	}
+	return problem
 }

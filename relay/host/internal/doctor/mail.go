@@ -112,8 +112,14 @@ func (c *checker) checkTokens(t *hostdb.Tx) error {
 	if err != nil {
 		return err
 	}
+	hasJobLinks := len(p.JobLinks()) > 0
+	p.Offers = slices.DeleteFunc(p.Offers, hostdb.PairOffer.IsForJobs) // checkJobLinks reports them
 	if open := p.OpenLinks(t.Now); open > 0 {
-		c.info("pairing", display.Plural(open, "unused link"), "to make them invalid, run: agentmbx pair --cancel")
+		fix := "to make them invalid, run: agentmbx pair --cancel"
+		if hasJobLinks { // which that would cancel too
+			fix = "to make one invalid, find it in agentmbx pair --list, and run: agentmbx pair --cancel ID"
+		}
+		c.info("pairing", display.Plural(open, "unused link"), fix)
 	}
 	for _, join := range p.Joins {
 		c.warn("pairing", join.Host+" has not confirmed the pairing yet, so mail to it waits", "run agentmbx daemon before the link expires, and have that host's daemon run too")

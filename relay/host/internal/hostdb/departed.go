@@ -115,7 +115,8 @@ func RecordDeparture(t *Tx, p *Peer) error {
 // maxUnpairedKeys bounds the keys that a host with many CI jobs remembers.
 const maxUnpairedKeys = 10_000
 
-// RememberKeys keeps the keys of a peer that is about to be deleted, and forgets the oldest of very many.
+// RememberKeys keeps the keys of a peer that is about to be deleted, and forgets the oldest of very many. It
+// keeps a job's for as long as its request could be replayed.
 func RememberKeys(t *Tx, p *Peer) error {
 	keys, err := KeysOf(t, p)
 	for _, key := range keys {
@@ -125,7 +126,8 @@ func RememberKeys(t *Tx, p *Peer) error {
 		return err
 	}
 	return t.Exec("DELETE FROM facts WHERE name IN (SELECT name FROM facts WHERE name GLOB '"+unpairedKeyFact+
-		"*' ORDER BY CAST(value AS INTEGER) DESC LIMIT -1 OFFSET ?)", maxUnpairedKeys)
+		"*' ORDER BY CAST(value AS INTEGER) DESC LIMIT -1 OFFSET ?) AND (name NOT GLOB '"+unpairedKeyFact+wire.JobPrefix+"*' OR CAST(value AS INTEGER) < ?)",
+		maxUnpairedKeys, t.Now-2*wire.MaxJobLife.Milliseconds())
 }
 
 // UnpairedKeys returns the keys of the former peers with a host ID, newest first. They grant nothing.

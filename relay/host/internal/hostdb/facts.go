@@ -24,6 +24,7 @@ var factKinds = []factKind{
 	{usedLinkFact + "*", "0.9.0", notPurged, restricts},
 	{pairingsFact, "0.8.0", notPurged, isDamage},
 	{pairingsWithTermsFact, "0.9.0", notPurged, isDamage},
+	{jobLinksFact, "0.13.0", notPurged, isDamage},
 
 	{mailPrefix + "*" + withheldFact, "0.10.0", withMessage, restricts},
 	{mailPrefix + "*" + leaseFact + "*", "0.9.0", withMessage, isDamage},
@@ -66,7 +67,7 @@ const (
 	// the lists are exchanged again.
 	groupsFact = "groups"
 	// originFact is followed by a host ID, and is an Origin. If it is malformed, any group that removes
-	// the peer removes it here too.
+	// the peer removes it here too, and a job has ended. 0.13.0 added "deadline".
 	originFact = "origin "
 	// excludedFact is followed by a key, and is when the owner removed its host. A malformed one excludes
 	// the key from every list. After a restore, the owner must repeat later removals.
@@ -88,7 +89,8 @@ const (
 	// RecordDeparture deletes it once the host has no open mail. A malformed one is ignored.
 	departedFact = "departed "
 	// unpairedKeyFact is followed by a host ID and a key of its former pairing, and is when that ended.
-	// RememberKeys deletes the oldest. It only keeps mail that comes back out of the quarantine.
+	// RememberKeys deletes the oldest. It keeps mail that comes back out of the quarantine, and a job's
+	// replayed request from admitting it again.
 	unpairedKeyFact = "unpaired key "
 	// appliedRemovalsFact is the ID of the last audit entry whose removal needs no more work. If it is
 	// malformed, all removals are applied again.
@@ -98,9 +100,11 @@ const (
 	usedLinkFact = "used link "
 	// pairingsFact is the Pairings of plain links.
 	pairingsFact = "pairings"
-	// pairingsWithTermsFact is the Pairings of the other links, which an older program would treat as
-	// plain.
+	// pairingsWithTermsFact is the Pairings of group links and replacements, which an older program
+	// would treat as plain.
 	pairingsWithTermsFact = "pairings with terms"
+	// jobLinksFact is the Pairings of job links. After a restore, the owner must repeat a later cancellation.
+	jobLinksFact = "job links"
 )
 
 // Facts about a message. Their names are mailPrefix, the message's ID and one of the other constants.

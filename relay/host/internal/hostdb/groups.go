@@ -81,10 +81,11 @@ func AddFormerKeys(t *Tx, m group.Member, verified bool) error {
 // Origin records how a host became a peer. The zero value means a direct pairing.
 type Origin struct {
 	Introducer string `json:"introducer,omitempty"`
-	Serial     int64  `json:"serial,omitzero"` // in the introducer's list
-	Since      int64  `json:"since"`           // when the peer last paired or joined
-	PairedAt   int64  `json:"paired_at"`       // the peer's, because older versions remove a peer without its origin
-	Malformed  bool   `json:"-"`               // the other fields are unknown
+	Serial     int64  `json:"serial,omitzero"`   // in the introducer's list
+	Since      int64  `json:"since"`             // when the peer last paired or joined
+	PairedAt   int64  `json:"paired_at"`         // the peer's, because older versions remove a peer without its origin
+	Deadline   int64  `json:"deadline,omitzero"` // when the pairing of a job ends
+	Malformed  bool   `json:"-"`                 // the other fields are unknown
 }
 
 // OriginOf returns a peer's origin.

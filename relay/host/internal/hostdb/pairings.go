@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"strconv"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -24,11 +25,41 @@ type PairLink struct {
 
 	Serial   int64  `json:"serial,omitzero"` // as in wire.LinkHost
 	Replaces string `json:"replaces,omitempty"`
-	Use      int    `json:"use,omitzero"` // which of the link's uses this is
+	Use      int    `json:"use,omitzero"` // which of the link's uses this is, or which of a job link's slots
+
+	// These fields are set only for a job link, all of whose offers have the same key.
+	Jobs     int    `json:"jobs,omitzero"`       // as in wire.LinkHost
+	InviteID string `json:"invite_id,omitempty"` // of the link's invite, if it has one
+	Relay    string `json:"relay,omitempty"`     // the fingerprint of the relay key that the link names
 }
 
-// IsPlain reports whether the link neither is for a group nor replaces a peer.
-func (l PairLink) IsPlain() bool { return l.Serial == 0 && l.Replaces == "" }
+// ID returns the link's name in lists, which is the same for all of its offers and is not secret.
+func (l PairLink) ID() string {
+	source := l.SlotID()
+	if l.Serial != 0 { // each use has its own key
+		source = strconv.FormatInt(l.Serial, 10)
+	}
+	return wire.HashHex([]byte(source))[:8]
+}
+
+// IsPlain reports whether the link is for one host, which neither joins a group nor replaces a peer.
+func (l PairLink) IsPlain() bool { return l.Serial == 0 && l.Replaces == "" && !l.IsForJobs() }
+
+// IsForJobs reports whether this is a job link.
+func (l PairLink) IsForJobs() bool { return l.Jobs != 0 }
+
+// fact returns the name of the fact that stores the link.
+func (l PairLink) fact() string {
+	switch {
+	case l.IsForJobs():
+		return jobLinksFact
+	case l.IsPlain():
+		return pairingsFact
+	}
+	return pairingsWithTermsFact
+}
+
+var pairingFacts = []string{pairingsFact, pairingsWithTermsFact, jobLinksFact}
 
 // IsForNewMember reports whether the link adds hosts to a group.
 func (l PairLink) IsForNewMember() bool { return l.Serial != 0 && l.Replaces == "" }
@@ -58,13 +89,25 @@ type PairJoin struct {
 	Digest   string `json:"digest,omitempty"` // of the link's text
 }
 
+// IsUsed reports whether the offer has had its one request. The offers of a job link are reused instead.
+func (o PairOffer) IsUsed() bool { return !o.Reply.IsZero() && !o.IsForJobs() }
+
+// Slot returns the offer as the relay stores it.
+func (o PairOffer) Slot() wire.PairSlot {
+	slot := wire.PairSlot{ID: o.SlotID(), Expires: o.Expires, Reply: o.Reply}
+	if o.IsForJobs() {
+		slot.Pool, slot.ID = o.SlotID(), o.ForUse(o.Use+1).SlotID()
+	}
+	return slot
+}
+
 // IsOpen reports whether a host can still pair with the offer.
 func (o PairOffer) IsOpen(now int64) bool { return !o.Excess && o.AwaitsRequest(now) }
 
 // AwaitsRequest reports whether the offer's slot is unused and valid. A link that was created in the
 // future is closed, so that setting the clock back does not extend it.
 func (o PairOffer) AwaitsRequest(now int64) bool {
-	return o.Reply.IsZero() && !o.Cancelled && o.Saved-wire.MaxAhead.Milliseconds() <= now && now < o.Expires
+	return !o.IsUsed() && !o.Cancelled && o.Saved-wire.MaxAhead.Milliseconds() <= now && now < o.Expires
 }
 
 // Cancel closes the link. A host that has already used it gets a refusal.
@@ -86,15 +129,14 @@ func (p *Pairings) OpenOffers(now int64) (n int) {
 }
 
 // OpenLinks counts the links that have an open offer.
-func (p *Pairings) OpenLinks(now int64) (n int) {
-	seen := map[int64]bool{}
+func (p *Pairings) OpenLinks(now int64) int {
+	ids := map[string]bool{}
 	for _, o := range p.Offers {
-		if o.IsOpen(now) && !seen[o.Serial] {
-			seen[o.Serial] = o.Serial != 0
-			n++
+		if o.IsOpen(now) {
+			ids[o.ID()] = true
 		}
 	}
-	return n
+	return len(ids)
 }
 
 // AddOffers adds offers, and drops the oldest closed ones for which the relay has no slot.
@@ -142,13 +184,17 @@ func (p *Pairings) KeepPairing(host string) {
 
 // LoadPairings returns the stored pairings, without the offers that have ended.
 func LoadPairings(t *Tx) (*Pairings, error) {
-	plain, errPlain := t.loadJSON[Pairings](pairingsFact, nil)
-	withTerms, errTerms := t.loadJSON[Pairings](pairingsWithTermsFact, nil)
-	if err := errors.Join(errPlain, errTerms); err != nil {
-		return nil, err
+	p := &Pairings{}
+	var offers []PairOffer
+	for _, fact := range pairingFacts {
+		part, err := t.loadJSON[Pairings](fact, nil)
+		if err != nil {
+			return nil, err
+		}
+		offers, p.Joins = append(offers, part.Offers...), append(p.Joins, part.Joins...)
+		p.Problem = cmp.Or(p.Problem, part.Problem)
 	}
-	p := &Pairings{Joins: append(plain.Joins, withTerms.Joins...), Problem: cmp.Or(plain.Problem, withTerms.Problem)}
-	offers := slices.DeleteFunc(append(plain.Offers, withTerms.Offers...), func(o PairOffer) bool { return o.HasEnded(t.Now) })
+	offers = slices.DeleteFunc(offers, func(o PairOffer) bool { return o.HasEnded(t.Now) })
 	slices.SortStableFunc(offers, func(a, b PairOffer) int { return cmp.Compare(a.Saved, b.Saved) })
 	p.AddOffers(t.Now, offers...)
 	return p, nil
@@ -163,12 +209,15 @@ func ChangePairings(t *Tx, change func(*Pairings) error) error {
 	if err := change(p); err != nil {
 		return err
 	}
-	return errors.Join(p.savePart(t, pairingsFact, true), p.savePart(t, pairingsWithTermsFact, false))
+	for _, fact := range pairingFacts {
+		err = errors.Join(err, p.savePart(t, fact))
+	}
+	return err
 }
 
-func (p Pairings) savePart(t *Tx, fact string, plain bool) error {
-	p.Offers = slices.DeleteFunc(slices.Clone(p.Offers), func(o PairOffer) bool { return o.IsPlain() != plain })
-	p.Joins = slices.DeleteFunc(slices.Clone(p.Joins), func(j PairJoin) bool { return j.IsPlain() != plain })
+func (p Pairings) savePart(t *Tx, fact string) error {
+	p.Offers = slices.DeleteFunc(slices.Clone(p.Offers), func(o PairOffer) bool { return o.fact() != fact })
+	p.Joins = slices.DeleteFunc(slices.Clone(p.Joins), func(j PairJoin) bool { return j.fact() != fact })
 	if len(p.Offers)+len(p.Joins) == 0 {
 		return deleteFact(t, fact)
 	}

@@ -39,6 +39,11 @@ func FindWaiting(t *Tx, msg, hostID string) ([]WaitingRoute, error) {
 	return waitingRoutes(t, "r.msg = ? AND r.fold = ?", msg, hostID)
 }
 
+// WaitingFor returns the waiting routes to a host.
+func WaitingFor(t *Tx, hostID string) ([]WaitingRoute, error) {
+	return waitingRoutes(t, "r.fold = ?", hostID)
+}
+
 // StoppedBySender is the "did" of the ack of a stopped task. It lets a repeated request get the same outcome.
 const StoppedBySender = "stopped by its sender"
 

@@ -60,11 +60,11 @@ func LoadSessionInputs(t *Tx, url string) (in SessionInputs, err error) {
 	_, err = t.Get(`SELECT json_array(
 		(SELECT json_array(hex(key), expected, served, epoch, enrolled, ad_for, senders_for, hold_until) FROM relays WHERE url = ?1),
 		(SELECT renew_at FROM sessions WHERE url = ?1),
-		(SELECT group_concat(value) FROM facts WHERE name IN (?2, ?3)),
+		(SELECT group_concat(value) FROM facts WHERE name IN (?2, ?3, ?5)),
 		(SELECT group_concat(hex(key)) FROM peers)),
 		coalesce((SELECT state FROM relays WHERE url = ?1), ''),
 		coalesce((SELECT value FROM facts WHERE name = ?4), '')`,
-		[]any{url, pairingsFact, pairingsWithTermsFact, groupChangesFact}, &in.Relay, &in.State, &in.Groups)
+		[]any{url, pairingsFact, pairingsWithTermsFact, groupChangesFact, jobLinksFact}, &in.Relay, &in.State, &in.Groups)
 	return in, err
 }
 
