@@ -57,7 +57,8 @@ type ApprovalResult struct {
 type CreateInviteAction struct {
 	Action
 	Uses      int   `json:"uses,omitempty"`         // 0 means 1
-	ExpiresIn int64 `json:"expires_in_s,omitempty"` // seconds; 0 means 24 hours
+	ExpiresIn int64 `json:"expires_in_s,omitempty"` // seconds; 0 means 24 hours, or a year for jobs
+	Jobs      bool  `json:"jobs,omitempty"`         // for any number of jobs, and no other host; excludes Uses
 	DryRun    bool  `json:"dry_run,omitempty"`
 }
 

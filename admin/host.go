@@ -73,6 +73,7 @@ type Enrolment struct {
 	ClientID       string    `json:"client_id,omitempty"` // the account's credential
 	SessionEnds    time.Time `json:"session_ends,omitzero"`
 	SessionOver    bool      `json:"session_over,omitempty"` // the host has no current session and must enrol again
+	Deadline       time.Time `json:"deadline,omitzero"`      // when the enrolment ends, if the host is a job
 	EnrolledAt     time.Time `json:"enrolled_at"`
 	RevokedAt      time.Time `json:"revoked_at,omitzero"`
 	LeftAt         time.Time `json:"left_at,omitzero"` // the host has ended this enrolment, and is in no list

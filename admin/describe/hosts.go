@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/admin/health"
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
@@ -74,6 +75,8 @@ func (d Describer) session(h admin.Enrolment) string {
 	switch {
 	case !h.RevokedAt.IsZero():
 		return ""
+	case !h.Deadline.IsZero():
+		return "that of a job, whose deadline is " + display.Time(h.Deadline)
 	case h.SessionOver && h.SessionEnds.IsZero():
 		return "none: the host must enrol with an account token"
 	case h.SessionOver:
@@ -130,6 +133,13 @@ func HostChange(r admin.HostResult, verb string) string {
 // NewInvite returns the secret of a new invite, and lines that say how to use it. The secret is
 // a link for "agentmbx join" if link is set and the relay has made one, and otherwise a token.
 func NewInvite(r admin.InviteResult, link bool) (secret string, advice []string) {
+	if r.Invite.Jobs {
+		secret = r.Token
+		if link && r.Link != "" {
+			secret = r.Link
+		}
+		return secret, []string{"It is shown only once. On the host that serves the jobs, run this and paste it:", "  agentmbx pair --jobs 5 --invite -"}
+	}
 	if link && r.Link != "" {
 		return r.Link, []string{"The link is shown only once. On the host, run agentmbx join and paste it."}
 	}
@@ -179,13 +189,28 @@ func StolenInviteNotes(r admin.StolenResult) (lines []string) {
 	}
 	for _, i := range r.RevokedInvites {
 		lines = append(lines, fmt.Sprintf("%s invite %s, which admitted it and had %s left: other hosts need a new one",
-			verb, i.ID, display.Plural(i.MaxUses-i.Uses, "use")))
+			verb, i.ID, usesLeft(i)))
 	}
 	for _, i := range r.Invites {
 		lines = append(lines, fmt.Sprintf("admitted by invite %s, which has %s left: run agentmbx relay admin invites revoke %[1]s --reason stolen",
-			i.ID, display.Plural(i.MaxUses-i.Uses, "use")))
+			i.ID, usesLeft(i)))
 	}
 	return lines
+}
+
+func usesLeft(i relay.Invite) string {
+	if i.Jobs {
+		return "unlimited uses for jobs"
+	}
+	return display.Plural(i.MaxUses-i.Uses, "use")
+}
+
+// InviteUses returns an invite's uses and their limit, or "jobs" if it counts none.
+func InviteUses(i relay.Invite) string {
+	if i.Jobs {
+		return "jobs"
+	}
+	return fmt.Sprintf("%d/%d", i.Uses, i.MaxUses)
 }
 
 // StolenAdvice returns lines that name the invites and the peers, and say what to do about them.

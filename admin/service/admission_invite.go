@@ -3,6 +3,7 @@ package service
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -48,8 +49,7 @@ func (l *Local) CreateInvite(ctx context.Context, a admin.CreateInviteAction) (a
 	if move != nil {
 		url = move.URL
 	}
-	life := clampedSeconds(a.ExpiresIn)
-	invite, token, err := l.o.Relay.CreateInvite(ctx, cmp.Or(a.Uses, 1), cmp.Or(life, defaultInviteLife), a.ForRelay(a.DryRun))
+	invite, token, err := l.createInvite(ctx, a)
 	if err != nil {
 		return admin.InviteResult{}, translateError(err)
 	}
@@ -59,6 +59,17 @@ func (l *Local) CreateInvite(ctx context.Context, a admin.CreateInviteAction) (a
 		result.Link, _ = wire.Link{RelayURL: url, Fingerprint: l.o.Relay.Key().Fingerprint(), Invite: &secret}.Text()
 	}
 	return result, nil
+}
+
+func (l *Local) createInvite(ctx context.Context, a admin.CreateInviteAction) (_ relay.Invite, token string, _ error) {
+	life, act := clampedSeconds(a.ExpiresIn), a.ForRelay(a.DryRun)
+	switch {
+	case !a.Jobs:
+		return l.o.Relay.CreateInvite(ctx, cmp.Or(a.Uses, 1), cmp.Or(life, defaultInviteLife), act)
+	case a.Uses != 0:
+		return relay.Invite{}, "", fmt.Errorf("%w: an invite for jobs counts no uses", relay.ErrBadAction)
+	}
+	return l.o.Relay.CreateJobInvite(ctx, cmp.Or(life, relay.MaxInviteLife), act)
 }
 
 // RevokeInvite implements [admin.API].

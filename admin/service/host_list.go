@@ -219,7 +219,9 @@ func (snap *snapshot) enrolmentView(e store.Enrolment) (admin.Enrolment, error) 
 		Host: newHost(e.Key, &e), OwnerFP: e.OwnerFP, Account: e.Account, Org: e.Org, AuthorizedBy: e.AuthorizedBy,
 		ClientID: e.ClientID, EnrolledAt: e.EnrolledAt, RevokedAt: e.RevokedAt,
 	}
-	if snap.hosted && e.Live() {
+	if e.IsJob() && e.Live() {
+		out.Deadline = e.SessionEnds
+	} else if snap.hosted && e.Live() {
 		out.SessionEnds, out.SessionOver = e.SessionEnds, !e.SessionEnds.After(snap.now)
 	}
 	if !e.Live() {

@@ -25,15 +25,29 @@ func ParseInvite(uses, expires string, now time.Time) (a admin.CreateInviteActio
 	if err != nil || n < 1 || n > relay.MaxInviteUses {
 		return a, badInput("uses", uses, fmt.Errorf("expected a number from 1 to %d", relay.MaxInviteUses))
 	}
+	seconds, err := parseInviteLife(expires, now)
+	if err != nil {
+		return a, err
+	}
+	return admin.CreateInviteAction{Uses: int(n), ExpiresIn: seconds}, nil
+}
+
+// ParseJobInvite is like [ParseInvite] for an invite for jobs.
+func ParseJobInvite(expires string, now time.Time) (admin.CreateInviteAction, error) {
+	seconds, err := parseInviteLife(expires, now)
+	return admin.CreateInviteAction{Jobs: true, ExpiresIn: seconds}, err
+}
+
+func parseInviteLife(expires string, now time.Time) (seconds int64, err error) {
 	end, err := input.Future(expires, now)
 	if err != nil {
-		return a, badInput("expires", expires, err)
+		return 0, badInput("expires", expires, err)
 	}
 	life := end.Sub(now)
 	if life < time.Second || life > relay.MaxInviteLife {
-		return a, badInput("expires", expires, errors.New("expected 1s to 365d"))
+		return 0, badInput("expires", expires, errors.New("expected 1s to 365d"))
 	}
-	return admin.CreateInviteAction{Uses: int(n), ExpiresIn: int64(life / time.Second)}, nil
+	return int64(life / time.Second), nil
 }
 
 // ParseToken parses the name of a new admin token and "expires", a duration, a time or "never".

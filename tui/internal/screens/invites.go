@@ -2,7 +2,7 @@ package screens
 
 import (
 	"context"
-	"fmt"
+	"strings"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/describe"
@@ -14,7 +14,6 @@ import (
 )
 
 func newInvites(filter string) kit.Screen {
-	uses := func(i relay.Invite) string { return fmt.Sprintf("%d/%d", i.Uses, i.MaxUses) }
 	isOpen := func(i relay.Invite) bool { return i.State == store.InviteOpen }
 	return kit.NewList(kit.ListSpec[relay.Invite]{
 		Title: "Invites", Caption: "newest first", Empty: "no invites",
@@ -25,12 +24,12 @@ func newInvites(filter string) kit.Screen {
 			if isOpen(i) {
 				expires = e.Ago(i.ExpiresAt)
 			}
-			return widget.Row{Faint: !isOpen(i), Cells: []string{i.ID, i.State, uses(i), expires, i.Actor, i.Reason}}
+			return widget.Row{Faint: !isOpen(i), Cells: []string{i.ID, i.State, describe.InviteUses(i), expires, i.Actor, i.Reason}}
 		},
 		Fetch: func(e kit.Env, _ kit.Query) kit.Fetch[relay.Invite] { return e.Service.Invites },
 		Facts: func(e kit.Env, i relay.Invite) describe.Facts {
 			when := e.Describer().Time
-			return factsOf(fact("invite", i.ID), fact("state", i.State), fact("uses", uses(i)), fact("created", when(i.CreatedAt)),
+			return factsOf(fact("invite", i.ID), fact("state", i.State), fact("uses", describe.InviteUses(i)), fact("created", when(i.CreatedAt)),
 				fact("expires", when(i.ExpiresAt)), fact("by", i.Actor), fact("reason", i.Reason))
 		},
 		Actions: []kit.Action[relay.Invite]{
@@ -42,9 +41,13 @@ func newInvites(filter string) kit.Screen {
 
 func createInviteDialog(e kit.Env, _ []relay.Invite) kit.Dialog {
 	parse := func(f kit.Form) (admin.CreateInviteAction, error) {
+		if strings.EqualFold(strings.TrimSpace(f.Value("uses")), "jobs") {
+			return workflow.ParseJobInvite(f.Value("expires"), f.Now)
+		}
 		return workflow.ParseInvite(f.Value("uses"), f.Value("expires"), f.Now)
 	}
-	lines := []string{"Anyone who has it can enrol a host until it is used up, expires or is revoked."}
+	lines := []string{"Anyone who has it can enrol a host until it is used up, expires or is revoked.",
+		"For a pipeline, set uses to jobs and expires to 365d."}
 	if e.Status.Enrolment == relay.EnrolOpen {
 		lines = append(lines, "This relay is open, so hosts can also enrol without it.")
 	}

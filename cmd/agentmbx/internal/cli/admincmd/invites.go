@@ -30,10 +30,10 @@ func newAdminInvites(e cmdutil.Streams) *cobra.Command {
 		Short: "List, create and revoke invites",
 		Long: `An invite lets hosts enrol without waiting for approval on a relay that has
 MBX_RELAY_AUTHORITY=approval. Its state is open, spent, expired, revoked or closed.
-A recovery from the bucket keeps the open invites for several uses, unless it is degraded.
+A recovery from the bucket keeps the open invites for several uses or for jobs, unless it is degraded.
 Otherwise a restore closes an invite if its latest uses may have been lost.`,
 		Example: `  agentmbx relay admin invites --store-dir ./data
-  agentmbx relay admin invites create --uses 3 --expires 7d --reason "CI runners"`,
+  agentmbx relay admin invites create --uses 3 --expires 7d --reason "new laptops"`,
 	}, list, newInvitesCreate(e), newInvitesRevoke(e)))
 }
 
@@ -43,7 +43,7 @@ func listInvites(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			One: "invite", Many: "invites",
 			Heading: "ID\tSTATE\tUSES\tEXPIRES\tCREATED BY\tREASON",
 			Cells: func(i relay.Invite) []string {
-				return []string{i.ID, i.State, fmt.Sprintf("%d/%d", i.Uses, i.MaxUses), cmdutil.TimeOrDash(i.ExpiresAt), i.Actor, cmp.Or(i.Reason, "-")}
+				return []string{i.ID, i.State, describe.InviteUses(i), cmdutil.TimeOrDash(i.ExpiresAt), i.Actor, cmp.Or(i.Reason, "-")}
 			},
 			Page: func(p admin.Paging) (admin.Page[relay.Invite], error) { return svc.Invites(ctx, p) },
 		}, nil
@@ -60,19 +60,32 @@ is revoked.
 
 A terminal shows a link for agentmbx join, if the relay has MBX_RELAY_PUBLIC_URL. A pipe
 or file gets the token for agentmbx relay set, unless you give --link or the relay has
-MBX_RELAY_INVITE_LINKS, which agentmbx relay init sets.`,
+MBX_RELAY_INVITE_LINKS, which agentmbx relay init sets.
+
+With --jobs, the invite is for the link that agentmbx pair --jobs creates. It admits any
+number of CI jobs, each for at most a day, and no other host. It lasts a year by default.`,
 		Example: `  agentmbx relay admin invites create --reason "Ann's laptop"
-  agentmbx relay admin invites create --uses 10 --expires 7d --reason "CI runners" --link > invite.txt`,
+  agentmbx relay admin invites create --uses 10 --expires 7d --reason "new laptops" --link > invite.txt
+  agentmbx relay admin invites create --jobs --reason "nightly pipeline" > invite.txt`,
 		Args: cmdutil.NoArgs,
 	}
 	f := cmdutil.BindAction(cmd, false)
 	cmd.Flags().Lookup("yes").Usage = "has no effect: this command does not ask for confirmation"
 	uses := cmdutil.Word.Flag(cmd, "uses", "1", "`number` of hosts that may enrol with it")
 	expires := cmdutil.Word.Flag(cmd, "expires", "24h", "`duration` after which it expires, such as 30m or 7d, or a date")
+	jobs := cmd.Flags().Bool("jobs", false, "admit any number of CI jobs, and no other host; --expires is then 365d by default")
+	cmd.MarkFlagsMutuallyExclusive("jobs", "uses")
 	link := cmd.Flags().Bool("link", false, "print the link, or with --link=false the token")
 	var a admin.CreateInviteAction
 	cmdutil.Check(cmd, func([]string) (err error) {
-		a, err = workflow.ParseInvite(*uses, *expires, time.Now())
+		switch {
+		case !*jobs:
+			a, err = workflow.ParseInvite(*uses, *expires, time.Now())
+		case cmd.Flags().Changed("expires"):
+			a, err = workflow.ParseJobInvite(*expires, time.Now())
+		default:
+			a.Jobs = true
+		}
 		a.Action, a.DryRun = f.Action(), f.DryRun
 		return cmdutil.BadFlag(err)
 	})
@@ -83,7 +96,11 @@ MBX_RELAY_INVITE_LINKS, which agentmbx relay init sets.`,
 		if err != nil {
 			return nil, err
 		}
-		terms := fmt.Sprintf("for %s, until %s", display.Plural(r.Invite.MaxUses, "host"), cmdutil.TimeOrDash(r.Invite.ExpiresAt))
+		admits := display.Plural(r.Invite.MaxUses, "host")
+		if r.Invite.Jobs {
+			admits = "jobs"
+		}
+		terms := fmt.Sprintf("for %s, until %s", admits, cmdutil.TimeOrDash(r.Invite.ExpiresAt))
 		if f.DryRun {
 			return cmdutil.Lines(r, "would create an invite "+terms), nil
 		}
@@ -91,7 +108,7 @@ MBX_RELAY_INVITE_LINKS, which agentmbx relay init sets.`,
 			*link = r.PreferLink || cmdutil.IsTerminal(e.Out)
 		}
 		secret, advice := describe.NewInvite(r, *link)
-		if r.Link != "" && !*link {
+		if r.Link != "" && !*link && !r.Invite.Jobs {
 			advice = append(advice, "To get a link for agentmbx join instead, add --link.")
 		}
 		if !f.JSON {
@@ -106,7 +123,8 @@ func newInvitesRevoke(e cmdutil.Streams) *cobra.Command {
 		Use:   "revoke ID",
 		Short: "Revoke an invite",
 		Long: `Revoke an invite, given by its ID, token or link. Hosts that enrolled with it stay
-enrolled; "agentmbx relay admin log --op invite-use" lists them.`,
+enrolled; "agentmbx relay admin log --op invite-use" lists them. Jobs stay enrolled until
+their deadlines, and are not in that log.`,
 		Example: `  agentmbx relay admin invites revoke 3f9a1c07be52 --reason "posted in chat" --yes`,
 		Args:    cmdutil.NArgs(1, 1, "the ID of an invite"),
 	}
@@ -128,6 +146,9 @@ enrolled; "agentmbx relay admin log --op invite-use" lists them.`,
 			r, err = svc.RevokeInvite(ctx, a)
 		}
 		text := fmt.Sprintf("%s invite %s, used by %s", f.Would("revoked", "revoke"), r.Invite.ID, display.Plural(r.Invite.Uses, "host"))
+		if r.Invite.Jobs {
+			text = fmt.Sprintf("%s invite %s for jobs", f.Would("revoked", "revoke"), r.Invite.ID)
+		}
 		if !r.Changed {
 			text = fmt.Sprintf("invite %s is already revoked", r.Invite.ID)
 		}

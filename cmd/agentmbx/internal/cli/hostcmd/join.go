@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
@@ -66,6 +67,9 @@ are ignored.`,
 		var join func(*host.Host, string) (*cmdutil.Result, error)
 		if len(args) == 0 || text == "-" || strings.Contains(text, wire.InvitePrefix) || !errors.Is(notLink, wire.ErrNoLink) {
 			link, err := readLink(e, text)
+			if err == nil && link.Host != nil && link.Host.Jobs != 0 {
+				err = errkind.Usage(fmt.Errorf("this link is only for CI jobs: put it in %s for agentmbx send --join, or make another with agentmbx pair", config.EnvLink))
+			}
 			if err == nil {
 				err = createHostFor(ctx, e, home, link, *name)
 			}

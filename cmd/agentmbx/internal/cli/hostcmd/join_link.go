@@ -69,7 +69,7 @@ func createHostFor(ctx context.Context, e cmdutil.Streams, home *homeFlag, link 
 // for the inviting host's reply.
 func joinLink(ctx context.Context, e cmdutil.Streams, h *host.Host, dir string, link wire.Link, timeout *time.Duration) (*cmdutil.Result, error) {
 	self := initOutput{Host: h.Name(), Fingerprint: h.Key().Fingerprint(), Key: h.Key(), Home: dir}
-	confirmed, err := joinWhenAdmitted(ctx, e, h, link, joinWait{timeout: timeout})
+	confirmed, err := joinWhenAdmitted(ctx, e, h, joinStepFor(h, link), joinWait{timeout: timeout})
 	if errors.Is(err, host.ErrUnchecked) { // a container must start during an outage too
 		e.Advise("warning: " + display.OneLine(err))
 		confirmed, err = true, nil
@@ -119,11 +119,18 @@ type joinWait struct {
 	forRelay bool           // also wait for a relay that is down from the start
 }
 
+// joinStep is one attempt at a join.
+type joinStep func(context.Context) (confirmed bool, err error)
+
+func joinStepFor(h *host.Host, link wire.Link) joinStep {
+	return func(ctx context.Context) (bool, error) { return h.JoinLink(ctx, link) }
+}
+
 // joinWhenAdmitted repeats a join while it needs approval or is rate-limited.
-func joinWhenAdmitted(ctx context.Context, e cmdutil.Streams, h *host.Host, link wire.Link, wait joinWait) (confirmed bool, err error) {
+func joinWhenAdmitted(ctx context.Context, e cmdutil.Streams, h *host.Host, join joinStep, wait joinWait) (confirmed bool, err error) {
 	started, shown := time.Now(), ""
 	for {
-		confirmed, err = h.JoinLink(ctx, link)
+		confirmed, err = join(ctx)
 		notice, pause := shown, approvalPoll
 		switch {
 		case ctx.Err() != nil:

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 	"github.com/agentmbx/agentmbx/relay/util/display"
@@ -28,6 +29,8 @@ const (
 	optionalLinkTimeout = 5 * time.Second
 	// defaultInviteLife is all that pair knows of an invite's terms, which only the relay stores.
 	defaultInviteLife = 24 * time.Hour
+	// maxLinkID is the longest argument that an error may quote.
+	maxLinkID = 16
 )
 
 // pairOutput is what `pair --json` prints. Without a token for the LAN, Token, Expires and
@@ -42,6 +45,8 @@ type pairOutput struct {
 	LinkExpires time.Time `json:"link_expires_at,omitzero"`
 	Uses        int       `json:"uses,omitempty"` // how many hosts can join this host's group with the link
 	Replaces    string    `json:"replaces,omitempty"`
+	Jobs        int       `json:"jobs,omitempty"`    // how many jobs can use a job link at once
+	LinkID      string    `json:"link_id,omitempty"` // of a job link
 }
 
 // pairCommand holds the flags and the result of pair.
@@ -53,12 +58,14 @@ type pairCommand struct {
 	group                      bool
 	uses                       int
 	replace                    string
+	jobs                       int
+	list                       bool
 	out                        pairOutput
 }
 
 func NewPair(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "pair",
+		Use:   "pair [--cancel ID]",
 		Short: "Create a link or a token for pairing another host with this one",
 		Long: `Print what another machine needs for agentmbx join. Anyone who has it can pair with this
 host, so send it privately.
@@ -69,32 +76,45 @@ invite with --invite. A token works on the LAN, and with AgentMBX 0.5.x hosts; t
 must be running on this host, because the other machine connects to it.
 
 By default a host that has a relay prints both, and using one ends the other. With --relay,
---invite, --group or --replace, standard output has only the link.
+--invite, --group, --replace or --jobs, standard output has only the link.
 
 With --group, the hosts that use the link can also mail each other. This host becomes their
 introducer: it alone adds and removes members. With --replace, a new machine takes over the
-name of a lost peer, and the members of this host's group follow.`,
+name of a lost peer, and the members of this host's group follow.
+
+With --jobs, the link is the secret of a CI pipeline, for agentmbx send --join. It lasts a
+year, and admits any number of jobs, N at once. Each is paired only with this host, and only
+until its deadline. A private relay requires an invite from invites create --jobs, and the
+link ends with it. A relay that requires accounts takes no job links.
+
+--list shows the open links. --cancel ends the one with that ID, or else all links and tokens.`,
 		Example: `  agentmbx pair
   agentmbx pair --invite - < invite.txt
   agentmbx pair --group --uses 4
   agentmbx pair --replace laptop
+  agentmbx pair --jobs 5 --invite - < invite.txt
+  agentmbx pair --cancel 3f9a1c07
   agentmbx pair --lan --ttl 1h --json`,
+		Args: cobra.MaximumNArgs(1),
 	}
+	cmdutil.Takes(cmd, cmdutil.Word)
 	c := &pairCommand{Streams: e}
-	cmd.Flags().DurationVar(&c.ttl, "ttl", 0, "how long it is valid: up to 168h for a link (default 24h), and 1h for a token (default 10m)")
+	cmd.Flags().DurationVar(&c.ttl, "ttl", 0, "how long it is valid: up to 168h for a link (default 24h), a year for a job link (the default), and 1h for a token (default 10m)")
 	cmd.Flags().BoolVar(&c.relayOnly, "relay", false, "create only a link")
 	cmd.Flags().BoolVar(&c.lanOnly, "lan", false, "create only a token")
-	cmd.Flags().BoolVar(&c.cancel, "cancel", false, "make all unused links and tokens invalid")
+	cmd.Flags().BoolVar(&c.cancel, "cancel", false, "make the link with the given ID invalid, or else all links and tokens")
+	cmd.Flags().BoolVar(&c.list, "list", false, "list the open links, with their IDs")
+	cmd.Flags().IntVar(&c.jobs, "jobs", 0, fmt.Sprintf("create a job link for this `number` of CI jobs at once, up to %d", wire.MaxLinkUses))
 	cmd.Flags().BoolVar(&c.group, "group", false, "create a link to this host's group, whose members can all mail each other")
 	cmd.Flags().IntVar(&c.uses, "uses", 1, fmt.Sprintf("how many hosts can use a group link, up to %d", wire.MaxLinkUses))
 	cmdutil.Word.FlagVar(cmd, &c.replace, "replace", "", "create a link for a machine that replaces the peer with this `name`")
 	invite := cmdutil.Word.Flag(cmd, "invite", "", "add the operator's invite, a link or `token`, to the link; - reads it from standard input")
-	cmdutil.Check(cmd, func([]string) (err error) {
+	cmdutil.Check(cmd, func(args []string) (err error) {
 		hasInvite := cmd.Flags().Changed("invite")
-		if err := c.checkTerms(cmd); err != nil {
+		if err := cmp.Or(c.checkTerms(cmd), c.checkJobsAndList(cmd, args)); err != nil {
 			return errkind.Usage(err)
 		}
-		c.relayOnly = c.relayOnly || hasInvite || c.group || c.replace != ""
+		c.relayOnly = c.relayOnly || hasInvite || c.group || c.replace != "" || c.jobs != 0
 		switch {
 		case c.relayOnly && c.lanOnly, c.cancel && c.relayOnly, c.cancel && c.lanOnly:
 			return errkind.Usage(errors.New("use only one of --lan, --cancel, and --relay or --invite"))
@@ -127,10 +147,29 @@ func (c *pairCommand) checkTerms(cmd *cobra.Command) error {
 	return nil
 }
 
-func (c *pairCommand) run(ctx context.Context, h *host.Host, _ []string) (*cmdutil.Result, error) {
+func (c *pairCommand) checkJobsAndList(cmd *cobra.Command, args []string) error {
+	given := cmd.Flags().Changed
+	switch {
+	case len(args) > 0 && !c.cancel, len(args) > 0 && len(args[0]) > maxLinkID: // it may be a link, so it is not quoted
+		return errors.New("the only argument is the ID of a link, with --cancel: see agentmbx pair --list")
+	case c.list && slices.ContainsFunc([]string{"cancel", "group", "invite", "jobs", "lan", "relay", "replace", "ttl"}, given):
+		return errors.New("--list creates and cancels nothing, so use it alone")
+	case !given("jobs"):
+		return nil
+	case slices.ContainsFunc([]string{"cancel", "group", "lan", "replace"}, given):
+		return errors.New("--jobs cannot be used with --group, --replace, --lan or --cancel")
+	case c.jobs < 1 || c.jobs > wire.MaxLinkUses:
+		return fmt.Errorf("--jobs is %d: expected 1 to %d", c.jobs, wire.MaxLinkUses)
+	}
+	return nil
+}
+
+func (c *pairCommand) run(ctx context.Context, h *host.Host, args []string) (*cmdutil.Result, error) {
+	if c.list {
+		return listLinks(ctx, h)
+	}
 	if c.cancel {
-		links, tokens, err := h.CancelPairing(ctx)
-		return cmdutil.Textf(map[string]int{"links": links, "tokens": tokens}, "cancelled %s and %s\n", display.Plural(links, "link"), display.Plural(tokens, "token")), err
+		return cancelLinks(ctx, c.Streams, h, args)
 	}
 	runs, served, err := h.DaemonRuns(ctx)
 	if err != nil {
@@ -148,6 +187,11 @@ func (c *pairCommand) run(ctx context.Context, h *host.Host, _ []string) (*cmdut
 			return nil, err
 		}
 		c.out.Token, c.out.Expires, c.out.Command = c.out.Link, c.out.LinkExpires, "agentmbx join "+c.out.Link
+		if c.jobs != 0 {
+			c.out.Command = "agentmbx send --join"
+			c.Advise(c.jobLinkAdvice())
+			return cmdutil.Lines(c.out, c.out.Link), nil
+		}
 		terms, err := c.describeTerms(ctx, h)
 		if err != nil {
 			return nil, err
@@ -212,9 +256,15 @@ func (c *pairCommand) createLink(ctx context.Context, h *host.Host, relayTimeout
 	if c.group {
 		o.GroupUses = c.uses
 	}
+	if c.jobs != 0 {
+		o.Jobs, o.Life = c.jobs, cmp.Or(c.ttl, wire.MaxJobLinkLife)
+	}
 	link, err := h.NewPairLink(ctx, o)
 	if err != nil {
 		return err
+	}
+	if c.jobs != 0 {
+		c.out.Jobs, c.out.LinkID = c.jobs, h.LinkID(link)
 	}
 	c.out.LinkExpires, c.out.Uses, c.out.Replaces = link.Host.Expires, link.Host.Uses, link.Host.Replaces
 	c.out.Link, err = link.Text()
@@ -232,6 +282,16 @@ func (c *pairCommand) linkAdvice() string {
 	}
 	if !c.out.Daemon {
 		text += "\nRun agentmbx daemon here before then, to complete the pairing."
+	}
+	return text
+}
+
+func (c *pairCommand) jobLinkAdvice() string {
+	text := fmt.Sprintf("Store the link as a secret of the pipeline, and give it to agentmbx send --join in %s.\n", config.EnvLink) +
+		fmt.Sprintf("It admits %s at once, until %s. Its ID is %s.\n", display.Plural(c.out.Jobs, "job"), c.out.LinkExpires.Local().Format("2 Jan 2006 15:04"), c.out.LinkID) +
+		"It requires agentmbx 0.13.0 or later in the jobs, on the relay and for this host's daemon."
+	if !c.out.Daemon {
+		text += "\nKeep agentmbx daemon running here, because it admits the jobs."
 	}
 	return text
 }

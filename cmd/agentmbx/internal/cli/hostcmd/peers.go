@@ -66,6 +66,9 @@ func printPeers(e cmdutil.Streams, l peerList) error {
 		if p.Pending {
 			seen += "  pairing not confirmed yet"
 		}
+		if !p.Deadline.IsZero() {
+			seen += "  a job, until " + wire.FormatTime(p.Deadline)
+		}
 		if p.Paused {
 			seen += e.Suggest("  PAUSED, because the relay reports it as stolen: see agentmbx doctor")
 		} else if p.Revoked {
@@ -117,8 +120,8 @@ On a group's introducer, this removes the host on every member, and cancels the 
 group links. On a member, it applies only there, and no list adds the host again. If you
 remove the introducer, its lists no longer apply, and the hosts that it introduced stay.
 
-To remove a CI job that was killed, add --keep-links, so that later jobs can still join.
-Anyone who has a link can then join again, so do not use it for a stolen host.`,
+--keep-links keeps the group links, as after a CI job that used one was killed. Anyone who
+has a link can then join again, so do not use it for a stolen host. Job links always stay.`,
 		Example: `  agentmbx peers remove studio
   agentmbx peers remove job-4711 --keep-links`,
 		Args: cmdutil.NArgs(1, 1, "the name of a host"),

@@ -51,11 +51,15 @@ Both exit with 6 after --timeout. A message that was stored is not withdrawn, an
 MBX_LINK as a temporary host, sends, waits and leaves. It first waits for a relay that is
 down, overloaded or in maintenance, and exits with 1 if the message never
 left. If its wait for a reply times out or is interrupted, it stops the task. After a
-signal it ends within 7 seconds. If it cannot leave, it prints the name to remove.`,
+signal it ends within 7 seconds.
+
+With a link from agentmbx pair --jobs, the job also waits for a free slot, and --timeout is
+1h by default and at most 24h. If it is killed, it is removed shortly after that time. With
+a group link, a job that is killed or cannot leave stays a member until you remove it.`,
 		Example: `  agentmbx send reviewer@studio --subject "Ready" --body "The branch is pushed."
   git diff | agentmbx send role:reviewer --subject "Please review" --kind request --wait-reply
   agentmbx send owner@laptop --subject "Build passed" --body-file report.txt --wait-sent --timeout 1m
-  MBX_LINK=$LINK agentmbx send reviewer@studio --join --subject "Please review" --body-file report.txt --wait-reply`,
+  MBX_LINK=$LINK agentmbx send reviewer@studio --join --subject "Please review" --body-file report.txt --wait-reply --raw`,
 		Args: recipientArgs,
 	}
 	cmdutil.Takes(cmd, cmdutil.Mailbox)

@@ -39,7 +39,7 @@ type job struct {
 func bindJob(s *sender, from *mailboxChoice) {
 	j, cmd := &job{sender: s, from: from}, s.cmd
 	cmd.Flags().BoolVar(&s.wait.isJob, "join", false, "join with the link in MBX_LINK as a temporary host, send, and leave; for a CI job")
-	cmdutil.Word.FlagVar(cmd, &j.name, "name", "", "with --join, the temporary host's `name` (default job- and a random suffix)")
+	cmdutil.Word.FlagVar(cmd, &j.name, "name", "", "with --join and a group link, the temporary host's `name` (default job- and a random suffix)")
 	requireWith(cmd, "name", "join", &s.wait.isJob)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !s.wait.isJob {
@@ -68,16 +68,20 @@ func (j *job) readInput() (err error) {
 	}
 	text := input.Trim(os.Getenv(config.EnvLink))
 	if text == "" || text == "-" { // readLink would read standard input, which may have the body
-		return errkind.Usage(fmt.Errorf("--join requires a link in %s: create one with agentmbx pair --group on the recipient's host", config.EnvLink))
+		return errkind.Usage(fmt.Errorf("--join requires a link in %s: create one with agentmbx pair --jobs 5 on the recipient's host", config.EnvLink))
 	}
 	if j.link, err = readLink(j.Streams, text); err != nil {
 		return fmt.Errorf("%s: %w", config.EnvLink, err)
 	}
 	switch {
 	case j.link.Host == nil:
-		return errkind.Usage(fmt.Errorf("%s is only an invite to a relay: on the recipient's host, add it to a link with agentmbx pair --group --invite INVITE", config.EnvLink))
+		return errkind.Usage(fmt.Errorf("%s is only an invite to a relay: on the recipient's host, add it to a link with agentmbx pair --jobs 5 --invite INVITE", config.EnvLink))
 	case j.link.Host.Replaces != "":
-		return errkind.Usage(fmt.Errorf("%s is a link that replaces %s: create another with agentmbx pair --group", config.EnvLink, j.link.Host.Replaces))
+		return errkind.Usage(fmt.Errorf("%s is a link that replaces %s: create another with agentmbx pair --jobs 5", config.EnvLink, j.link.Host.Replaces))
+	case j.usesJobLink():
+		if err := j.applyJobLinkRules(); err != nil {
+			return err
+		}
 	}
 	if j.draft.From, err = j.from.name(); err != nil {
 		return err
@@ -103,7 +107,7 @@ func (j *job) runInTemporaryHome(ctx context.Context, args []string) error {
 		}
 	}()
 	j.home.dir, j.home.isSet, j.home.temporary = dir, true, true
-	if err := createHostFor(exitCtx, j.Streams, j.home, j.link, j.name); err != nil {
+	if err := j.createHost(exitCtx); err != nil {
 		return hostError(err)
 	}
 	return j.home.withHost(exitCtx, nil, func(h *host.Host, _ string) error {
@@ -111,13 +115,24 @@ func (j *job) runInTemporaryHome(ctx context.Context, args []string) error {
 			return err
 		}
 		err := j.joinAndSend(ctx, h, args)
-		exit := jobExit{Streams: j.Streams, host: h, introducer: j.link.Host.Name, hasTask: j.mayHaveLeft && !j.answered}
+		exit := jobExit{Streams: j.Streams, host: h, introducer: j.link.Host.Name, hasTask: j.mayHaveLeft && !j.answered, hasDeadline: j.usesJobLink()}
 		if j.wait.on && j.sent.ID != "" && !j.answered {
 			exit.stopTask(ctx, exitCtx, j.sent.ID)
 		}
 		exit.leave(exitCtx, err)
 		return err
 	})
+}
+
+func (j *job) createHost(ctx context.Context) error {
+	if !j.usesJobLink() {
+		return createHostFor(ctx, j.Streams, j.home, j.link, j.name)
+	}
+	o, err := j.home.hostOptions()
+	if err != nil {
+		return err
+	}
+	return host.InitJob(ctx, o)
 }
 
 // tryDraft sends the draft while the temporary host has no peer. That finds any fault in its content
@@ -186,19 +201,11 @@ func failInsteadOfTimeout(err error) error {
 // join uses the link, and waits until its host has accepted this one. Until then, no peer accepts mail from it.
 func (j *job) join(ctx context.Context, h *host.Host) error {
 	fmt.Fprintf(j.Err, "joining %s as %s\n", j.link.Host.Name, h.Name())
-	began := time.Now()
-	var timeout *time.Duration
-	if j.wait.timeout > 0 {
-		timeout = &j.wait.timeout
+	use := j.joinAsMember
+	if j.usesJobLink() {
+		use = j.joinAsJob
 	}
-	confirmed, err := joinWhenAdmitted(ctx, j.Streams, h, j.link, joinWait{timeout: timeout, forRelay: true})
-	if err == nil && !confirmed {
-		wait := j.wait.start(j.Streams, func() (string, error) { return j.link.Host.Name + " to accept this host", nil })
-		if timeout != nil {
-			wait.Timeout = max(*timeout-time.Since(began), time.Millisecond)
-		}
-		err = h.WaitForJoins(ctx, *wait)
-	}
+	err := use(ctx, h)
 	switch {
 	case ctx.Err() != nil:
 		return errors.New("interrupted while joining")
@@ -207,8 +214,7 @@ func (j *job) join(ctx context.Context, h *host.Host) error {
 	case errors.Is(err, host.ErrRelayDown):
 		return fmt.Errorf("gave up after %s: %w", j.wait.timeoutText, err)
 	case errors.Is(err, host.ErrInviteRefused), errors.Is(err, host.ErrAwaitingApproval):
-		return fmt.Errorf("%w: ask the relay's operator for a new invite, run agentmbx pair --group --invite INVITE on %s for a new link, and put that in %s",
-			err, j.link.Host.Name, config.EnvLink)
+		return fmt.Errorf("%w: %s", err, j.adviseOnInvite())
 	case err != nil:
 		return err
 	}
@@ -217,4 +223,22 @@ func (j *job) join(ctx context.Context, h *host.Host) error {
 	}
 	_, err = h.JoinLink(ctx, j.link) // returns the reason for the refusal
 	return cmp.Or(err, host.ErrLinkRefused)
+}
+
+// joinAsMember uses a plain link or a group link, and waits for the reply.
+func (j *job) joinAsMember(ctx context.Context, h *host.Host) error {
+	began := time.Now()
+	var timeout *time.Duration
+	if j.wait.timeout > 0 {
+		timeout = &j.wait.timeout
+	}
+	confirmed, err := joinWhenAdmitted(ctx, j.Streams, h, joinStepFor(h, j.link), joinWait{timeout: timeout, forRelay: true})
+	if err == nil && !confirmed {
+		wait := j.wait.start(j.Streams, func() (string, error) { return j.link.Host.Name + " to accept this host", nil })
+		if timeout != nil {
+			wait.Timeout = max(*timeout-time.Since(began), time.Millisecond)
+		}
+		err = h.WaitForJoins(ctx, *wait)
+	}
+	return err
 }

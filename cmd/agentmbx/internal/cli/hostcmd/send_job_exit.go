@@ -1,6 +1,7 @@
 package hostcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,6 +27,8 @@ type jobExit struct {
 	host       *host.Host
 	introducer string
 	hasTask    bool // the message has left, and has no reply
+
+	hasDeadline bool // it has used a job link, so the relay and the introducer remove it by themselves
 }
 
 // stopTask stops the job's task, because the job will not receive its reply. It waits for the outcome
@@ -61,6 +64,10 @@ func (x jobExit) leave(ctx context.Context, jobErr error) {
 		d, err = x.withdrawRequest(ctx, err)
 	}
 	isEnrolled := d.Relay != "" && d.Enrolment != host.EnrolmentEnded && d.Enrolment != host.EnrolmentDenied
+	if x.hasDeadline {
+		x.reportDeparture(d, err, isEnrolled, hasAsked)
+		return
+	}
 	isWithdrawn := introducer.Pending && !isEnrolled // the relay drops the request of a host that has left
 	lacksNotice := slices.Contains(d.NotNotified, x.introducer) && !isWithdrawn
 	if err == nil && lacksNotice {
@@ -87,6 +94,23 @@ func (x jobExit) leave(ctx context.Context, jobErr error) {
 	}
 }
 
+// reportDeparture prints the result of leaving for a job with a deadline, which leaves nothing to do by hand.
+func (x jobExit) reportDeparture(d host.Departure, err error, isEnrolled, wasPaired bool) {
+	name := x.host.Name()
+	if x.hasTask && (err != nil || len(d.NotNotified) > 0) {
+		fmt.Fprintf(x.Err, "warning: %s could not notify %s, so its task may still run\n", name, x.introducer)
+	}
+	if err == nil && isEnrolled {
+		err = errors.New(cmp.Or(d.Problem, "the relay has not ended its enrolment"))
+	}
+	switch {
+	case err != nil:
+		fmt.Fprintf(x.Err, "warning: %s could not leave, and is removed after its deadline: %s\n", name, cmdutil.Printable(display.OneLine(err)))
+	case wasPaired:
+		fmt.Fprintln(x.Err, name+" has left")
+	}
+}
+
 // leaveWithRetries repeats an attempt to leave that the relay has failed, for up to jobLeaveTimeout.
 func (x jobExit) leaveWithRetries(ctx context.Context) (d host.Departure, err error) {
 	ctx, cancel := context.WithTimeout(ctx, jobLeaveTimeout)
@@ -107,12 +131,14 @@ func (x jobExit) leaveWithRetries(ctx context.Context) (d host.Departure, err er
 }
 
 // withdrawRequest leaves without a notice if the introducer has not accepted this host yet. That works
-// in maintenance mode, and makes the relay drop the request. For a member, it returns notifyErr.
+// in maintenance mode, and makes the relay drop the request. For a member, it returns notifyErr. A job
+// with a deadline always leaves, because the relay reports that to the introducer.
 func (x jobExit) withdrawRequest(ctx context.Context, notifyErr error) (host.Departure, error) {
 	ctx, cancel := context.WithTimeout(ctx, jobWithdrawTimeout)
 	defer cancel()
 	introducer, err := findPeer(ctx, x.host, x.introducer)
-	if err != nil || !introducer.Pending {
+	mayLeave := introducer.Pending || x.hasDeadline
+	if err != nil || !mayLeave {
 		return host.Departure{}, errors.Join(notifyErr, err)
 	}
 	return x.host.Leave(ctx, true)
