@@ -27,7 +27,7 @@ func errJobInvite(problem string) *Error {
 	return &Error{Kind: Forbidden, Code: "DENIED", Reason: wire.ReasonBadInvite, Text: problem}
 }
 
-const problemNoJobInvite = "the relay is private, so jobs need an invite"
+const problemNoJobInvite = "jobs need an invite on this private relay"
 
 // planJob completes the enrolment e if it is a job's. last is the key's enrolment or departure, or zero.
 func (r *Relay) planJob(v store.Reader, q EnrolRequest, e *store.Enrolment, last Departure) error {

@@ -120,6 +120,9 @@ func (l *Local) runSweep(ctx context.Context, t *jobs.Task) (string, error) {
 	if r.Forgotten > 0 {
 		detail += ", " + display.Plural(r.Forgotten, "host") + " forgotten"
 	}
+	if r.JobsEnded > 0 {
+		detail += ", " + display.Plural(r.JobsEnded, "CI job") + " ended"
+	}
 	if r.More {
 		detail += "; the next sweep continues"
 	}

@@ -20,15 +20,15 @@ import (
 // job, and is free again once that job is no longer a peer.
 
 // errNoJobs is followed by the reason why a relay cannot serve a job link.
-var errNoJobs = errors.New("job links do not work on this relay")
+var errNoJobs = errors.New("cannot use a job link")
 
 // checkServesJobs returns an error that matches errNoJobs unless the relay enrols jobs.
 func (s *session) checkServesJobs() error {
 	switch {
 	case s.published.issuer != "":
-		return fmt.Errorf("%w, because it requires accounts: use a group link, and give each job an account token", errNoJobs)
+		return fmt.Errorf("%w, because the relay requires accounts: use a group link, and give each job an account token", errNoJobs)
 	case !s.published.features.Jobs:
-		return fmt.Errorf("%w: they require agentmbx 0.13.0 or later there", errNoJobs)
+		return fmt.Errorf("%w, because the relay is too old: job links require agentmbx 0.13.0 or later", errNoJobs)
 	}
 	return nil
 }
@@ -42,7 +42,7 @@ func (s *session) limitToInvite(ctx context.Context, inviteID string, expires ti
 	status, responded := errors.AsType[*client.StatusError](err)
 	switch {
 	case responded && status.ReasonCode == wire.ReasonBadInvite:
-		return expires, fmt.Errorf("%w, because %s: have its operator run agentmbx relay admin invites create --jobs, and add the result with --invite",
+		return expires, fmt.Errorf("%w, because %s: have the relay's operator run agentmbx relay admin invites create --jobs, and add the result with --invite",
 			errNoJobs, display.Line(status.Reason))
 	case responded && status.Status == http.StatusForbidden:
 		return expires, fmt.Errorf("%w: %s", errNoJobs, display.Line(status.Reason))

@@ -68,7 +68,7 @@ are ignored.`,
 		if len(args) == 0 || text == "-" || strings.Contains(text, wire.InvitePrefix) || !errors.Is(notLink, wire.ErrNoLink) {
 			link, err := readLink(e, text)
 			if err == nil && link.Host != nil && link.Host.Jobs != 0 {
-				err = errkind.Usage(fmt.Errorf("this link is only for CI jobs: put it in %s for agentmbx send --join, or make another with agentmbx pair", config.EnvLink))
+				err = errkind.Usage(fmt.Errorf("this link is only for CI jobs: put it in %s for send --join, or make another with agentmbx pair", config.EnvLink))
 			}
 			if err == nil {
 				err = createHostFor(ctx, e, home, link, *name)

@@ -287,7 +287,7 @@ func (c *pairCommand) linkAdvice() string {
 }
 
 func (c *pairCommand) jobLinkAdvice() string {
-	text := fmt.Sprintf("Store the link as a secret of the pipeline, and give it to agentmbx send --join in %s.\n", config.EnvLink) +
+	text := fmt.Sprintf("Store the link as a secret of the pipeline, and give it to send --join in %s.\n", config.EnvLink) +
 		fmt.Sprintf("It admits %s at once, until %s. Its ID is %s.\n", display.Plural(c.out.Jobs, "job"), c.out.LinkExpires.Local().Format("2 Jan 2006 15:04"), c.out.LinkID) +
 		"It requires agentmbx 0.13.0 or later in the jobs, on the relay and for this host's daemon."
 	if !c.out.Daemon {
