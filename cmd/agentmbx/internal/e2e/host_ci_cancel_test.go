@@ -17,13 +17,27 @@ import (
 )
 
 // The manual's job runs on a private relay with default limits, 100 ms away. A third of the jobs are cancelled
-// at various stages, and a few are killed. Every task has one outcome, only the killed jobs stay members, and
-// later jobs still join once those are removed.
+// at various stages, and one is killed. Every task has one outcome, and only the killed job keeps its slot.
 //
 //test:realclock
 func TestCancelledAndKilledCIJobs(t *testing.T) {
+	p := newPipeline(t, manualRecipe(t))
+	p.link = newJobLink(p.studio, p.newInvite("--jobs"), ciJobsAtOnce)
+	jobs := envInt(t, "MBX_TEST_CI_JOBS", 10)
+	p.killEvery = jobs
+	p.runJobs(0, jobs)
+	p.awaitIdle()
+	testkit.EqualSlices(t, "the jobs of the link", jobsOfLink(p.studio), p.killed)
+	p.wantOneOutcomeEach(jobs)
+}
+
+// With a group link, the killed jobs stay members, and later jobs still join once those are removed.
+//
+//test:realclock
+func TestCancelledAndKilledGroupJobs(t *testing.T) {
 	const usesPerLink = 20
-	p := newPipeline(t)
+	p := newPipeline(t, groupRecipe)
+	p.killEvery = 24
 	jobs := envInt(t, "MBX_TEST_CI_JOBS", 10)
 	for first := 0; first < jobs; first += usesPerLink {
 		p.renewLink()
@@ -33,7 +47,11 @@ func TestCancelledAndKilledCIJobs(t *testing.T) {
 		p.runJobs(last, last+1)
 	}
 	p.removeKilled()
+	p.wantOneOutcomeEach(jobs)
+}
 
+func (p *pipeline) wantOneOutcomeEach(jobs int) {
+	t := p.t
 	const tasks = "SELECT m.origin FROM messages m JOIN deliveries d ON d.msg = m.id WHERE m.subject = 'Please review'"
 	const replies = "(SELECT count(*) FROM messages r WHERE r.origin = '' AND CAST(r.envelope AS TEXT) ->> 'reply_to' = m.id)"
 	testkit.EqualSlices(t, "tasks without exactly one outcome", p.studio.column[string](tasks+" AND NOT (d.state = 'acked' AND "+replies+" = 1)"), nil)
@@ -45,9 +63,11 @@ func TestCancelledAndKilledCIJobs(t *testing.T) {
 // pipeline runs CI jobs against a worker on studio.
 type pipeline struct {
 	*ciGroup
-	studio   *homeDir
-	storeDir string
-	link     string
+	studio    *homeDir
+	storeDir  string
+	recipe    string
+	link      string
+	killEvery int // job 1 is killed, and each that is a multiple of this later
 
 	mu        sync.Mutex
 	cancelled int
@@ -55,9 +75,9 @@ type pipeline struct {
 	slowest   time.Duration
 }
 
-func newPipeline(t *testing.T) *pipeline {
+func newPipeline(t *testing.T, recipe string) *pipeline {
 	t.Parallel()
-	p := &pipeline{studio: newHome(t, "studio"), storeDir: t.TempDir()}
+	p := &pipeline{studio: newHome(t, "studio"), storeDir: t.TempDir(), recipe: recipe}
 	p.ciGroup = &ciGroup{t: t, introducer: p.studio}
 	relay := startRelay(t, plainProgram(t, []string{"MBX_RELAY_AUTHORITY=approval"}, "relay", "serve", "--store-dir", p.storeDir, "--port", "0"))
 	url := "http://" + testkit.DelayingProxy(t, strings.TrimPrefix(relay.awaitServing().url, "http://"))
@@ -70,13 +90,15 @@ func newPipeline(t *testing.T) *pipeline {
 	return p
 }
 
-func (p *pipeline) newInvite() string {
-	code, out, errw := runOnStore(p.t, p.storeDir, "relay", "admin", "invites", "create", "--uses", "20", "--expires", "7d")
+func (p *pipeline) newInvite(flags ...string) string {
+	code, out, errw := runOnStore(p.t, p.storeDir, append([]string{"relay", "admin", "invites", "create"}, flags...)...)
 	testkit.Equal(p.t, "exit code of invites create: "+errw, code, 0)
 	return strings.TrimSpace(out)
 }
 
-func (p *pipeline) renewLink() { p.link = p.newAgedLink(20, "--invite", p.newInvite()) }
+func (p *pipeline) renewLink() {
+	p.link = p.newAgedLink(20, "--invite", p.newInvite("--uses", "20", "--expires", "7d"))
+}
 
 // runJobs runs the jobs with the IDs from first up to, but not including, end.
 func (p *pipeline) runJobs(first, end int) {
@@ -87,10 +109,10 @@ func (p *pipeline) runJobs(first, end int) {
 		switch {
 		case id%3 == 0:
 			run, report = p.cancel, "hang"
-		case id%24 == 1:
+		case id%p.killEvery == 1:
 			run = p.kill
 		}
-		cmd := ciStep(p.t, manualRecipe(p.t), p.link, id, report)
+		cmd := ciStep(p.t, p.recipe, p.link, id, report)
 		jobs.Go(func() error {
 			job := testkit.Start(p.t, cmd)
 			if err := run(job, id); err != nil {
@@ -131,8 +153,8 @@ func (p *pipeline) hasTaskArrived(_ *testkit.Process, name string) bool {
 
 // await waits until a job has reached a stage, or has ended.
 func (p *pipeline) await(job *testkit.Process, id int, stage jobStage) {
-	name := fmt.Sprint("job-", id)
-	testkit.WaitUntil(p.t, name+" has reached its stage", func() bool { return job.Exited() || stage(job, name) })
+	name := jobName(job)
+	testkit.WaitUntil(p.t, fmt.Sprintf("job %d has reached its stage", id), func() bool { return job.Exited() || stage(job, name) })
 }
 
 // cancel sends the signals of GitHub's runner. Each cancelled job gets them at the next of four stages.
@@ -167,19 +189,23 @@ func (p *pipeline) kill(job *testkit.Process, id int) error {
 	<-job.Done
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.killed = append(p.killed, fmt.Sprint("job-", id))
+	p.killed = append(p.killed, jobName(job))
 	return nil
 }
 
-// removeKilled waits until the killed jobs are the only members and all tasks have ended, and removes those jobs.
-func (p *pipeline) removeKilled() {
+// awaitIdle waits until the killed jobs are the only peers and all tasks have ended.
+func (p *pipeline) awaitIdle() {
 	slices.Sort(p.killed)
-	testkit.WaitUntil(p.t, fmt.Sprint("the members are ", p.killed), func() bool {
+	testkit.WaitUntil(p.t, fmt.Sprint("the peers are ", p.killed), func() bool {
 		return slices.Equal(p.studio.column[string]("SELECT name FROM peers ORDER BY name"), p.killed)
 	})
 	testkit.WaitUntil(p.t, "the worker's mailbox is empty", func() bool {
 		return p.studio.column[int]("SELECT count(*) FROM deliveries WHERE mailbox = 'reviewer' AND state <> 'acked'")[0] == 0
 	})
+}
+
+func (p *pipeline) removeKilled() {
+	p.awaitIdle()
 	for _, name := range p.killed {
 		p.studio.run("peers", "remove", name, "--keep-links")
 	}

@@ -21,8 +21,36 @@ import (
 
 const ciJobsAtOnce = 5
 
-// The manual's CI job gets its reply, and leaves nothing behind on any member. So does the job of 0.11.0's manual.
+// The manual's jobs outnumber the slots of their link. Each gets its own reply, and leaves nothing behind.
 func TestCIRecipe(t *testing.T) {
+	r := newJobLinkRig(t, ciJobsAtOnce)
+	startEchoWorker(r.studio)
+	jobs := envInt(t, "MBX_TEST_CI_JOBS", ciJobsAtOnce+2)
+	var running errgroup.Group
+	running.SetLimit(2 * ciJobsAtOnce)
+	for id := range jobs {
+		report := fmt.Sprintf("the report of job %d.", id)
+		var progress strings.Builder
+		cmd := ciStep(t, manualRecipe(t), r.link, id, report)
+		cmd.Stderr = &progress
+		running.Go(func() error {
+			out, err := cmd.Output()
+			leftCleanly := strings.Contains(progress.String(), " has left") && !strings.Contains(progress.String(), "warning")
+			if err != nil || string(out) != report || !leftCleanly {
+				return fmt.Errorf("job %d: got %v, %q and\n%s\nwant only its answer, and a clean departure", id, err, out, &progress)
+			}
+			return nil
+		})
+	}
+	testkit.NoError(t, running.Wait())
+	r.wantNoJobs()
+	testkit.EqualSlices(t, "open mail", r.studio.column[string](unackedSubjects), nil)
+	wantHealthy(r.studio)
+	wantAckedAnswers(r.studio, jobs)
+}
+
+// The jobs in the manuals of 0.11.0 and 0.12.0 get their replies, and leave nothing behind on any member.
+func TestCIRecipesForGroupLinks(t *testing.T) {
 	t.Parallel()
 	for _, introducer := range []string{"studio", "desk"} { // the worker is on studio
 		t.Run("a link from "+introducer, func(t *testing.T) {
@@ -132,8 +160,13 @@ func manualRecipe(t *testing.T) string {
 	return recipe[1]
 }
 
-// releasedRecipe is the script in the manual of 0.11.0.
-const releasedRecipe = `MBX_HOME=$(mktemp -d) && export MBX_HOME || exit 1
+// groupRecipe is the script in the manual of 0.12.0.
+const groupRecipe = `MBX_LINK=$LINK exec agentmbx send reviewer@studio --join --name "job-$JOB_ID" \
+  --subject "Please review" --body-file report.txt --wait-reply --raw --timeout 30m
+`
+
+// joinAndLeaveRecipe is the script in the manual of 0.11.0.
+const joinAndLeaveRecipe = `MBX_HOME=$(mktemp -d) && export MBX_HOME || exit 1
 trap 'agentmbx leave --yes' EXIT
 trap 'exit 1' INT TERM
 agentmbx join "$LINK" --name "job-$JOB_ID" &&
@@ -150,15 +183,15 @@ func ciStep(t *testing.T, recipe, link string, id int, report string) *exec.Cmd 
 	return cmd
 }
 
-// runJobs runs n jobs with one link. Every third uses the released recipe.
+// runJobs runs n jobs with one link. Every third uses the recipe of 0.11.0.
 func (g *ciGroup) runJobs(first, n int) {
 	t, link := g.t, g.newAgedLink(n)
 	var jobs errgroup.Group
 	jobs.SetLimit(ciJobsAtOnce)
 	for id := first; id < first+n; id++ {
-		recipe, farewell := manualRecipe(t), fmt.Sprintf("job-%d has left", id)
+		recipe, farewell := groupRecipe, fmt.Sprintf("job-%d has left", id)
 		if id%3 == 2 {
-			recipe, farewell = releasedRecipe, "the name is free"
+			recipe, farewell = joinAndLeaveRecipe, "the name is free"
 		}
 		report := fmt.Sprintf("the report of job %d.", id)
 		cmd := ciStep(t, recipe, link, id, report)
@@ -187,25 +220,36 @@ func (g *ciGroup) awaitAgreement() {
 	})
 }
 
+const unackedSubjects = "SELECT m.subject FROM deliveries d JOIN messages m ON m.id = d.msg WHERE d.state <> 'acked'"
+
 func (g *ciGroup) wantClean(jobs int) {
 	t := g.t
 	g.awaitAgreement()
-	const open = "SELECT m.subject FROM deliveries d JOIN messages m ON m.id = d.msg WHERE d.state <> 'acked'"
 	joined := fmt.Sprintf("Pairing link: %d joined, 0 refused", len(g.members)-1+jobs)
-	testkit.WaitUntil(t, "the alert about the last job", func() bool { return len(g.introducer.column[string](open+" AND m.subject = ?", joined)) > 0 })
+	testkit.WaitUntil(t, "the alert about the last job", func() bool { return len(g.introducer.column[string](unackedSubjects+" AND m.subject = ?", joined)) > 0 })
 	for name, h := range g.members {
 		var want []string
 		if h == g.introducer {
 			want = []string{joined}
 		}
-		testkit.EqualSlices(t, "open mail at "+name, h.column[string](open), want)
-		for _, c := range decode[host.Diagnosis](t, runToEnd(t, h.command("doctor", "--json"))).Checks {
-			if c.Level == host.LevelWarn || c.Level == host.LevelFail {
-				t.Errorf("doctor at %s: %+v", name, c)
-			}
+		testkit.EqualSlices(t, "open mail at "+name, h.column[string](unackedSubjects), want)
+		wantHealthy(h)
+	}
+	wantAckedAnswers(g.members["studio"], jobs)
+}
+
+func wantHealthy(h *homeDir) {
+	h.t.Helper()
+	for _, c := range decode[host.Diagnosis](h.t, runToEnd(h.t, h.command("doctor", "--json"))).Checks {
+		if c.Level == host.LevelWarn || c.Level == host.LevelFail {
+			h.t.Errorf("doctor at %s: %+v", h.name, c)
 		}
 	}
-	studio := g.members["studio"]
+}
+
+func wantAckedAnswers(studio *homeDir, jobs int) {
+	t := studio.t
+	t.Helper()
 	testkit.Equal(t, "answers", studio.column[int]("SELECT count(*) FROM messages WHERE origin = '' AND kind = 'reply'")[0], jobs)
 	testkit.Equal(t, "acked answers", studio.column[int]("SELECT count(*) FROM confirmations WHERE state = 'acked'")[0], jobs)
 }

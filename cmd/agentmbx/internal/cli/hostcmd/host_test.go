@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/host"
@@ -63,6 +66,16 @@ func TestHostErrorCodes(t *testing.T) {
 			if got := cmdutil.ExitCode(hostError(err)); got != want {
 				t.Errorf("%v: got %d; want %d", err, got, want)
 			}
+		}
+	}
+}
+
+func TestJobTimesOutBeforeItsDeadline(t *testing.T) {
+	const longest = wire.MaxJobLife - jobExitTime
+	for given, want := range map[time.Duration]time.Duration{0: time.Hour, time.Minute: time.Minute, longest: longest, wire.MaxJobLife: longest} {
+		j := job{sender: &sender{cmd: &cobra.Command{}, wait: &waitFlags{timeout: given}}}
+		if err := j.applyJobLinkRules(); err != nil || j.wait.timeout != want {
+			t.Errorf("--timeout %s: got %s and %v; want %s", given, j.wait.timeout, err, want)
 		}
 	}
 }

@@ -29,8 +29,6 @@ const (
 	optionalLinkTimeout = 5 * time.Second
 	// defaultInviteLife is all that pair knows of an invite's terms, which only the relay stores.
 	defaultInviteLife = 24 * time.Hour
-	// maxLinkID is the longest argument that an error may quote.
-	maxLinkID = 16
 )
 
 // pairOutput is what `pair --json` prints. Without a token for the LAN, Token, Expires and
@@ -95,7 +93,7 @@ link ends with it. A relay that requires accounts takes no job links.
   agentmbx pair --jobs 5 --invite - < invite.txt
   agentmbx pair --cancel 3f9a1c07
   agentmbx pair --lan --ttl 1h --json`,
-		Args: cobra.MaximumNArgs(1),
+		Args: linkIDArgs,
 	}
 	cmdutil.Takes(cmd, cmdutil.Word)
 	c := &pairCommand{Streams: e}
@@ -109,9 +107,9 @@ link ends with it. A relay that requires accounts takes no job links.
 	cmd.Flags().IntVar(&c.uses, "uses", 1, fmt.Sprintf("how many hosts can use a group link, up to %d", wire.MaxLinkUses))
 	cmdutil.Word.FlagVar(cmd, &c.replace, "replace", "", "create a link for a machine that replaces the peer with this `name`")
 	invite := cmdutil.Word.Flag(cmd, "invite", "", "add the operator's invite, a link or `token`, to the link; - reads it from standard input")
-	cmdutil.Check(cmd, func(args []string) (err error) {
+	cmdutil.Check(cmd, func([]string) (err error) {
 		hasInvite := cmd.Flags().Changed("invite")
-		if err := cmp.Or(c.checkTerms(cmd), c.checkJobsAndList(cmd, args)); err != nil {
+		if err := cmp.Or(c.checkTerms(cmd), c.checkJobsAndList(cmd)); err != nil {
 			return errkind.Usage(err)
 		}
 		c.relayOnly = c.relayOnly || hasInvite || c.group || c.replace != "" || c.jobs != 0
@@ -147,11 +145,9 @@ func (c *pairCommand) checkTerms(cmd *cobra.Command) error {
 	return nil
 }
 
-func (c *pairCommand) checkJobsAndList(cmd *cobra.Command, args []string) error {
+func (c *pairCommand) checkJobsAndList(cmd *cobra.Command) error {
 	given := cmd.Flags().Changed
 	switch {
-	case len(args) > 0 && !c.cancel, len(args) > 0 && len(args[0]) > maxLinkID: // it may be a link, so it is not quoted
-		return errors.New("the only argument is the ID of a link, with --cancel: see agentmbx pair --list")
 	case c.list && slices.ContainsFunc([]string{"cancel", "group", "invite", "jobs", "lan", "relay", "replace", "ttl"}, given):
 		return errors.New("--list creates and cancels nothing, so use it alone")
 	case !given("jobs"):

@@ -2,9 +2,13 @@ package hostcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
+
+	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/host"
@@ -42,6 +46,20 @@ func describeLinkState(link host.LinkInfo) string {
 		return "replaces " + link.Replaces
 	}
 	return display.Plural(link.Slots, "use") + " left"
+}
+
+var linkID = regexp.MustCompile(`^[0-9a-fA-F]{8}$`)
+
+// linkIDArgs accepts one ID after --cancel. Its error quotes nothing, because an argument may be a link or a token.
+func linkIDArgs(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
+	cancels, err := cmd.Flags().GetBool("cancel")
+	if !cancels || len(args) > 1 || !linkID.MatchString(input.Trim(args[0])) {
+		return errors.New("the only argument is the ID of one link, with --cancel: see agentmbx pair --list")
+	}
+	return err
 }
 
 // cancelledLinks is what `pair --cancel --json` prints.

@@ -70,11 +70,12 @@ func (j *job) readInput() (err error) {
 	if text == "" || text == "-" { // readLink would read standard input, which may have the body
 		return errkind.Usage(fmt.Errorf("--join requires a link in %s: create one with agentmbx pair --jobs 5 on the recipient's host", config.EnvLink))
 	}
-	if j.link, err = readLink(j.Streams, text); err != nil {
+	isInviteToken := strings.Contains(text, wire.InvitePrefix)
+	if j.link, err = readLink(j.Streams, text); err != nil && !isInviteToken {
 		return fmt.Errorf("%s: %w", config.EnvLink, err)
 	}
 	switch {
-	case j.link.Host == nil:
+	case err != nil, j.link.Host == nil:
 		return errkind.Usage(fmt.Errorf("%s is only an invite to a relay: on the recipient's host, add it to a link with agentmbx pair --jobs 5 --invite INVITE", config.EnvLink))
 	case j.link.Host.Replaces != "":
 		return errkind.Usage(fmt.Errorf("%s is a link that replaces %s: create another with agentmbx pair --jobs 5", config.EnvLink, j.link.Host.Replaces))

@@ -44,13 +44,14 @@ func (j *job) applyJobLinkRules() (err error) {
 		j.wait.timeoutText = defaultJobTimeout
 		j.wait.timeout, err = time.ParseDuration(defaultJobTimeout)
 	}
+	j.wait.timeout = min(j.wait.timeout, wire.MaxJobLife-jobExitTime) // after its deadline, a job cannot stop its task
 	return err
 }
 
 // joinAsJob waits for a free slot, and until the link's host has accepted this job.
 func (j *job) joinAsJob(ctx context.Context, h *host.Host) error {
 	began := time.Now()
-	join, err := h.JoinAsJob(j.link, began.Add(min(j.wait.timeout+jobExitTime, wire.MaxJobLife)))
+	join, err := h.JoinAsJob(j.link, began.Add(j.wait.timeout+jobExitTime))
 	if err != nil {
 		return err
 	}
