@@ -118,9 +118,8 @@ func TestJobCancelledDuringMaintenanceFreesItsSlot(t *testing.T) {
 	wantSubstrings(t, job.Output.String(), "could not notify studio, so its task may still run", " has left")
 	r.wantNotListed("hosts list", jobName(job.Process))
 	r.admin("maintenance off --reason test --yes")
-	r.worker.Stop()
-	r.studio.startWork(echoOrHang)
-	r.wantSlotFree()
+	runToEnd(t, r.job("text", "--timeout", "3m")).want(t, 0, "sent to") // the worker is still busy, so it awaits no reply
+	r.wantNoJobs()
 }
 
 func TestCancelledJobEndsInTimeWithoutItsRelay(t *testing.T) {

@@ -287,7 +287,7 @@ func (c *pairCommand) jobLinkAdvice() string {
 		fmt.Sprintf("It admits %s at once, until %s. Its ID is %s.\n", display.Plural(c.out.Jobs, "job"), c.out.LinkExpires.Local().Format("2 Jan 2006 15:04"), c.out.LinkID) +
 		"It requires agentmbx 0.13.0 or later in the jobs, on the relay and for this host's daemon."
 	if !c.out.Daemon {
-		text += "\nKeep agentmbx daemon running here, because it admits the jobs."
+		text += "\nRun agentmbx daemon here and keep it running, because it admits the jobs."
 	}
 	return text
 }

@@ -94,9 +94,14 @@ func (j *job) readInput() (err error) {
 func (j *job) runInTemporaryHome(ctx context.Context, args []string) error {
 	ctx, stop := cmdutil.SurviveSignals(ctx)
 	defer stop()
-	exitCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	exitCtx, cancel := withGrace(ctx, signalGrace)
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(signalGrace, cancel) })()
+	retryGrace := signalGrace
+	if j.usesJobLink() {
+		retryGrace -= jobWithdrawReserve
+	}
+	retryCtx, endRetries := withGrace(ctx, retryGrace)
+	defer endRetries()
 
 	dir, err := os.MkdirTemp("", "agentmbx-job-")
 	if err != nil {
@@ -120,9 +125,19 @@ func (j *job) runInTemporaryHome(ctx context.Context, args []string) error {
 		if j.wait.on && j.sent.ID != "" && !j.answered {
 			exit.stopTask(ctx, exitCtx, j.sent.ID)
 		}
-		exit.leave(exitCtx, err)
+		exit.leave(exitCtx, retryCtx, err)
 		return err
 	})
+}
+
+// withGrace returns a context that ends some time after ctx.
+func withGrace(ctx context.Context, grace time.Duration) (context.Context, context.CancelFunc) {
+	later, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(grace, cancel) })
+	return later, func() {
+		stop()
+		cancel()
+	}
 }
 
 func (j *job) createHost(ctx context.Context) error {

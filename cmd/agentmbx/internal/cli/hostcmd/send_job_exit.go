@@ -19,6 +19,10 @@ const (
 	jobLeaveTimeout    = 30 * time.Second // covers a restart of the relay
 	jobWithdrawTimeout = 10 * time.Second
 	jobLeavePause      = time.Second
+
+	// jobWithdrawReserve is the part of signalGrace that a job with a deadline keeps for leaving without
+	// a notice. Otherwise a job that is cancelled during maintenance would keep its slot.
+	jobWithdrawReserve = 2500 * time.Millisecond
 )
 
 // jobExit cleans up after a job. Its failures are warnings, because the job already has its result.
@@ -52,14 +56,15 @@ func (x jobExit) stopTask(ctx, exitCtx context.Context, id string) {
 	fmt.Fprintln(x.Err, "stopping the task")
 }
 
-// leave leaves, and prints what remains to do if that fails. jobErr is the job's result.
-func (x jobExit) leave(ctx context.Context, jobErr error) {
+// leave leaves, and prints what remains to do if that fails. It stops repeating its notice when retryCtx
+// ends. jobErr is the job's result.
+func (x jobExit) leave(ctx, retryCtx context.Context, jobErr error) {
 	if !x.host.HasTriedToEnrol() {
 		return
 	}
 	introducer, errPeer := findPeer(context.WithoutCancel(ctx), x.host, x.introducer)
 	hasAsked := introducer.Name != "" || errPeer != nil
-	d, err := x.leaveWithRetries(ctx)
+	d, err := x.leaveWithRetries(ctx, retryCtx)
 	if errors.Is(err, host.ErrCannotNotify) && ctx.Err() == nil {
 		d, err = x.withdrawRequest(ctx, err)
 	}
@@ -112,13 +117,15 @@ func (x jobExit) reportDeparture(d host.Departure, err error, isEnrolled, wasPai
 }
 
 // leaveWithRetries repeats an attempt to leave that the relay has failed, for up to jobLeaveTimeout.
-func (x jobExit) leaveWithRetries(ctx context.Context) (d host.Departure, err error) {
+func (x jobExit) leaveWithRetries(ctx, retryCtx context.Context) (d host.Departure, err error) {
 	ctx, cancel := context.WithTimeout(ctx, jobLeaveTimeout)
 	defer cancel()
+	retryCtx, endRetries := context.WithTimeout(retryCtx, jobLeaveTimeout)
+	defer endRetries()
 	for {
 		d, err = x.host.Leave(ctx, false)
 		mayRecover := errors.Is(err, host.ErrCannotNotify) && !errors.Is(err, host.ErrNotEnrolled)
-		if !mayRecover || backoff.Sleep(ctx, jobLeavePause) != nil {
+		if !mayRecover || backoff.Sleep(retryCtx, jobLeavePause) != nil {
 			break
 		}
 	}
