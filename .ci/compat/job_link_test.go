@@ -75,9 +75,8 @@ func (s *sandbox) wantFailure(code int, text, line string, args ...string) {
 	s.t.Helper()
 	cmd := s.command(line, args...)
 	out, err := cmd.CombinedOutput()
-	s.t.Logf("%s: %s", line, out)
 	if cmd.ProcessState.ExitCode() != code || !strings.Contains(string(out), text) {
-		s.t.Errorf("%s: got %v; want exit code %d and %q", line, err, code, text)
+		s.t.Errorf("%s: got %v and\n%s\nwant exit code %d and %q", line, err, out, code, text)
 	}
 }
 
@@ -86,7 +85,7 @@ func TestJobLinksRequireANewRelay(t *testing.T) {
 	p := newPrivateRelay(t, release)
 	p.studio.wantFailure(3, "job links require agentmbx 0.13.0", "pair --jobs 5")
 	for _, flags := range []string{"", "--dry-run", "--expires 7d"} {
-		p.using(current).wantFailure(1, "0.13.0", "relay admin invites create --jobs "+flags)
+		p.using(current).wantFailure(2, "upgrade the relay from 0.12.0 to 0.13.0", "relay admin invites create --jobs "+flags)
 	}
 	if got := listAt(p.studio.json("pair --list"), "links"); len(got) > 0 {
 		t.Errorf("got the links %v; want none", got)
@@ -96,12 +95,13 @@ func TestJobLinksRequireANewRelay(t *testing.T) {
 	}
 }
 
+// The release cannot parse the terms of a job link.
 func TestReleaseRefusesAJobLink(t *testing.T) {
 	t.Parallel()
 	p := newJobPipeline(t)
 	job, send := p.job(release)
-	job.wantFailure(2, "upgrade", send)
-	job.wantFailure(2, "upgrade", "join --name old", p.link)
+	job.wantFailure(2, "the link is incomplete or was changed", send)
+	job.wantFailure(2, "the link is incomplete or was changed", "join --name old", p.link)
 	p.wantOnlyStudioEnrolled()
 	if got := listAt(p.json("relay admin hosts pending"), "items"); len(got) > 0 {
 		t.Errorf("got the pending hosts %v; want none", got)
@@ -116,7 +116,6 @@ func TestJobLinkSurvivesARollbackOfTheRelay(t *testing.T) {
 
 	p.serve(release)
 	syncHosts(p.studio)
-	t.Log(p.run("relay admin invites list"))
 	newHost(t, release, "guest").wantFailure(3, "the invite is spent", "relay set", p.relay.url(), "--invite", p.invite)
 	job, send := p.job(current)
 	job.wantFailure(3, "0.13.0", send)
