@@ -97,7 +97,7 @@ link ends with it. A relay that requires accounts takes no job links.
 	}
 	cmdutil.Takes(cmd, cmdutil.Word)
 	c := &pairCommand{Streams: e}
-	cmd.Flags().DurationVar(&c.ttl, "ttl", 0, "how long it is valid: up to 168h for a link (default 24h), a year for a job link (the default), and 1h for a token (default 10m)")
+	cmd.Flags().DurationVar(&c.ttl, "ttl", 0, "how long it is valid: up to 7d for a link, 365d for a job link and 1h for a token (default 24h, 365d and 10m)")
 	cmd.Flags().BoolVar(&c.relayOnly, "relay", false, "create only a link")
 	cmd.Flags().BoolVar(&c.lanOnly, "lan", false, "create only a token")
 	cmd.Flags().BoolVar(&c.cancel, "cancel", false, "make the link with the given ID invalid, or else all links and tokens")
@@ -184,7 +184,7 @@ func (c *pairCommand) run(ctx context.Context, h *host.Host, args []string) (*cm
 		}
 		c.out.Token, c.out.Expires, c.out.Command = c.out.Link, c.out.LinkExpires, "agentmbx join "+c.out.Link
 		if c.jobs != 0 {
-			c.out.Command = "agentmbx send --join"
+			c.out.Command = "agentmbx send RECIPIENT --join --subject SUBJECT"
 			c.Advise(c.jobLinkAdvice())
 			return cmdutil.Lines(c.out, c.out.Link), nil
 		}

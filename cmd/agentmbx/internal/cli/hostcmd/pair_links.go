@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
 	"time"
 
@@ -48,18 +47,19 @@ func describeLinkState(link host.LinkInfo) string {
 	return display.Plural(link.Slots, "use") + " left"
 }
 
-var linkID = regexp.MustCompile(`^[0-9a-fA-F]{8}$`)
-
-// linkIDArgs accepts one ID after --cancel. Its error quotes nothing, because an argument may be a link or a token.
+// linkIDArgs accepts one ID after --cancel. Its errors quote no link or token.
 func linkIDArgs(cmd *cobra.Command, args []string) error {
-	if len(args) == 0 {
-		return nil
+	const longestQuoted = 16
+	for _, arg := range args {
+		_, notToken := wire.NormalizeToken(arg)
+		if word := input.Trim(arg); word == "" || len(word) > longestQuoted || notToken == nil {
+			return errors.New("the only argument is the ID of one link, with --cancel: see agentmbx pair --list")
+		}
 	}
-	cancels, err := cmd.Flags().GetBool("cancel")
-	if !cancels || len(args) > 1 || !linkID.MatchString(input.Trim(args[0])) {
-		return errors.New("the only argument is the ID of one link, with --cancel: see agentmbx pair --list")
+	if cancels, _ := cmd.Flags().GetBool("cancel"); !cancels { // the flag exists
+		return cmdutil.NoArgs(cmd, args)
 	}
-	return err
+	return cmdutil.NArgs(0, 1, "")(cmd, args)
 }
 
 // cancelledLinks is what `pair --cancel --json` prints.

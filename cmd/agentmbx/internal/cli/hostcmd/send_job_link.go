@@ -111,10 +111,11 @@ func (j *job) explainJobTimeout(pending error) error {
 
 // adviseOnInvite returns the next step after the relay has refused the link's invite.
 func (j *job) adviseOnInvite() string {
-	invite, terms := "a new invite", "--group"
+	name := j.link.Host.Name
 	if j.usesJobLink() {
-		invite, terms = "a new invite for jobs", fmt.Sprint("--jobs ", j.link.Host.Jobs)
+		return fmt.Sprintf("ask the relay's operator for a new invite for jobs, run agentmbx pair --jobs %d --invite INVITE on %s for a new link, and put that in %s",
+			j.link.Host.Jobs, name, config.EnvLink)
 	}
-	return fmt.Sprintf("ask the relay's operator for %s, run agentmbx pair %s --invite INVITE on %s for a new link, and put that in %s",
-		invite, terms, j.link.Host.Name, config.EnvLink)
+	return fmt.Sprintf("ask the relay's operator for a new invite, run agentmbx pair --group --invite INVITE on %s for a new link, and put that in %s",
+		name, config.EnvLink)
 }
