@@ -59,6 +59,7 @@ func TestMalformedFactsAreReadAsDeclared(t *testing.T) {
 				"groups":              func() bool { return reportsDamage(LoadGroups(tx)) },
 				"pairings":            func() bool { return reportsDamage(LoadPairings(tx)) },
 				"pairings with terms": func() bool { return reportsDamage(LoadPairings(tx)) },
+				"job links":           func() bool { return reportsDamage(LoadPairings(tx)) },
 				"mail x lease x":      func() bool { return reportsDamage(LeaseOn("x", "x").Load(tx)) },
 				"mail x awaited x":    func() bool { return reportsDamage(LeaseOnReplies("x", "x").Load(tx)) },
 				"mail x answer x":     func() bool { return reportsDamage(AnswerTo("x", "x").Load(tx)) },
