@@ -354,11 +354,11 @@ func TestPausedJobEndsAndItsMailStaysWithheld(t *testing.T) {
 	home.wantJobs()
 	home.wantPaused(job.Name(), true)
 	home.wantOffered()
-	next := home.admit(link)
+	home.w.newJob(link, jobLife).wantAdvanceError(ErrInviteRefused, "revoked") // the thief may have the link
 
 	testkit.Equal(t, "the resumption", home.resume(job.testHost), Resumption{Released: 1, Left: true})
 	home.wantOffered(task)
-	home.wantJobs(next)
+	home.wantJobs()
 }
 
 func TestJobCannotRotateItsKey(t *testing.T) {

@@ -8,13 +8,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func (h *testHost) wantNoLinkWarning(when string) {
-	h.w.t.Helper()
-	testkit.Equal(h.w.t, "warnings "+when, len(checksOf(h.doctor(), LevelWarn, "pairing")), 0)
-}
-
 // The slots of used-up links make way for new ones, while the previous link still works.
-func TestLinksForJobsCanBeRenewedForEver(t *testing.T) {
+func TestGroupLinksCanBeRenewedForEver(t *testing.T) {
 	skipBulkTest(t)
 	home, jobs := newWorld(t).host("home"), 0
 	run := func(link wire.Link, n int) {
@@ -25,32 +20,14 @@ func TestLinksForJobsCanBeRenewedForEver(t *testing.T) {
 	}
 	link := home.linkWith(LinkOptions{GroupUses: 20})
 	for range 3 {
-		run(link, 14)
-		home.wantNoLinkWarning("with 6 uses left")
-		run(link, 1)
-		hasCheck(t, home.doctor(), LevelWarn, "pairing", "5 uses left", "--uses 20")
+		run(link, 15)
+		noCheck(t, home.doctor(), LevelWarn, "pairing")
 		next := home.linkWith(LinkOptions{GroupUses: 20})
-		home.wantNoLinkWarning("after the renewal")
 		run(link, 5)
 		link = next
 	}
 	home.wantPeers()
 	testkit.Equal(t, "departures", home.count("audit WHERE event = 'peer.left'"), jobs)
-}
-
-func TestDoctorWarnsBeforeALinkForJobsExpires(t *testing.T) {
-	w := newWorld(t)
-	home := w.host("home")
-	link := home.linkWith(LinkOptions{GroupUses: 20})
-	w.host("laptop").useLink(link)
-	home.tick()
-	w.clock.Advance(LinkLife * 4 / 5)
-	home.wantNoLinkWarning("if only a lasting member has used the link")
-	runJob("job", link, home)
-	hasCheck(t, home.doctor(), LevelWarn, "pairing", "18 uses left", "expires in")
-	w.clock.Advance(LinkLife / 2)
-	home.wantNoLinkWarning("after it has expired")
-	hasCheck(t, home.doctor(), LevelInfo, "pairing", "has expired")
 }
 
 func TestTooManyLinksNamesTheFreeUses(t *testing.T) {

@@ -37,7 +37,7 @@ func TestOneJobLinkServesAPipeline(t *testing.T) {
 	before := p.countRows()
 	for burst := range bursts {
 		p.runBurst(burst)
-		p.idleUntil(t0.Add(time.Duration(burst+1) * pipelineDays * day / time.Duration(bursts)))
+		p.idleUntil(t0.Add(time.Duration((burst+1)*pipelineDays/bursts) * day))
 		p.checkNothingIsLeft()
 		if t.Failed() {
 			t.Fatalf("after burst %d", burst)
