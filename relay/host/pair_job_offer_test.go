@@ -403,3 +403,17 @@ func TestJobRejectsAForgedReply(t *testing.T) {
 		})
 	}
 }
+
+func TestJobReachesNoLANServerAfterItsDeadline(t *testing.T) {
+	w := newWorld(t)
+	home, laptop := w.pairedHosts(true) // without a LAN peer, the server would refuse every host
+	job := home.admit(home.jobLink(1, nil))
+	job.sql("UPDATE peers SET addr = ?", home.addr)
+	w.clock.Set(job.deadline)
+	home.tickTwice()
+	home.wantPeers(laptop)
+	msg := job.send(home, "late")
+	job.tick()
+	testkit.Contains(t, "the error", job.rowError(msg), "401")
+	testkit.Equal(t, "copies", home.copiesOf(msg), 0)
+}

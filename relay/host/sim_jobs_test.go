@@ -392,7 +392,7 @@ func (p *pipeline) checkReachesNothing(j *pipelineJob) {
 	testkit.ErrorIs(t, "its enrolment", err, ErrNotEnrolled)
 	report := j.tick()
 	testkit.Equal(t, "sent by a killed job", report.Relay.Accepted+report.LAN.Sent, 0)
-	testkit.Contains(t, "the host's response over the LAN", j.rowError(msg), "401")
+	testkit.Contains(t, "the host's response over the LAN", j.rowError(msg), "has no LAN peer")
 	p.runHome()
 	testkit.Equal(t, "copies at the host", p.home.copiesOf(msg), 0)
 }
