@@ -142,7 +142,7 @@ func (h *Host) offerLink(ctx context.Context, o LinkOptions) (wire.Link, error) 
 	}
 	first.PairLink = h.pairLinkOf(self)
 	if o.Jobs != 0 {
-		first.InviteID, first.Relay = o.inviteID(), s.relayKey.Fingerprint()
+		first.InviteID, first.Relay, first.RelayURL = o.inviteID(), s.relayKey.Fingerprint(), s.url
 	}
 	if o.Token != "" {
 		plain, err := wire.NormalizeToken(o.Token)

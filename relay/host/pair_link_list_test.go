@@ -258,3 +258,21 @@ func TestDoctorReportsThatTheRelayHasBecomePrivate(t *testing.T) {
 	w.relay.Start()
 	hasCheck(t, home.doctorOnline(), LevelFail, "jobs", "the relay now requires an invite")
 }
+
+func TestJobLinkOutlastsAMoveOnlyWithTheOldAddress(t *testing.T) {
+	home, link := newJobHome(t, 1)
+	w := home.w
+	useConfig(home)
+	url := w.serve(w.relay)
+	w.relay.announce(url)
+	runRounds(home)
+	testkit.Equal(t, "the host's URL", home.RelayURL(), url)
+	home.admit(link).finish(home)
+	hasCheck(t, home.doctorOnline(), LevelWarn, "jobs", home.LinkID(link), "still reachable at "+w.relay.url)
+
+	renewed := home.jobLink(1, link.Invite)
+	home.cancelLink(link)
+	w.relay.intercept(requestLost) // at the old address
+	home.admit(renewed).finish(home)
+	noCheck(t, home.doctorOnline(), LevelWarn, "jobs")
+}

@@ -16,7 +16,8 @@ import (
 // jobLinkNotice is how long before its end a job link causes a warning.
 const jobLinkNotice = 30 * 24 * time.Hour
 
-// checkJobLinks fails for each job link that no longer works, and warns of those that end soon.
+// checkJobLinks fails for each job link that no longer works, and warns of those that end soon
+// or name an address that the relay has left.
 func (c *checker) checkJobLinks(ctx context.Context, t *hostdb.Tx) error {
 	p, errPairings := hostdb.LoadPairings(t)
 	r, errRelay := hostdb.LoadRelay(t, c.relayURL())
@@ -31,6 +32,8 @@ func (c *checker) checkJobLinks(ctx context.Context, t *hostdb.Tx) error {
 			c.fail("jobs", name+" admits no job, because "+problem, fix)
 		case left <= jobLinkNotice:
 			c.warn("jobs", name+" expires in "+display.Approx(left), fix)
+		case l.RelayURL != r.URL:
+			c.warn("jobs", name+" works only while the relay is still reachable at "+display.Line(l.RelayURL), fix)
 		default:
 			c.ok("jobs", fmt.Sprintf("%s admits %s at once, and expires in %s", name, display.Plural(l.Jobs, "job"), display.Approx(left)))
 		}

@@ -31,6 +31,7 @@ type PairLink struct {
 	Jobs     int    `json:"jobs,omitzero"`       // as in wire.LinkHost
 	InviteID string `json:"invite_id,omitempty"` // of the link's invite, if it has one
 	Relay    string `json:"relay,omitempty"`     // the fingerprint of the relay key that the link names
+	RelayURL string `json:"relay_url,omitempty"` // the address that the link names
 }
 
 // ID returns the link's name in lists, which is the same for all of its offers and is not secret.
