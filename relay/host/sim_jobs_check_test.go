@@ -108,22 +108,56 @@ func (p *pipeline) checkGrowth(before rowCounts) {
 	t.Logf("new rows after the last job: %v", p.countRows().minus(before))
 	messages := p.home.count("messages")
 	testkit.Equal(t, "pruned", p.home.prune(time.Hour).Removed, int64(messages))
-	p.idleUntil(p.clock.Now().Add(p.relay.Relay.DedupHorizon() + day))
+	p.idleUntil(p.clock.Now().Add(2 * p.relay.Relay.DedupHorizon())) // a notice of expiry has a dedup row too
 	p.displaceDepartures()
 	grown := p.countRows().minus(before)
 	t.Logf("new rows after a prune and the sweeps: %v", grown)
 
 	testkit.Equal(t, "IDs of pruned messages", grown["host pruned_ids"], messages)
-	limits := map[string]int{
-		// A host keeps the ID of each pruned message for good, from a job as from any other peer.
-		"host pruned_ids": messages,
-	}
+	limits := p.growthLimits(messages)
 	for _, kind := range slices.Sorted(maps.Keys(grown)) {
 		if grown[kind] > limits[kind] {
 			t.Errorf("%s has %d more rows; want at most %d", kind, grown[kind], limits[kind])
 		}
 	}
 }
+
+// growthLimits returns how many more rows of each kind there may be in the end. Other kinds may not grow.
+func (p *pipeline) growthLimits(messages int) rowCounts {
+	limits := rowCounts{
+		"host audit":              maxAudit,
+		"host facts unpaired key": maxUnpairedKeys,     // see TestKeysOfJobsAreForgottenOnceTheyCannotBeReplayed
+		"host pruned_ids":         messages,            // kept for good, to detect duplicates from any peer
+		"relay state rejections-": 16,                  // the shards
+		"relay alerts":            p.events["restore"], // until they are sent, which this relay does not do
+	}
+	for _, op := range []string{"backup", "clock-jump", "clock-settled", "leave", "restore", "rotate", "sweep"} {
+		limits["relay ops "+op] = store.LogKeep
+	}
+	for _, single := range []string{
+		"host facts receipt_seq", "host facts removals applied", "host facts sender list", "host sqlite_sequence",
+		"relay sqlite_sequence", "relay state job-wanted:", "relay state presence-summary",
+	} {
+		limits[single] = 1
+	}
+	for _, ofTheHost := range []string{
+		"host rotations", "relay acked", "relay enrolments", "relay former_keys", "relay last_seen", "relay lineages",
+		"relay policies admission", "relay rotations", "relay state pairing", "relay state presence/",
+	} {
+		limits[ofTheHost] = 1 + p.events["rotation"] // one for each of its keys
+	}
+	// A restore keeps these rows of the jobs that were enrolled in the backup or in the replaced store, even
+	// if it does not keep their enrolments. Nothing removes them, so they grow with the number of restores.
+	for _, orphan := range []string{
+		"relay enc_ad_records", "relay enc_ads", "relay listed_senders", "relay sender_lists", "relay seqs", "relay state legacy-host/",
+	} {
+		limits[orphan] = 1 + p.events["rotation"] + p.events["restore"]*2*jobsPerBurst
+	}
+	return limits
+}
+
+// maxAudit is the constant of that name in hostdb.
+const maxAudit = 10_000
 
 func (c rowCounts) minus(before rowCounts) rowCounts {
 	grown := rowCounts{}

@@ -27,13 +27,19 @@ const (
 // One job link serves a pipeline for a month. The relay and the worker's host restart, older backups are
 // restored, the host rotates its key, and a tenth of the jobs are killed. Only ticks and sweeps clean up.
 //
+//test:slow
+func TestOneJobLinkServes300Jobs(t *testing.T) {
+	skipBulkTest(t)
+	newPipeline(t, 1).run(pipelineDays)
+}
+
+// This is the same month, with only as many jobs as it takes to kill one at each point.
+//
 //test:slow gate
-func TestOneJobLinkServesAPipeline(t *testing.T) {
-	bursts := pipelineDays
-	if testing.Short() {
-		bursts = len(killPoints)
-	}
-	p := newPipeline(t, 1)
+func TestJobsAreKilledAtEveryStage(t *testing.T) { newPipeline(t, 2).run(len(killPoints)) }
+
+func (p *pipeline) run(bursts int) {
+	t := p.t
 	before := p.countRows()
 	for burst := range bursts {
 		p.runBurst(burst)
@@ -102,6 +108,7 @@ func newPipeline(t *testing.T, seed uint64) *pipeline {
 	home, link := newJobHome(t, pipelineSlots)
 	p := &pipeline{world: home.w, rand: rand.New(rand.NewPCG(seed, 0)), home: home, link: link, runs: map[string]int{}, events: map[string]int{}}
 	testkit.Equal(t, "the search finds the key in the host's home", len(p.secretsIn(home.opts.Home)) > 0, true)
+	home.tickTwice()
 	p.backUp()
 	return p
 }
@@ -356,7 +363,8 @@ func (p *pipeline) checkNothingIsLeft() {
 		}
 		testkit.Equal(t, "copies of the task of "+j.Name(), p.home.copiesOf(j.task), want)
 		testkit.Equal(t, "runs of the task of "+j.Name(), p.runs[j.task], want)
-		testkit.Equal(t, "at most one reply", p.home.count("messages WHERE origin = '' AND id IN (SELECT msg FROM routes WHERE fold = '"+j.Name()+"')") <= want, true)
+		replies := p.home.queryValue[int]("SELECT count(*) FROM routes WHERE fold = ?", j.Name())
+		testkit.Equal(t, "at most one reply to "+j.Name(), replies <= want, true)
 	}
 	testkit.Equal(t, "tasks that have run", len(p.runs), p.events["tasks"])
 	p.home.wantJobs()
