@@ -143,15 +143,9 @@ func (p *pipeline) growthLimits(messages int) rowCounts {
 	for _, ofTheHost := range []string{
 		"host rotations", "relay acked", "relay enrolments", "relay former_keys", "relay last_seen", "relay lineages",
 		"relay policies admission", "relay rotations", "relay state pairing", "relay state presence/",
-	} {
-		limits[ofTheHost] = 1 + p.events["rotation"] // one for each of its keys
-	}
-	// A restore keeps these rows of the jobs that were enrolled in the backup or in the replaced store, even
-	// if it does not keep their enrolments. Nothing removes them, so they grow with the number of restores.
-	for _, orphan := range []string{
 		"relay enc_ad_records", "relay enc_ads", "relay listed_senders", "relay sender_lists", "relay seqs", "relay state legacy-host/",
 	} {
-		limits[orphan] = 1 + p.events["rotation"] + p.events["restore"]*2*jobsPerBurst
+		limits[ofTheHost] = 1 + p.events["rotation"] // one for each of its keys
 	}
 	return limits
 }

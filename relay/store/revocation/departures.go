@@ -2,6 +2,7 @@ package revocation
 
 import (
 	"encoding/json"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -50,6 +51,17 @@ func (rec Record) departureCutoff() time.Time {
 func isRoutineRemoval(value []byte) bool {
 	var host struct{ Routine bool }
 	return json.Unmarshal(value, &host) == nil && host.Routine
+}
+
+// RecordRoutineRemoval records that a key has no enrolment, as the sweep does for a host without an
+// approval. The key may enrol again, and until then its rows are pruned like those of a host that has left.
+func (m *Merger) RecordRoutineRemoval(key wire.PublicKey) error {
+	if _, err := m.Tx.Policy(state.PolicyForgotten, key.String()); !errors.Is(err, store.ErrNotFound) {
+		return err
+	}
+	errLeft := m.Tx.SetPolicy(store.Policy{Kind: state.PolicyLeft, Subject: key.String(), ChangedAt: m.At}) // see departureCutoff
+	errForgotten := m.Tx.SetPolicy(store.Policy{Kind: state.PolicyForgotten, Subject: key.String(), Value: []byte(`{"routine":true}`), ChangedAt: m.At})
+	return errors.Join(errLeft, errForgotten)
 }
 
 // departedBefore returns the keys whose routine removal, by leaving or by the sweep, was before the given time.

@@ -54,6 +54,42 @@ func (m *merger) findLostHosts() error {
 	return err
 }
 
+// forgetLostJobs records the removal of the replaced store's jobs that the merged store does not know.
+// One that was killed never enrols again, so nothing else would remove the rows that were merged for it.
+func (m *merger) forgetLostJobs() error {
+	var jobs []wire.PublicKey
+	if err := m.replaced.Conn.Query(func(r tables.Row) error {
+		if wire.IsJob(r.Text(1), r.Key(0)) {
+			jobs = append(jobs, r.Key(0))
+		}
+		return nil
+	}, "SELECT host_pubkey, host_name FROM enrolments WHERE revoked_at IS NULL"); err != nil {
+		return err
+	}
+	for _, key := range jobs {
+		_, err := m.tx.Enrolment(key)
+		if errors.Is(err, store.ErrNotFound) {
+			err = m.record.RecordRoutineRemoval(key)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// dropStateOfRemovedHosts deletes the state rows of the hosts that have left or were forgotten, as their
+// removal did. The backup may be from before that.
+func (m *merger) dropStateOfRemovedHosts() error {
+	for _, prefix := range []string{state.LegacyHost, state.Presence} {
+		err := m.tx.Conn.Run("DELETE FROM state WHERE name IN (SELECT ? || subject FROM policies WHERE kind = ? AND value IS NOT NULL)", prefix, state.PolicyForgotten)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // approvedExcept returns the approved hosts that are not known, have not left and were not
 // forgotten, the latest first. A rotation moves these policies to the host's new key.
 func (m *merger) approvedExcept(known map[wire.PublicKey]bool) (hosts []ApprovedHost, err error) {
