@@ -22,7 +22,7 @@ var (
 	errBadLinkLife   = errors.New("a pairing link's lifetime must be between 1s and 7d")
 	errBadLinkUses   = fmt.Errorf("a group link must have 1 to %d uses: for more hosts, make another link after these have joined", wire.MaxLinkUses)
 	errBadJobs       = fmt.Errorf("a job link must be for 1 to %d jobs at once, and last between 1s and 365d", wire.MaxLinkUses)
-	errTooManyLinks  = errors.New("too many unused pairing links, so no use is free: use one, or run agentmbx pair --cancel")
+	errTooManyLinks  = errors.New("too many unused pairing links, so no use is free: use one, or find it in agentmbx pair --list and run agentmbx pair --cancel ID")
 	errNoRelay       = errors.New("this host has no relay: run agentmbx join with the operator's invite, or agentmbx relay set URL")
 	errGroupFull     = fmt.Errorf("a group has at most %d hosts", group.MaxSize)
 	errNotIntroducer = errors.New("only a group's introducer can replace a member")
@@ -211,7 +211,7 @@ func checkSpace(t *hostdb.Tx, p *hostdb.Pairings, g *group.State, link *wire.Lin
 		}
 	}
 	if _, replacesMember := g.Own.Named(wire.FoldName(link.Replaces)); !replacesMember && link.Uses > max(space, 0) {
-		return fmt.Errorf("%w, and with its unused links this one has space for %d more: remove a member, or run agentmbx pair --cancel", errGroupFull, max(space, 0))
+		return fmt.Errorf("%w, and with its unused links this one has space for %d more: remove a member, or find a link in agentmbx pair --list and run agentmbx pair --cancel ID", errGroupFull, max(space, 0))
 	}
 	switch free := maxOpenUses - p.OpenOffers(t.Now); {
 	case links >= maxTokens, free <= 0:
@@ -236,7 +236,7 @@ type tooManyUsesError struct {
 func (e tooManyUsesError) Unwrap() error { return errTooManyLinks }
 
 func (e tooManyUsesError) Error() string {
-	return fmt.Sprintf("too many unused pairing links: only %s of %d %s free; pass %s %d, or end the other links with agentmbx pair --cancel",
+	return fmt.Sprintf("too many unused pairing links: only %s of %d %s free; pass %s %d, or find another link in agentmbx pair --list and run agentmbx pair --cancel ID",
 		display.Plural(e.free, "use"), maxOpenUses, display.Agree(e.free, "is", "are"), e.flag, e.free)
 }
 

@@ -16,6 +16,8 @@ import (
 // jobLinkNotice is how long before its end a job link causes a warning.
 const jobLinkNotice = 30 * 24 * time.Hour
 
+const problemOldRelay = "the relay is older than 0.13.0"
+
 // checkJobLinks fails for each job link that no longer works, and warns of those that end soon
 // or name an address that the relay has left.
 func (c *checker) checkJobLinks(ctx context.Context, t *hostdb.Tx) error {
@@ -28,6 +30,8 @@ func (c *checker) checkJobLinks(ctx context.Context, t *hostdb.Tx) error {
 		name, left := "the job link "+l.ID(), time.UnixMilli(l.Expires).Sub(c.now)
 		fix := fmt.Sprintf("make another with agentmbx pair --jobs %d, with a new invite on a private relay; give it to the pipeline; and run agentmbx pair --cancel %s", l.Jobs, l.ID())
 		switch problem := c.findJobLinkProblem(ctx, l, r); {
+		case problem == problemOldRelay:
+			c.fail("jobs", name+" admits no job, because "+problem, "have its operator upgrade it; the link then works again")
 		case problem != "":
 			c.fail("jobs", name+" admits no job, because "+problem, fix)
 		case left <= jobLinkNotice:
@@ -55,7 +59,7 @@ func (c *checker) findJobLinkProblem(ctx context.Context, l hostdb.PairOffer, r 
 	}
 	err := c.withRelay(ctx, r, func(ctx context.Context, relay *client.Client, info client.Info) error {
 		if !info.Features.Jobs {
-			problem = "the relay is older than 0.13.0"
+			problem = problemOldRelay
 			return nil
 		}
 		_, err := relay.CheckJobInvite(ctx, client.Caller{Host: c.config.Host, Key: c.keys.Key}, l.InviteID)
