@@ -1,7 +1,6 @@
 package relay
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"strings"
@@ -164,10 +163,16 @@ func (s *sweep) endJob(tx *txn, key wire.PublicKey, counts *SweepResult) (done b
 		return false, nil
 	}
 	counts.JobsEnded++
-	// Version 0.12.0 approves every enrolled host, which would keep the departure from being pruned.
-	errApproval := tx.removePolicies(key, func(k state.PolicyKind) bool {
+	return true, tx.leave(e, Action{Actor: "sweep", Reason: "the job's deadline has passed"})
+}
+
+// removeJobApproval removes the approval that version 0.12.0 gives every enrolled host, if e is a job's
+// enrolment. It would keep the job's departure from being pruned.
+func (tx *txn) removeJobApproval(e store.Enrolment) error {
+	if !e.IsJob() {
+		return nil
+	}
+	return tx.removePolicies(e.Key, func(k state.PolicyKind) bool {
 		return k.Name == state.PolicyAdmission || k.Name == state.PolicyReview
 	})
-	errLeave := tx.leave(e, Action{Actor: "sweep", Reason: "the job's deadline has passed"})
-	return true, cmp.Or(errApproval, errLeave)
 }

@@ -116,6 +116,9 @@ func (tx *txn) leave(e store.Enrolment, act Action) error {
 	if err := tx.endWatch(e.Key); err != nil {
 		return err
 	}
+	if err := tx.removeJobApproval(e); err != nil {
+		return err
+	}
 	if err := tx.recordDeparture(Departure{e, entry.at}); err != nil {
 		return err
 	}

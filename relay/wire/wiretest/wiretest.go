@@ -32,6 +32,13 @@ func NewHost(name string) *Host {
 	return &Host{Name: name, Key: key, Enc: enc}
 }
 
+// NewJob makes a job with fresh keys.
+func NewJob() *Host {
+	h := NewHost("")
+	h.Name = wire.JobName(h.Pub())
+	return h
+}
+
 // Pub returns the host's public key.
 func (h *Host) Pub() wire.PublicKey { return h.Key.Public() }
 
