@@ -79,7 +79,7 @@ func markDepartures(v store.Reader, slots []wire.PairSlot) (err error) {
 	return nil
 }
 
-// jobsTag returns the value for Page.JobsTag.
+// jobsTag returns the value for Page.JobsTag. It covers the slots, because a host may not have seen a request that has moved.
 func (r *Relay) jobsTag(ctx context.Context, owner wire.PublicKey) (string, error) {
 	slots, err := store.View(ctx, r.store, func(v store.Reader) ([]wire.PairSlot, error) {
 		return store.StateJSON[[]wire.PairSlot](v, state.Pairing+owner.String())
@@ -87,7 +87,7 @@ func (r *Relay) jobsTag(ctx context.Context, owner wire.PublicKey) (string, erro
 	sum, found := fnv.New64a(), false
 	for _, s := range slots {
 		if s.Pool != "" && !s.Request.IsZero() {
-			_, _ = sum.Write([]byte(s.Request.MAC)) // never fails
+			_, _ = sum.Write([]byte(s.ID + s.Request.MAC)) // never fails
 			found = true
 		}
 	}
