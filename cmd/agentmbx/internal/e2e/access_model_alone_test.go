@@ -90,6 +90,12 @@ var loneRestrictions = []loneRestriction{
 			s.checkNamedInvites(k, got)
 		},
 	},
+	{name: "revoked invite for jobs", authority: approvalAuthority, before: startOneJob,
+		apply: func(s *scenario, _ *hostKey) { s.revokeInvite(s.jobInvites[0]) },
+	},
+	{name: "stolen job", authority: approvalAuthority, before: startOneJob,
+		apply: func(s *scenario, _ *hostKey) { s.revokeJob(s.jobs[0]) },
+	},
 }
 
 // createTokenFamily adds a second token, its child and its grandchild, and invites of the first two.

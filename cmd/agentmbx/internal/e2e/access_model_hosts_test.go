@@ -191,6 +191,7 @@ func (s *scenario) check() {
 	}
 	s.checkEndedInvites()
 	s.checkTokens()
+	s.checkJobs()
 	if !s.connect(s.recipient) {
 		s.approve(s.recipient.current(), s.recipient.current().Pub().String())
 		if !s.connect(s.recipient) {

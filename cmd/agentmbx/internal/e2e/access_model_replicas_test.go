@@ -23,8 +23,10 @@ func (s *scenario) addReplica() bool {
 		s.check()
 		s.relay = first
 		s.changeTokens()
+		s.changeJobs()
 		s.relay = second
 		s.checkTokens()
+		s.checkJobs()
 		second.client.Close()
 		second.Stop()
 	} else if s.model.authority() != accountAuthority {

@@ -39,6 +39,7 @@ func (s *scenario) restoreRunning() bool {
 	}
 	s.restartInto(b, func() {
 		s.changeTokens()
+		s.changeJobs()
 		if s.pick([]func() bool{s.revoke, s.revoke, s.block, s.rotate, s.hold})() {
 			s.reach(changedDuringPlan)
 		}

@@ -40,6 +40,10 @@ const (
 	leaveReplayed        = "a request to leave is replayed after its host has returned"
 	lostHostReplaced     = "a new host replaces one that the issuer has denied"
 	accountFlooded       = "a host floods another account"
+	jobSwept             = "the sweep ends a job's enrolment"
+	jobInviteEnded       = "a stolen job's invite is revoked"
+	jobInviteClosed      = "a recovery closes an invite for jobs"
+	jobReturned          = "a job enrols again after a recovery"
 )
 
 // The seeds that use PostgreSQL must reach this situation.
@@ -60,7 +64,10 @@ const databaseEmptied = "a replica has a backup of an emptied database"
 //   - a request to leave lifts no restriction, and its replay ends no enrolment;
 //   - a host that took the name of a lost or departed one keeps it;
 //   - whatever the hosts of an unpaired account do, mail between another account's hosts is accepted;
-//   - a home reports that another copy of it has rotated its key.
+//   - a home reports that another copy of it has rotated its key;
+//   - a job is not served after its deadline, which neither a renewal, a new name nor a rotation evades;
+//   - a job is never approved, and the sweep ends it as a departure;
+//   - on a private relay, a job needs an open invite for jobs, which admits no other host.
 //
 // A relay may lack what the bucket or a replica's backups show only while it reports that it is unhealthy.
 //
@@ -80,7 +87,7 @@ func TestAccessModel(t *testing.T) {
 	}
 	wantReached(t, runSeeds(t, quickSeeds), revokedByFormerKey, authorityRemembered, revocationMerged, revocationPassedOver, rotatedSecond, hostInviteEnded,
 		changedDuringPlan, rekeyedAtStart, nameFreedByLeaving, leaveReplayed, lostHostReplaced, accountFlooded, grandchildEnded, tokenInviteEnded,
-		callerKept, shortTokenLimited)
+		callerKept, shortTokenLimited, jobSwept, jobInviteEnded, jobInviteClosed, jobReturned)
 }
 
 func wantReached(t *testing.T, reached []string, situations ...string) {
@@ -183,10 +190,15 @@ type scenario struct {
 	tokenInvites   []tokenInvite
 	tokensWereLost bool       // the store has lacked a token or its revocation
 	tokenRand      *rand.Rand // tokens change beside the steps, without affecting their choice
+
+	jobs       []*modelJob
+	jobInvites []*modelInvite
+	jobRand    *rand.Rand // like tokenRand
 }
 
 func newScenario(t *testing.T, seed int) *scenario {
-	return &scenario{t: t, seed: seed, rand: rand.New(rand.NewPCG(uint64(seed), 0)), tokenRand: rand.New(rand.NewPCG(uint64(seed), 1)), model: newAccessModel()}
+	stream := func(n uint64) *rand.Rand { return rand.New(rand.NewPCG(uint64(seed), n)) }
+	return &scenario{t: t, seed: seed, rand: stream(0), tokenRand: stream(1), jobRand: stream(2), model: newAccessModel()}
 }
 
 func (s *scenario) run() {
@@ -194,6 +206,7 @@ func (s *scenario) run() {
 	for i := range 15 + s.rand.IntN(6) {
 		s.events = append(s.events, fmt.Sprint("step ", i+1))
 		s.changeTokens()
+		s.changeJobs()
 		for !s.randomStep()(s) { // a step does nothing and returns false if it does not apply
 		}
 		s.check()
@@ -215,6 +228,7 @@ func (s *scenario) setUp() {
 		s.addHost()
 		s.changeTokens()
 	}
+	s.changeJobs()
 	s.check()
 	s.pick([]func() bool{s.backUp, s.restart, s.restart})()
 	s.check()
