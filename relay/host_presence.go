@@ -150,8 +150,9 @@ func (p *PresenceReader) IsKeyInUse(fingerprint string) bool {
 }
 
 // IsUnconfirmed reports whether a live host enrolled before the rekey at the given time, and has not pulled since.
+// That excludes jobs, which have no owner to confirm a key.
 func (p *PresenceReader) IsUnconfirmed(e store.Enrolment, rekey time.Time) (bool, error) {
-	if !e.Live() || !e.EnrolledAt.Before(rekey) || p.r.presence.HasPulled(e.Key) { // no process outlives a rekey
+	if !e.Live() || e.IsJob() || !e.EnrolledAt.Before(rekey) || p.r.presence.HasPulled(e.Key) { // no process outlives a rekey
 		return false, nil
 	}
 	row, err := telemetry.ReadPresence(p.v, e.Key)

@@ -117,10 +117,13 @@ func (s *survey) advanceExpiryScan(ctx context.Context, now time.Time) (*expiryS
 	return &next, nil
 }
 
-// listUrgent returns the hosts that have urgent mail, in the order of its expiry.
+// listUrgent returns the hosts that have urgent mail, in the order of its expiry. It omits jobs, whose
+// mail is expected to expire if they are killed.
 func (e *expiryScan) listUrgent(now time.Time) []store.ExpiringHost {
 	all := e.last.hosts.with(slices.Collect(maps.Values(e.current.hosts)))
-	list := slices.DeleteFunc(slices.Collect(maps.Values(all)), func(h store.ExpiringHost) bool { return h.UrgentAt.After(now) })
+	list := slices.DeleteFunc(slices.Collect(maps.Values(all)), func(h store.ExpiringHost) bool {
+		return h.UrgentAt.After(now) || wire.IsJob(h.Name, h.Key)
+	})
 	slices.SortFunc(list, func(a, b store.ExpiringHost) int {
 		return cmp.Or(a.ExpiresAt.Compare(b.ExpiresAt), strings.Compare(a.Name, b.Name), slices.Compare(a.Key[:], b.Key[:]))
 	})

@@ -195,6 +195,17 @@ func TestSettledHostCausesABackupAtMostHourly(t *testing.T) {
 	r.wantBackups("manual scheduled")
 }
 
+func TestJobCausesNoBackup(t *testing.T) {
+	r := newHostsRig(t)
+	key := keyOfHost("job")
+	r.update(func(tx store.Tx) error {
+		return tx.PutEnrolment(store.Enrolment{Key: key, Name: wire.JobName(key), AuthorizedBy: "host-key", EnrolledAt: r.clock.Now(), SessionEnds: r.clock.Now().Add(wire.MaxJobLife)})
+	})
+	testkit.Equal(t, "after a job", r.after(2*time.Hour), "")
+	r.enrol("job-runner")
+	testkit.Equal(t, "after another host", r.after(settleTime), store.OutcomeOK)
+}
+
 func TestBackupForNewHostsSparesExpiredBackups(t *testing.T) {
 	r := newHostsRig(t)
 	r.manager.SetPolicy(dailyBackup, "", 2, 0)
