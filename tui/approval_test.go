@@ -54,6 +54,20 @@ func TestInvitesScreen(t *testing.T) {
 	r.press("x").types("leaked").press("enter", "y").sees("revoked invite " + invite.ID()).lacks("x revoke")
 }
 
+func TestInvitesScreenCreatesAnInviteForJobs(t *testing.T) {
+	r := newApprovalRelay(t)
+	r.resize(60, 16)
+	r.command("invites").press("n").sees("For a pipeline").fits()
+	r.types("jobs").press("enter").types("366d").press("enter").types("nightly").press("enter", "y").sees("expected 1s to 365d")
+	r.press("esc", "n").types("Jobs").press("enter").types("365d").press("enter").types("nightly").press("enter", "y").sees("pair --jobs 5 --invite -").fits()
+	invites, err := r.local.Invites(t.Context(), admin.Paging{Limit: 10})
+	if err != nil || len(invites.Items) != 1 || !invites.Items[0].Jobs {
+		t.Fatalf("got %+v, %v; want one invite for jobs", invites.Items, err)
+	}
+	r.press("esc").inOrder(invites.Items[0].ID, "open", "jobs").lacks("0/0").fits()
+	r.press("x").types("leaked").press("enter", "y").sees("revoked invite " + invites.Items[0].ID)
+}
+
 func TestApprovalScreensWhenReadOnly(t *testing.T) {
 	r := newApprovalRelay(t)
 	r.tryEnrol(wiretest.NewHost("laptop"))

@@ -80,6 +80,7 @@ func TestRecoveryDecidesEachInvite(t *testing.T) {
 	unused, once := store.Invite{MaxUses: 3}, store.Invite{MaxUses: 1}
 	used := func(n int) store.Invite { return store.Invite{MaxUses: 3, Uses: n} }
 	ended := func(how string) store.Invite { return store.Invite{MaxUses: 3, Ended: how} }
+	jobs, revokedJobs := store.Invite{Jobs: true}, store.Invite{Jobs: true, Ended: store.InviteRevoked}
 	cases := map[string]struct {
 		versions []store.Invite // the backup's unless it is zero, and then those of later records
 		want     string
@@ -97,11 +98,15 @@ func TestRecoveryDecidesEachInvite(t *testing.T) {
 		"revoked in the backup":    {[]store.Invite{ended(store.InviteRevoked), used(1)}, "closed 1"},
 		"the count has gone back":  {[]store.Invite{used(2), used(1)}, "closed 1"},
 		"spent, and then reopened": {[]store.Invite{unused, used(3), used(1)}, "closed 1"},
+		"for jobs":                 {[]store.Invite{jobs}, "open 0"},
+		"newer, for jobs":          {[]store.Invite{{}, jobs}, "open 0"},
+		"for jobs, revoked since":  {[]store.Invite{jobs, revokedJobs}, "revoked 0"},
+		"for jobs, reopened":       {[]store.Invite{jobs, revokedJobs, jobs}, "closed 0"},
 	}
 	var policies [3][]revocation.Policy
 	for id, c := range cases {
 		for hour, version := range c.versions {
-			if version.MaxUses > 0 {
+			if version.MaxUses > 0 || version.Jobs {
 				policies[hour] = append(policies[hour], inviteAt(hour, id, version))
 			}
 		}
@@ -116,7 +121,8 @@ func TestRecoveryDecidesEachInvite(t *testing.T) {
 func TestDoubtfulRecoveryClosesInvites(t *testing.T) {
 	t.Parallel()
 	standing, other := inviteAt(0, "standing", store.Invite{MaxUses: 9}), inviteAt(0, "other", store.Invite{MaxUses: 9})
-	file, full := backupWithInvites(t, standing, other)
+	jobs := inviteAt(0, "jobs", store.Invite{Jobs: true})
+	file, full := backupWithInvites(t, standing, other, jobs)
 	withoutOther := full
 	withoutOther.Policies = slices.DeleteFunc(slices.Clone(full.Policies), func(p revocation.Policy) bool { return p.Subject == other.Subject })
 	const warning = "a warning"
@@ -138,6 +144,7 @@ func TestDoubtfulRecoveryClosesInvites(t *testing.T) {
 		got, _, _ := recoverInvites(t, t.TempDir(), file, c.records, c.change)
 		testkit.Equal(t, name+": an invite", got[standing.Subject], c.want)
 		testkit.Equal(t, name+": the other", got[other.Subject], c.want)
+		testkit.Equal(t, name+": one for jobs", got[jobs.Subject], c.want)
 	}
 }
 

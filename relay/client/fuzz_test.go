@@ -112,7 +112,10 @@ func FuzzParseResults(f *testing.F) {
 
 func FuzzParsePage(f *testing.F) {
 	seeds(f, `{"epoch":"e","head_seq":2,"items":[{"seq":1,"kind":"envelope","item_id":"a","sender_pubkey":"k","wire_b64":"eA=="},{"seq":2,"kind":"receipt","item_id":"b","sender_pubkey":"k","wire_b64":"\/=\n"}],"last_seq":2,"more":true}`,
-		`{"epoch":"e","head_seq":0,"items":[],"last_seq":0,"more":false}`)
+		`{"epoch":"e","head_seq":0,"items":[],"last_seq":0,"more":false}`,
+		`{"epoch":"e","head_seq":0,"items":[],"last_seq":0,"more":false,"jobs_tag":"3w5e11264sgsf"}`,
+		`{"epoch":"e","head_seq":0,"items":[],"last_seq":0,"more":false,"jobs_tag":[1]}`,
+		`{"epoch":"e","head_seq":0,"items":[],"last_seq":0,"more":false,"jobs_tag":"\u001b`+strings.Repeat("x", 5000)+`"}`)
 	f.Fuzz(func(t *testing.T, doc []byte) {
 		p, err := parsePage(doc, 3)
 		if !checkParsed(t, doc, err) {
@@ -120,6 +123,9 @@ func FuzzParsePage(f *testing.F) {
 		}
 		if len(p.Items) > 3 || !isLabel(&p.Epoch) || !validCounts(&p.HeadSeq, &p.LastSeq) {
 			t.Errorf("took %+v", p)
+		}
+		if p.JobsTag != "" && !isLabel(&p.JobsTag) { // the next poll has it in its URL
+			t.Errorf("took the tag %q", p.JobsTag)
 		}
 		for _, it := range p.Items {
 			if it.WireOK != (len(it.Wire) > 0) || it.WireOK && it.Raw != nil || len(it.Raw) > maxRaw || !validCounts(&it.Seq) {

@@ -47,7 +47,7 @@ func TestRotationChainPaging(t *testing.T) {
 func TestFeaturesAndRedelivery(t *testing.T) {
 	r := newRig(t)
 	in := testkit.Must(r.client.Info(t.Context(), nil))
-	testkit.Equal(t, "features", in.Features, client.Features{Rotations: true, Redeliver: true})
+	testkit.Equal(t, "features", in.Features, client.Features{Rotations: true, Redeliver: true, Jobs: true})
 	testkit.Equal(t, "rotations_per_day", in.Served["rotations_per_day"], 24)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	items := []client.Item{mail(alpha, beta)}

@@ -66,6 +66,8 @@ func badInputRig(t testing.TB, change ...func(*setup)) (*rig, []*wiretest.Host, 
 			[]string{"BAD_BATCH", "BAD_KEY"}, "keys"},
 		{"rotation chain", "/v2/relay/rotations", beta, func() m { return m{"rotations": []any{jsonTree(link)}} },
 			[]string{"BAD_BATCH", "BAD_ROTATION"}, ""},
+		{"invite for jobs", "/v2/relay/pairing/invite", beta, func() m { return m{"id": "0123456789ab"} },
+			[]string{"BAD_PAIRING"}, "id"},
 	}
 }
 

@@ -24,7 +24,8 @@ func FuzzHandler(f *testing.F) {
 	for _, e := range endpoints {
 		f.Add("POST", e.target, "", encode(e.good()), e.from != nil)
 	}
-	for _, target := range []string{"/v2/relay/items?after=0&limit=1&wait=1", "/v2/relay/info", "/v1/relay/messages?after=0", "/v2/relay/enc-key?host=alpha", "/readyz", "/x?%zz"} {
+	for _, target := range []string{"/v2/relay/items?after=0&limit=1&wait=1", "/v2/relay/info", "/v1/relay/messages?after=0", "/v2/relay/enc-key?host=alpha", "/readyz", "/x?%zz",
+		"/v2/relay/items?watch=info&jobs_tag=none", "/v2/relay/items?watch=info&jobs_tag=%00%ff%22", "/v2/relay/items?jobs_tag=a&jobs_tag=b"} {
 		f.Add("GET", target, "x-mbx-host: alpha\r\nx-forwarded-for: ::1\r\n", []byte(nil), true)
 	}
 	f.Fuzz(func(t *testing.T, method, target, headers string, body []byte, signed bool) {

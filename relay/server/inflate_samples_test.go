@@ -14,11 +14,13 @@ import (
 
 // sample is a valid request for TestInflatedRequests.
 type sample struct {
-	query  string
-	body   func() m
-	finish func(body m) // signs or encodes the records in the body, once it is inflated
-	limit  int          // of the body; 0 means 8 KiB
-	stores int          // most bytes that the request may add to the store, apart from 3 KiB for any request
+	query   string
+	body    func() m
+	finish  func(body m) // signs or encodes the records in the body, once it is inflated
+	limit   int          // of the body; 0 means 8 KiB
+	stores  int          // most bytes that the request may add to the store, apart from 3 KiB for any request
+	returns int          // most bytes of the response; 0 means 1 KiB
+	status  int          // of the response; 0 means 200
 }
 
 func jsonTree(doc []byte) (v m) { testkit.Must(0, json.Unmarshal(doc, &v)); return v }
@@ -86,9 +88,9 @@ func routeSamples(r *rig, h *wiretest.Host) map[string][]sample {
 	return map[string][]sample{
 		"GET /healthz": get(), "HEAD /healthz": get(), "GET /readyz": get(), "HEAD /readyz": get(),
 
-		"GET /v2/relay/info":     get(),
+		"GET /v2/relay/info":     {{body: fixed(m{}), returns: 1100}},
 		"GET /v2/relay/move":     get("nonce=n"),
-		"GET /v2/relay/items":    get("after=0", "limit=1", "max_bytes=1", "wait=0", "epoch="+r.epoch()),
+		"GET /v2/relay/items":    get("after=0", "limit=1", "max_bytes=1", "wait=0", "watch=info", "jobs_tag=none", "epoch="+r.epoch()),
 		"GET /v1/relay/messages": get("after=0"),
 		"GET /v2/relay/enc-key":  get("pubkey=", "host="+h.Name),
 		"GET /v1/relay/enc-key":  get("pubkey=", "host="+h.Name),
@@ -98,6 +100,7 @@ func routeSamples(r *rig, h *wiretest.Host) map[string][]sample {
 		"POST /v1/relay/ack":              {{body: fixed(m{"cursor": 0})}},
 		"POST /v1/relay/enc-key":          {{body: fixed(v1Key)}},
 		"POST /v2/relay/rotations/lookup": {{limit: 64 << 10, body: fixed(m{"keys": []any{h.Pub()}, "former": []any{h.Pub()}})}},
+		"POST /v2/relay/pairing/invite":   {{body: fixed(m{"id": "0123456789ab"}), status: 403}}, // refused once it is parsed
 		"POST /v2/relay/pairing/offers":   {{limit: 64 << 10, body: fixed(offer)}},
 		"POST /v2/relay/pairing/requests": {{body: fixed(m{"inviter": h.Pub(), "id": link.SlotID(), "request": request})}},
 

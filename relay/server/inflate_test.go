@@ -133,7 +133,7 @@ type inflation struct {
 }
 
 func (x inflation) run() {
-	if p := x.check(x.query, nil, "").wantStatus(200); strings.Contains(string(p.body), "rejected") {
+	if p := x.check(x.query, nil, "").wantStatus(cmp.Or(x.status, 200)); strings.Contains(string(p.body), "rejected") {
 		x.t.Fatalf("the sample is invalid: %s", p.body)
 	}
 	limit := cmp.Or(x.limit, 8<<10)
@@ -192,7 +192,7 @@ func (x inflation) check(query string, field []string, value rawJSON) (p *reply)
 		if p.status >= 500 {
 			x.t.Errorf("%v = %.20q: got %d %s", field, value, p.status, p.body)
 		}
-		atMost("the response", len(p.body), 1<<10)
+		atMost("the response", len(p.body), cmp.Or(x.returns, 1<<10))
 		atMost("the log", len(x.logs.text()), 1<<10)
 		atMost("the store's growth", x.stored()-before, x.stores+3<<10)
 		if x.limit == cap8 {

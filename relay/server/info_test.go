@@ -15,7 +15,7 @@ func TestInfoEncoding(t *testing.T) {
 		start = `{"v":2,"relay_pubkey":` + key + `,"epoch":"e","version":"<é>\"","limits":{"max_item_bytes":0,"max_batch":200,` +
 			`"max_pull":0,"max_pull_bytes":0,"max_targets":0,"retention_days":0,"max_queue_items":0,"max_queue_bytes":0,` +
 			`"max_sender_items":0,"max_sender_bytes":0,"max_owner_items":0,"max_owner_bytes":0,"max_wait_s":0,"rotations_per_day":0},`
-		plain = `"features":["rotations","redeliver"],"pushes_per_minute":120`
+		plain = `"features":["rotations","redeliver","jobs"],"pushes_per_minute":120`
 		you   = plain + `,"you":{"host":"alpha","pubkey":` + key + `,"head_seq":7,"acked_through":5,"enc_ad":`
 		move  = `{"record":{"url":"https://relay.example/a&b"},"sig":"s"}`
 	)

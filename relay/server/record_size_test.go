@@ -45,6 +45,20 @@ func TestLargestRecords(t *testing.T) {
 		slots = append(slots, wire.PairSlot{ID: link.SlotID(), Expires: t0.UnixMilli(), Request: q, Reply: link.Reply(q, wire.PairAccepted)})
 	}
 	r.call(h, "POST", "/v2/relay/pairing/offers", m{"slots": slots}).wantAtMost(32 << 10)
+
+	// A slot in a pool is largest with one job's request and the refusal of another's.
+	pool, latest := slots[0].ID, t0.Add(time.Hour)
+	for i := range slots {
+		slots[i].Pool, slots[i].Expires = pool, latest.UnixMilli()
+		slots[i].Reply.Result, slots[i].Reply.Request.Deadline = wire.PairExpired, 1<<53-1
+	}
+	r.call(h, "POST", "/v2/relay/pairing/offers", m{"slots": slots}).wantStatus(200)
+	for range slots {
+		job := r.enrolJob(latest)
+		q := wire.PairRequest{Host: h.Name, HostKey: job.Pub(), MAC: pool, Deadline: 1<<53 - 1}
+		r.call(job, "POST", "/v2/relay/pairing/requests", m{"inviter": h.Pub(), "id": pool, "request": q}).wantStatus(200)
+	}
+	r.call(h, "POST", "/v2/relay/pairing/offers", m{"slots": slots}).wantAtMost(40 << 10)
 }
 
 func (p *reply) wantAtMost(size int) *reply {

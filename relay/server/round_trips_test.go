@@ -216,6 +216,8 @@ func (g *agedGroup) roundTrips(c tripCase) int64 {
 	switch {
 	case c.route == "POST /v2/relay/deny" && !g.accounts:
 		p.wantStatus(http.StatusUnauthorized) // as for an unknown path
+	case c.route == "POST /v2/relay/pairing/invite" && g.accounts:
+		p.wantStatus(http.StatusForbidden)
 	case c.want == wire.ReasonRotationApplied:
 		p.wantStatus(http.StatusNotFound)
 	default:
@@ -318,6 +320,7 @@ var tripCases = []tripCase{
 	{"GET /v2/relay/items", "", 3, "wire_b64", withQuery("after=0")},
 	{"GET /v1/relay/messages", "", 3, "envelope", withQuery("after=0")},
 
+	{"POST /v2/relay/pairing/invite", "", 4, "", bySelf(func(*agedGroup) any { return m{"id": "0123456789ab"} })},
 	{"POST /v2/relay/pairing/offers", "", 13, "", bySelf(func(g *agedGroup) any { return g.offers(time.Hour) })},
 	{"POST /v2/relay/pairing/requests", "", 23, "", func(g *agedGroup) (*wiretest.Host, any) {
 		for i := 1; i < g.peers; i++ {

@@ -96,7 +96,9 @@ func TestLinkMACsCoverBothHosts(t *testing.T) {
 		}
 	}
 	lanMAC := PairingMAC(k.Key, PairJoin, Transcript(PairSide{Host: k.Host, HostKey: k.HostKey, Nonce: k.SlotID()}, PairSide{Host: q.Host, HostKey: q.HostKey}))
-	for _, changed := range []PairRequest{{"other", q.HostKey, q.MAC}, {q.Host, PublicKey{3}, q.MAC}, {q.Host, q.HostKey, reply.MAC}, {q.Host, q.HostKey, lanMAC}} {
+	for _, changed := range []PairRequest{
+		{"other", q.HostKey, q.MAC, 0}, {q.Host, PublicKey{3}, q.MAC, 0}, {q.Host, q.HostKey, reply.MAC, 0}, {q.Host, q.HostKey, lanMAC, 0}, {q.Host, q.HostKey, q.MAC, 1},
+	} {
 		if k.VerifyRequest(changed) {
 			t.Errorf("the request %+v was accepted", changed)
 		}
@@ -118,10 +120,15 @@ func TestLinkTerms(t *testing.T) {
 		{Uses: 1, Serial: -1}:                    false,
 		{Uses: 2, Serial: 7, Replaces: "laptop"}: false,
 		{Replaces: "a b"}:                        false,
+		{Jobs: 1}:                                true,
+		{Jobs: MaxLinkUses}:                      true,
+		{Jobs: MaxLinkUses + 1}:                  false,
+		{Jobs: 1, Serial: 7}:                     false,
+		{Jobs: 1, Replaces: "laptop"}:            false,
 	} {
 		link, _ := sampleLink(t)
 		plainToken := link.Host.Token()
-		link.Host.Uses, link.Host.Serial, link.Host.Replaces = terms.Uses, terms.Serial, terms.Replaces
+		link.Host.Uses, link.Host.Serial, link.Host.Replaces, link.Host.Jobs = terms.Uses, terms.Serial, terms.Replaces, terms.Jobs
 		text, err := link.Text()
 		if err != nil || link.Host.Token() == plainToken {
 			t.Fatalf("%+v: got %v; want a link whose token depends on its terms", terms, err)
@@ -141,6 +148,13 @@ func FuzzParseLink(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add(text)
+	link.Host.Uses, link.Host.Serial, link.Host.Replaces = 0, 0, ""
+	for _, link.Host.Jobs = range []int{1, MaxLinkUses, MaxLinkUses + 1, 256} {
+		if text, err = link.Text(); err != nil {
+			f.Fatal(err)
+		}
+		f.Add(text)
+	}
 	f.Add(LinkPrefix + "zzzzzzzz")
 	f.Fuzz(func(t *testing.T, pasted string) {
 		l, err := ParseLink(pasted)
