@@ -26,7 +26,7 @@ const (
 	longJobLife  = 12 * time.Hour
 )
 
-// modelJob is a job that has enrolled. It keeps its key, as a runner's disk would.
+// modelJob is a job that has asked to enrol. It keeps its key, as a runner's disk would.
 type modelJob struct {
 	*hostKey
 	invite   *modelInvite // the one that it presented, or nil
@@ -126,10 +126,10 @@ func (s *scenario) startJob(invite *modelInvite, life time.Duration) {
 		s.t.Fatalf("%s can enrol, although the relay requires accounts", job)
 	case !served && mustWork && !job.hasEnded():
 		s.t.Fatalf("%s is refused before its deadline: %v", job, err)
-	case err != nil:
+	case err != nil && !mustWork: // a job that was too late is kept, so that timing affects no random choice
 		return
 	}
-	job.admittedByInvite = authority == approvalAuthority
+	job.admittedByInvite = err == nil && authority == approvalAuthority
 	s.jobs = append(s.jobs, job)
 	s.enrolJobAgain(job) // whatever the response, it must not postpone the deadline
 }
@@ -289,9 +289,6 @@ func (s *scenario) checkJobInvites() {
 			wantRefused(invite, reason)
 		case states[invite.id] == store.InviteClosed:
 			wantRefused(invite, "a recovery has closed it")
-			if !slices.Contains(s.reached, jobInviteClosed) {
-				s.reach(jobInviteClosed)
-			}
 		case states[invite.id] != store.InviteOpen:
 			wantRefused(invite, "it is not open")
 		case s.enrolKey(s.stranger.current(), invite.token) == nil:

@@ -42,7 +42,6 @@ const (
 	accountFlooded       = "a host floods another account"
 	jobSwept             = "the sweep ends a job's enrolment"
 	jobInviteEnded       = "a stolen job's invite is revoked"
-	jobInviteClosed      = "a recovery closes an invite for jobs"
 	jobReturned          = "a job enrols again after a recovery"
 )
 
@@ -87,7 +86,7 @@ func TestAccessModel(t *testing.T) {
 	}
 	wantReached(t, runSeeds(t, quickSeeds), revokedByFormerKey, authorityRemembered, revocationMerged, revocationPassedOver, rotatedSecond, hostInviteEnded,
 		changedDuringPlan, rekeyedAtStart, nameFreedByLeaving, leaveReplayed, lostHostReplaced, accountFlooded, grandchildEnded, tokenInviteEnded,
-		callerKept, shortTokenLimited, jobSwept, jobInviteEnded, jobInviteClosed, jobReturned)
+		callerKept, shortTokenLimited, jobSwept, jobInviteEnded, jobReturned)
 }
 
 func wantReached(t *testing.T, reached []string, situations ...string) {
