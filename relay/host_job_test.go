@@ -81,6 +81,15 @@ func underName(h *wiretest.Host, name string) *wiretest.Host {
 	return &renamed
 }
 
+func TestJobsLeaveEnrolmentsForOtherHosts(t *testing.T) {
+	r := newRig(t, limits(func(l *relay.Limits) { l.Enrolments = 10 }))
+	for range 9 {
+		r.startJob("", time.Hour)
+	}
+	refused(t, "the tenth job", r.joinAsJob(wiretest.NewJob(), "", time.Hour), relay.Unavailable, "FULL")
+	testkit.Succeeds(t, "another host", r.TryEnrol(wiretest.NewHost("laptop"), ""))
+}
+
 func TestJobDeadlineIsCappedAndFinal(t *testing.T) {
 	onClockedStores(t, withApproval, func(t *testing.T, a, b *rig) {
 		_, token := a.jobInvite()
