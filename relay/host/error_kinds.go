@@ -18,7 +18,7 @@ var hostRules = []errkind.Rule{
 	{Kind: errkind.ErrRefused, Matches: errkind.IsAnyOf(homefile.ErrUnsafe, ErrExists, ErrDaemonRuns, claim.ErrInUse, ErrForeignDB, ErrNewerDB)},
 	{Kind: errkind.ErrRefused, Matches: errkind.IsAnyOf(ErrTaken, ErrPairRefused, ErrUnproven, ErrTooManyOpen, errGroupFull, errNotIntroducer)},
 	{Kind: errkind.ErrRefused, Matches: errkind.IsAnyOf(ErrNotEnrolled, ErrLinkRefused, errOtherRelay, errTooManyLinks, ErrDeclined)},
-	{Kind: errkind.ErrRefused, Matches: errkind.IsAnyOf(ErrNoMemberList, errNoJobs)},
+	{Kind: errkind.ErrRefused, Matches: errkind.IsAnyOf(ErrNoMemberList, errNoJobs, errInviteForJobs)},
 }
 
 // Classify classifies an error of a host.

@@ -106,7 +106,14 @@ func (j *JobJoin) Advance(ctx context.Context) (confirmed bool, err error) {
 }
 
 func (j *JobJoin) connect(ctx context.Context) (err error) {
-	if j.session, err = j.host.connectForLink(ctx, j.link, false); err != nil {
+	j.session, err = j.host.connectForLink(ctx, j.link, false)
+	mismatch, hasOtherKey := errors.AsType[*KeyMismatchError](err)
+	switch { // their usual advice is for a lasting host
+	case hasOtherKey:
+		return j.refusal(ErrLinkRefused, fmt.Sprintf("the relay presents the key %s, not the link's %s, as after a rekey", mismatch.Served, mismatch.Want))
+	case errors.Is(err, errOtherRelay) && j.host.opts.RelayURL != "":
+		return fmt.Errorf("%w than MBX_RELAY_URL: unset that variable in the job", errOtherRelay)
+	case err != nil:
 		return err
 	}
 	// A job that cannot push would only take a slot.
@@ -138,6 +145,6 @@ func (j *JobJoin) explainFailure(err error) error {
 }
 
 func (j *JobJoin) refusal(kind error, reason string) error {
-	return fmt.Errorf("%w: %s: see agentmbx doctor on %s, or run agentmbx pair --jobs %d there for a new link",
-		kind, reason, j.link.Host.Name, j.link.Host.Jobs)
+	return fmt.Errorf("%w: %s: for a new link, run agentmbx pair --jobs %d on %s, with an invite for jobs on a private relay",
+		kind, reason, j.link.Host.Jobs, j.link.Host.Name)
 }

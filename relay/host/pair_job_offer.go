@@ -52,6 +52,24 @@ func (s *session) limitToInvite(ctx context.Context, inviteID string, expires ti
 	return expires, err
 }
 
+var errInviteForJobs = errors.New("the invite is only for jobs: use it with --jobs, or ask the relay's operator for another")
+
+// checkNotForJobs keeps an invite for jobs out of another kind of link, which would admit no host with
+// it, and would pass its secret on.
+func (s *session) checkNotForJobs(ctx context.Context, inviteID string) error {
+	if inviteID == "" || !s.published.features.Jobs {
+		return nil
+	}
+	invite, err := s.client.CheckJobInvite(ctx, s.relayCaller(), inviteID)
+	switch {
+	case statusOf(err) == http.StatusForbidden: // no job can use it
+		return nil
+	case err == nil && invite.Expires != 0:
+		return errInviteForJobs
+	}
+	return err
+}
+
 // jobWatchInterval is how often a daemon offers the slots of its job links while the long poll reports
 // their requests. The response shows the jobs that have left without a notice.
 const jobWatchInterval = time.Minute

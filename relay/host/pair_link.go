@@ -118,9 +118,12 @@ func (h *Host) offerLink(ctx context.Context, o LinkOptions) (wire.Link, error) 
 	}
 	expires := h.now().Add(o.Life + time.Second - 1)
 	if o.Jobs != 0 {
-		if expires, err = s.limitToInvite(connectCtx, o.inviteID(), expires); err != nil {
-			return wire.Link{}, err
-		}
+		expires, err = s.limitToInvite(connectCtx, o.inviteID(), expires)
+	} else {
+		err = s.checkNotForJobs(connectCtx, o.inviteID())
+	}
+	if err != nil {
+		return wire.Link{}, err
 	}
 	self := wire.NewLinkHost(h.Name(), h.Key(), expires)
 	self.Jobs = o.Jobs
@@ -213,7 +216,7 @@ func checkSpace(t *hostdb.Tx, p *hostdb.Pairings, g *group.State, link *wire.Lin
 	if _, replacesMember := g.Own.Named(wire.FoldName(link.Replaces)); !replacesMember && link.Uses > max(space, 0) {
 		return fmt.Errorf("%w, and with its unused links this one has space for %d more: remove a member, or find a link in agentmbx pair --list and run agentmbx pair --cancel ID", errGroupFull, max(space, 0))
 	}
-	switch free := maxOpenUses - p.OpenOffers(t.Now); {
+	switch free := hostdb.MaxOpenOffers - p.OpenOffers(t.Now); {
 	case links >= maxTokens, free <= 0:
 		return errTooManyLinks
 	case link.Uses > free:
@@ -223,9 +226,6 @@ func checkSpace(t *hostdb.Tx, p *hostdb.Pairings, g *group.State, link *wire.Lin
 	}
 	return nil
 }
-
-// maxOpenUses limits the uses that a host's links have left together. The other slots keep replies.
-const maxOpenUses = wire.MaxPairSlots - 5
 
 // tooManyUsesError is errTooManyLinks for a link that would fit with fewer uses.
 type tooManyUsesError struct {
@@ -237,7 +237,7 @@ func (e tooManyUsesError) Unwrap() error { return errTooManyLinks }
 
 func (e tooManyUsesError) Error() string {
 	return fmt.Sprintf("too many unused pairing links: only %s of %d %s free; pass %s %d, or find another link in agentmbx pair --list and run agentmbx pair --cancel ID",
-		display.Plural(e.free, "use"), maxOpenUses, display.Agree(e.free, "is", "are"), e.flag, e.free)
+		display.Plural(e.free, "use"), hostdb.MaxOpenOffers, display.Agree(e.free, "is", "are"), e.flag, e.free)
 }
 
 // offersFor returns an offer for each use of a link, or for each job at once. A group link has one

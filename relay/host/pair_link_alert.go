@@ -89,6 +89,6 @@ func describeLinkAlert(alert hostdb.LinkAlert) (subject, body string) {
 	if alert.Gone > 0 {
 		fmt.Fprintf(&text, "The count includes %s that joined earlier and left the group again: see agentmbx inbox owner --all.\n", display.Plural(alert.Gone, "more host"))
 	}
-	text.WriteString("\nIf you do not know a host, run agentmbx pair --cancel, and agentmbx peers remove NAME if it joined.\n")
+	text.WriteString("\nIf you do not know a host, find its link in agentmbx pair --list and run agentmbx pair --cancel ID.\nIf it joined, also run agentmbx peers remove NAME.\n")
 	return fmt.Sprintf("Pairing link: %d joined, %d refused", alert.Gone+len(alert.Events)-refused, refused), text.String()
 }

@@ -29,9 +29,10 @@ type LinkInfo struct {
 	Kind      string    `json:"kind"`
 	CreatedAt time.Time `json:"created_at"`
 	ExpiresAt time.Time `json:"expires_at"`
-	Slots     int       `json:"slots"`              // the uses that are left, or how many jobs may run at once
-	Jobs      []string  `json:"jobs,omitempty"`     // the names of its jobs that are paired
-	Replaces  string    `json:"replaces,omitempty"` // the name that its host takes over
+	Slots     int       `json:"slots"`               // the uses that are left, or how many jobs may run at once
+	Jobs      []string  `json:"jobs,omitempty"`      // the names of its jobs that are paired
+	Replaces  string    `json:"replaces,omitempty"`  // the name that its host takes over
+	InviteID  string    `json:"invite_id,omitempty"` // of the invite in a job link
 }
 
 // Links lists the links that can still be used, oldest first. A job link that has expired stays in the
@@ -69,6 +70,7 @@ func listLinks(t *hostdb.Tx, p *hostdb.Pairings) ([]LinkInfo, error) {
 
 func describeLink(l hostdb.PairLink) LinkInfo {
 	info := LinkInfo{ID: l.ID(), Kind: linkPlain, CreatedAt: time.UnixMilli(l.Saved).UTC(), ExpiresAt: time.UnixMilli(l.Expires).UTC(), Replaces: l.Replaces}
+	info.InviteID = l.InviteID
 	switch {
 	case l.IsForJobs():
 		info.Kind = LinkForJobs

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -90,7 +91,7 @@ func TestCancelledJobLinkAdmitsNobodyThatTheRelayOffers(t *testing.T) {
 
 // The slots of cancelled links make way for new ones, while their jobs are still running.
 func TestJobLinkCanBeRenewedForEver(t *testing.T) {
-	const slots = maxOpenUses / 2
+	const slots = hostdb.MaxOpenOffers / 2
 	home := newWorld(t).host("home")
 	link := home.jobLink(slots, nil)
 	var running []*testJob
@@ -233,6 +234,7 @@ func TestDoctorChecksJobLinks(t *testing.T) {
 			testkit.Must(home.SetRelay(home.w.t.Context(), r.url, r.Key.Public().Fingerprint()))
 			home.tick()
 		}, LevelFail, "another relay key"},
+		"new relay key that the host has not confirmed": {func(home *testHost, _ wire.Link) { replaceRelayKey(home.w) }, LevelFail, "another relay key"},
 		"older relay": {func(home *testHost, _ wire.Link) { home.w.hideFeatures() }, LevelFail, "older than 0.13.0"},
 		"relay down": {func(home *testHost, _ wire.Link) {
 			home.w.relay.on(http.MethodPost, "/v2/relay/pairing/invite", requestLost)
@@ -246,6 +248,36 @@ func TestDoctorChecksJobLinks(t *testing.T) {
 			noCheck(t, home.doctorOnline(), c.level, "jobs")
 		})
 	}
+}
+
+func TestDoctorVouchesOnlyForAJobLinkThatWorks(t *testing.T) {
+	home, _ := newJobHome(t, 5)
+	hasCheck(t, home.doctorOnline(), LevelWarn, "daemon", "not running")
+	home.w.relay.on(http.MethodPost, "/v2/relay/pairing/invite", requestLost)
+	noCheck(t, home.doctorOnline(), LevelOK, "jobs")
+}
+
+func TestLargeJobLinkIsCancelledBeforeItsRenewal(t *testing.T) {
+	home, link := newJobHome(t, wire.MaxLinkUses)
+	home.w.clock.Set(link.Host.Expires.Add(-day))
+	hasCheck(t, home.doctorOnline(), LevelWarn, "jobs", "pair --cancel "+home.LinkID(link)+" to free its slots")
+	home.cancelLink(link)
+	renewed := home.jobLink(wire.MaxLinkUses, home.w.relay.jobInvite(2*day))
+	home.admit(renewed).finish(home)
+}
+
+func TestOtherLinksRefuseAnInviteForJobs(t *testing.T) {
+	home, link := newJobHome(t, 1)
+	for _, uses := range []int{0, 3} {
+		home.wantLinkError(LinkOptions{Life: day, GroupUses: uses, Invite: wire.Link{Invite: link.Invite}}, errInviteForJobs, "only for jobs")
+	}
+	testkit.Equal(t, "open links", len(home.links()), 1)
+}
+
+func TestJobAsksForANewLinkAfterARekey(t *testing.T) {
+	home, link := newJobHome(t, 1)
+	replaceRelayKey(home.w)
+	home.w.newJob(link, jobLife).wantAdvanceError(ErrLinkRefused, "for a new link")
 }
 
 func TestDoctorReportsThatTheRelayHasBecomePrivate(t *testing.T) {

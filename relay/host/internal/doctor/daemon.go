@@ -50,17 +50,21 @@ func (c *checker) checkLock() {
 	c.daemon, c.daemonRunning, c.lockUnknown = d, running, err != nil
 }
 
-// checkDaemon reports whether the daemon is running. A host without peers or pairing tokens
-// does not need one yet.
+// checkDaemon reports whether the daemon is running. A host without peers, pairing tokens or job
+// links does not need one yet.
 func (c *checker) checkDaemon(t *hostdb.Tx) error {
 	needed, err := t.Value[bool]("SELECT EXISTS (SELECT 1 FROM peers) OR EXISTS (SELECT 1 FROM pair_tokens WHERE expires_at > ?)", t.Now)
 	if err != nil || c.lockUnknown {
 		return err
 	}
+	p, err := hostdb.LoadPairings(t)
+	if err != nil {
+		return err
+	}
 	switch {
 	case c.daemonRunning:
 		return errors.Join(c.checkVersion(t), c.checkListener(t), c.checkRelayVariable(t))
-	case needed:
+	case needed, len(p.JobLinks()) > 0:
 		c.warn("daemon", "not running: mail is not sent or received", runDaemon)
 	default:
 		c.info("daemon", "not running", runDaemon)
@@ -87,6 +91,9 @@ func (c *checker) checkVersion(t *hostdb.Tx) error {
 	}
 	if c.daemon == nil && p.OpenOffers(t.Now)+len(p.Joins) > 0 {
 		level = LevelFail
+	}
+	if len(p.JobLinks()) > 0 && ignoresJobLinks(c.daemon) {
+		level, problem = LevelFail, problem+"; it admits no job"
 	}
 	c.add(level, "daemon", problem, RestartDaemon)
 	return nil

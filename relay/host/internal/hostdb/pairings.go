@@ -119,6 +119,9 @@ func (l PairLink) HasEnded(now int64) bool {
 	return now >= l.Expires+wire.PairSlotRetention.Milliseconds()
 }
 
+// MaxOpenOffers limits the uses that a host's links have left together. The other slots keep replies.
+const MaxOpenOffers = wire.MaxPairSlots - 5
+
 // OpenOffers counts the hosts that can still pair with a link.
 func (p *Pairings) OpenOffers(now int64) (n int) {
 	for _, o := range p.Offers {

@@ -95,6 +95,9 @@ func cancelLinks(ctx context.Context, e cmdutil.Streams, h *host.Host, args []st
 		if link.Kind == host.LinkForJobs {
 			e.Advise("No further job can use the job link " + link.ID + ".")
 		}
+		if link.InviteID != "" {
+			e.Advise("Its invite " + link.InviteID + " stays open. Unless another link has it, ask the relay's operator to revoke it.")
+		}
 	}
 	if len(out.Jobs) > 0 {
 		e.Advise("These jobs stay paired until they end: " + strings.Join(out.Jobs, ", ") + ". If the link has leaked, run agentmbx peers remove NAME for each.")

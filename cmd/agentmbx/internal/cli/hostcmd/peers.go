@@ -138,7 +138,7 @@ has a link can then join again, so do not use it for a stolen host. Job links al
 			return nil, err
 		}
 		if *keepLinks && removal.FromGroup {
-			e.Advise("warning: anyone who has an unused group link can join again; to prevent that, run agentmbx pair --cancel")
+			e.Advise("warning: anyone who has an unused group link can join again; to prevent that, find it in agentmbx pair --list and run agentmbx pair --cancel ID")
 		}
 		out := removePeerOutput{Removed: args[0], Removal: removal}
 		if removal.FromGroup {

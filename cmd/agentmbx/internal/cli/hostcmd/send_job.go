@@ -164,7 +164,11 @@ func (j *job) tryDraft(ctx context.Context, h *host.Host) error {
 			return errkind.Usage(fmt.Errorf("%s is a host: did you mean owner@%[1]s?", introducer))
 		}
 		_, err := h.Send(ctx, host.Draft{To: []string{to}, Subject: trial.Subject})
+		_, target, hasHost := wire.SplitAddress(input.Trim(to))
+		isElsewhere := hasHost && wire.FoldName(target) != wire.FoldName(j.link.Host.Name)
 		switch {
+		case j.usesJobLink() && isElsewhere && errors.Is(err, host.ErrNoPeer):
+			return errkind.Errorf(errkind.ErrNotFound, "nothing was sent: a job can mail only %s, which made its link, and not %s", j.link.Host.Name, target)
 		case err == nil && input.Trim(to) != "*":
 			return fmt.Errorf("nothing was sent: %s is a mailbox of the temporary host: name the recipient's host, as in owner@%s", to, j.link.Host.Name)
 		case err != nil && !errors.Is(err, host.ErrNoPeer):
