@@ -142,3 +142,11 @@ func TestJobLinkSurvivesARollbackOfItsHost(t *testing.T) {
 	syncHosts(rolledBack)
 	p.wantJobAdmitted()
 }
+
+func TestDoctorFailsWhileTheReleasesDaemonIgnoresAJobLink(t *testing.T) {
+	t.Parallel()
+	p := newJobPipeline(t)
+	daemon := p.studio.using(release).startDaemon()
+	defer daemon.stop()
+	p.studio.wantFailure(5, "it admits no job", "doctor")
+}
