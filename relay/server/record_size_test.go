@@ -24,7 +24,7 @@ func (r *rig) publishRecord(h *wiretest.Host, path, name string, record []byte) 
 }
 
 func TestLargestRecords(t *testing.T) {
-	r := newRig(t)
+	r := newRig(t, noRates)
 	h := r.enrol(strings.Repeat("h", 63))
 	keys := slices.Repeat([]wire.PublicKey{h.Pub()}, 2*wire.MaxSenders)
 	list, _ := wire.MakeSenderList(h.Key, keys, t0)
