@@ -23,7 +23,10 @@ func isTaken(s wire.PairSlot) bool { return !s.Request.IsZero() || s.Reply.Resul
 func dropDecidedRequests(slots []wire.PairSlot) {
 	for i, s := range slots {
 		isReply := func(other wire.PairSlot) bool { return other.Pool == s.Pool && other.Reply.Request == s.Request }
-		if s.Pool != "" && (s.Reply.Result == wire.PairAccepted || slices.ContainsFunc(slots, isReply)) {
+		if s.Pool == "" {
+			continue
+		}
+		if s.Reply.Result == wire.PairAccepted || slices.ContainsFunc(slots, isReply) {
 			slots[i].Request = wire.PairRequest{}
 		}
 	}

@@ -94,7 +94,11 @@ var loneRestrictions = []loneRestriction{
 		apply: func(s *scenario, _ *hostKey) { s.revokeInvite(s.jobInvites[0]) },
 	},
 	{name: "stolen job", authority: approvalAuthority, before: startOneJob,
-		apply: func(s *scenario, _ *hostKey) { s.revokeJob(s.jobs[0]) },
+		apply: func(s *scenario, _ *hostKey) {
+			job := s.jobs[0] // a recovery drops its enrolment, and the operator can revoke only a key that the relay knows
+			testkit.Succeeds(s.t, "enrol the job again", s.enrolJob(job.hostKey, job.Name, job.invite, job.deadline))
+			s.revokeJob(job)
+		},
 	},
 }
 

@@ -102,7 +102,8 @@ func (x jobExit) leave(ctx, retryCtx context.Context, jobErr error) {
 // reportDeparture prints the result of leaving for a job with a deadline, which leaves nothing to do by hand.
 func (x jobExit) reportDeparture(d host.Departure, err error, isEnrolled, wasPaired bool) {
 	name := x.host.Name()
-	if x.hasTask && (err != nil || len(d.NotNotified) > 0) {
+	lacksNotice := err != nil || len(d.NotNotified) > 0
+	if x.hasTask && lacksNotice {
 		fmt.Fprintf(x.Err, "warning: %s could not notify %s, so its task may still run\n", name, x.introducer)
 	}
 	if err == nil && isEnrolled {
