@@ -168,7 +168,7 @@ func (r *Control) CreateJobInvite(ctx context.Context, life time.Duration, act A
 	return r.createInvite(ctx, store.Invite{Jobs: true}, life, act)
 }
 
-// createInvite completes and stores i, which says whom it admits.
+// createInvite completes and stores i, in which the caller has set MaxUses or Jobs.
 func (r *Control) createInvite(ctx context.Context, i store.Invite, life time.Duration, act Action) (created Invite, token string, err error) {
 	if life < time.Second || life > MaxInviteLife {
 		return created, "", fmt.Errorf("%w: an invite must expire after 1 second to 365 days", ErrBadAction)

@@ -127,7 +127,7 @@ func (p *pipeline) growthLimits(messages int) rowCounts {
 	limits := rowCounts{
 		"host audit":              maxAudit,
 		"host facts unpaired key": maxUnpairedKeys,     // see TestKeysOfJobsAreForgottenOnceTheyCannotBeReplayed
-		"host pruned_ids":         messages,            // kept for good, to detect duplicates from any peer
+		"host pruned_ids":         messages,            // never deleted, to detect duplicates from any peer
 		"relay state rejections-": 16,                  // the shards
 		"relay alerts":            p.events["restore"], // until they are sent, which this relay does not do
 	}
