@@ -201,10 +201,11 @@ func (job *createJob) encryptCopy(ctx context.Context, plain string) error {
 	if inPlace {
 		to = plain
 	}
-	out, err := encryptFile(ctx, to, plain, job.manifest.SHA256, job.Recipients, func(done, total int64) {
+	e := encryption{recipients: job.Recipients, compress: job.Compress, sum: job.manifest.SHA256, progress: func(done, total int64) {
 		job.reachStep("encrypting")
 		job.progress("encrypt", done, total)
-	})
+	}}
+	out, err := e.encryptFile(ctx, to, plain)
 	if err != nil {
 		return err
 	}

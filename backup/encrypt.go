@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"os"
 
 	"filippo.io/age"
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"github.com/agentmbx/agentmbx/backup/internal/fileio"
@@ -21,11 +23,18 @@ import (
 // file name.
 const ageHeader = "age-encryption.org/v1\n"
 
+// encryption is how a verified copy of a store becomes an encrypted backup.
+type encryption struct {
+	recipients []age.Recipient
+	compress   bool
+	sum        string // SHA-256 of the bytes that were verified
+	progress   func(done, total int64)
+}
+
 // encryptFile writes the file plain to path as an age file, durably, and returns the digest
-// of what is on disk. The plain bytes must be those that were verified. If path is plain,
-// the file is encrypted in place and needs no space for a second copy. On error the file
-// at path is removed.
-func encryptFile(ctx context.Context, path, plain, sum string, to []age.Recipient, progress func(done, total int64)) (out *fileio.Digest, err error) {
+// of what is on disk. If path is plain, the file is encrypted in place and needs no space for
+// a second copy. On error the file at path is removed.
+func (e encryption) encryptFile(ctx context.Context, path, plain string) (out *fileio.Digest, err error) {
 	in, st, err := fileio.OpenRegular(plain)
 	if err != nil {
 		return nil, err
@@ -44,20 +53,32 @@ func encryptFile(ctx context.Context, path, plain, sum string, to []age.Recipien
 			err = errors.Join(err, os.Remove(path))
 		}
 	}()
-	read, written := fileio.NewDigest(), fileio.NewDigest()
-	behind := &trailingWriter{w: &syncingWriter{f: f}, limit: &read.Size}
-	w, err := age.Encrypt(io.MultiWriter(behind, written), to...)
+	content, written := fileio.NewDigest(), fileio.NewDigest()
+	behind := &trailingWriter{w: &syncingWriter{f: f}}
+	w, err := age.Encrypt(io.MultiWriter(behind, written), e.recipients...)
 	if err != nil {
 		return nil, err
 	}
 	total := 2 * st.Size()
-	if _, err := fileio.CopyStream(ctx, w, io.TeeReader(in, read), func(n int64) { progress(n, total) }); err != nil {
+	read := func(to io.Writer) error {
+		_, err := fileio.CopyStream(ctx, to, in, func(n int64) {
+			behind.limit = n
+			e.progress(n, total)
+		})
+		return err
+	}
+	if e.compress {
+		err = compressChecked(w, content, st.Size(), read)
+	} else {
+		err = read(io.MultiWriter(w, content))
+	}
+	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(w.Close(), behind.flush(), f.Sync()); err != nil {
+	if err := errors.Join(w.Close(), behind.flush(), f.Truncate(written.Size), f.Sync()); err != nil {
 		return nil, err
 	}
-	if read.Hex() != sum {
+	if content.Hex() != e.sum {
 		return nil, fmt.Errorf("%s changed during encryption", plain)
 	}
 	// The relay may have no identity to decrypt the file, so only check that it reads back
@@ -66,7 +87,8 @@ func encryptFile(ctx context.Context, path, plain, sum string, to []age.Recipien
 		return nil, err
 	}
 	back := fileio.NewDigest()
-	if _, err := fileio.CopyStream(ctx, back, f, func(n int64) { progress(total/2+n, total) }); err != nil {
+	scale := float64(st.Size()) / float64(written.Size)
+	if _, err := fileio.CopyStream(ctx, back, f, func(n int64) { e.progress(total/2+int64(float64(n)*scale), total) }); err != nil {
 		return nil, err
 	}
 	if back.Size != written.Size || back.Hex() != written.Hex() {
@@ -75,19 +97,46 @@ func encryptFile(ctx context.Context, path, plain, sum string, to []age.Recipien
 	return back, nil
 }
 
-// trailingWriter holds back what would go beyond the first *limit bytes, so that it
-// never overwrites input that has not been read. It buffers only age's overhead, 256 KiB
-// per GiB.
+// compressChecked compresses to w the size bytes that read writes. It decompresses the result
+// to check, as a restore would, so that the verification of those bytes covers the compression too.
+func compressChecked(w, check io.Writer, size int64, read func(io.Writer) error) error {
+	pipeOut, pipeIn := io.Pipe()
+	compressor, err := fileio.Compress(io.MultiWriter(w, pipeIn), size)
+	if err != nil {
+		return err
+	}
+	var checker errgroup.Group
+	checker.Go(func() error {
+		plain, err := fileio.Decompress(pipeOut)
+		if err == nil {
+			_, err = io.Copy(check, plain)
+		}
+		if err != nil {
+			err = fmt.Errorf("check the compressed copy: %w", err)
+		}
+		pipeOut.CloseWithError(err)
+		return err
+	})
+	if err = read(compressor); err == nil {
+		err = compressor.Close()
+	}
+	pipeIn.CloseWithError(err)
+	return cmp.Or(err, checker.Wait())
+}
+
+// trailingWriter holds back what would go beyond the first limit bytes, so that it
+// never overwrites input that has not been read. It buffers only one read and age's overhead,
+// which is 256 KiB per GiB.
 type trailingWriter struct {
 	w       io.Writer
-	limit   *int64
+	limit   int64
 	written int64
 	held    bytes.Buffer
 }
 
 func (t *trailingWriter) Write(p []byte) (int, error) {
 	t.held.Write(p)
-	n, err := t.w.Write(t.held.Next(int(min(*t.limit-t.written, int64(t.held.Len())))))
+	n, err := t.w.Write(t.held.Next(int(min(t.limit-t.written, int64(t.held.Len())))))
 	t.written += int64(n)
 	return len(p), err
 }
@@ -117,39 +166,32 @@ func (s *syncingWriter) Write(p []byte) (int, error) {
 // SweepPartials removes.
 func decryptedPrefix(key wire.PublicKey) string { return ".decrypted-" + shortKey(key) + "-" }
 
-// decryptToTemp decrypts the age file at path to w and to a new private file in dir, whose
-// name begins with prefix. The file is locked while it is open, so that a sweep skips it.
-// The caller must remove and close it.
-//
-// The free space check uses the age file's size, which is never less than the plaintext's.
-func decryptToTemp(ctx context.Context, path, dir, prefix string, ids []age.Identity, w io.Writer, progress func(done, total int64)) (plain *os.File, err error) {
-	in, st, err := fileio.OpenRegular(path)
+// decryptToTemp decrypts the backup to w and to a new private file in the scratch folder. The
+// file is locked while it is open, so that a sweep skips it. The caller must remove and close it.
+func (v *verification) decryptToTemp(ctx context.Context, w io.Writer) (*os.File, error) {
+	in, st, err := fileio.OpenRegular(v.path)
 	if err != nil {
 		return nil, err
 	}
 	defer in.Close()
+	dir := v.Scratch
 	if dir == "" {
 		dir = tempDir()
 	}
-	file := &fileio.ErrorReader{Reader: in}
-	r, err := age.Decrypt(file, ids...)
+	plain, err := fileio.Decrypt(in, v.Identities, v.result.PlainBytesInManifest())
 	if err != nil {
-		return nil, file.ClassifyError(err)
+		return nil, err
 	}
-	if free, disk, err := safefile.Space(dir); err == nil && free < st.Size()+space.Reserved(disk)/2 {
-		return nil, noSpaceError(dir, st.Size()+space.Reserved(disk)/2, free, "to decrypt the backup")
+	size := max(plain.Size, st.Size())
+	if free, disk, err := safefile.Space(dir); err == nil && free < size+space.Reserved(disk) {
+		return nil, noSpaceError(dir, size+space.Reserved(disk), free, "to decrypt the backup")
 	}
-	f, err := safefile.CreateTemp(dir, prefix+"*.partial") // mode 0600
+	f, err := safefile.CreateTemp(dir, decryptedPrefix(v.Key)+"*.partial") // mode 0600
 	if err != nil {
 		return nil, fmt.Errorf("decrypt: %w", err)
 	}
 	_ = lockFile(f) // the file is new, so this fails only on a file system without locks
-	src := &fileio.ErrorReader{Reader: r}
-	_, err = fileio.CopyStream(ctx, io.MultiWriter(f, w), src, func(n int64) { progress(n, st.Size()) })
-	if src.Err != nil {
-		err = file.ClassifyError(src.Err)
-	}
-	if err != nil {
+	if _, err := fileio.CopyStream(ctx, io.MultiWriter(f, w), plain, func(n int64) { v.Progress("decrypt", n, size) }); err != nil {
 		return nil, errors.Join(err, os.Remove(f.Name()), f.Close())
 	}
 	return f, nil

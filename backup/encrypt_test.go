@@ -72,7 +72,7 @@ func TestEncrypted(t *testing.T) {
 			sum := fileio.NewDigest()
 			_, _ = sum.Write(backuptest.ReadFile(t, plain))
 			_ = os.Remove(p)
-			if _, err := encryptFile(t.Context(), p, plain, sum.Hex(), f.Recipients, func(int64, int64) {}); err != nil {
+			if _, err := (encryption{recipients: f.Recipients, sum: sum.Hex(), progress: func(int64, int64) {}}).encryptFile(t.Context(), p, plain); err != nil {
 				t.Fatal(err)
 			}
 		}, "store", "after decryption: not an agentmbx relay store"},
@@ -159,7 +159,8 @@ func TestEncryptInPlace(t *testing.T) {
 		rand.Read(plain)
 		path := filepath.Join(t.TempDir(), "backup")
 		backuptest.WriteFile(t, path, plain)
-		if _, err := encryptFile(t.Context(), path, path, wire.HashHex(plain), []age.Recipient{id.Recipient()}, func(int64, int64) {}); err != nil {
+		e := encryption{recipients: []age.Recipient{id.Recipient()}, sum: wire.HashHex(plain), progress: func(int64, int64) {}}
+		if _, err := e.encryptFile(t.Context(), path, path); err != nil {
 			t.Fatal(err)
 		}
 		r, err := age.Decrypt(bytes.NewReader(backuptest.ReadFile(t, path)), id)

@@ -30,6 +30,8 @@ type Folder struct {
 	Key        wire.PublicKey  // the relay's public key
 	Keep       int             // see Retention
 	Recipients []age.Recipient // empty means no encryption
+	// Compress compresses new backups before it encrypts them. It has no effect without Recipients.
+	Compress bool
 	// KeepAll removes backups only to free disk space. It is for a command that does not
 	// know how many the relay keeps.
 	KeepAll bool

@@ -27,7 +27,7 @@ type Manifest struct {
 	Bytes  int64  `json:"bytes"`  // size of the file
 	SHA256 string `json:"sha256"` // hash of the file, in lowercase hex
 	// Encrypted is set for an age file. PlainBytes and PlainSHA256 then describe the
-	// decrypted content.
+	// SQLite file, after decryption and any decompression.
 	Encrypted   bool   `json:"encrypted,omitempty"`
 	PlainBytes  int64  `json:"plain_bytes,omitempty"`
 	PlainSHA256 string `json:"plain_sha256,omitempty"`
@@ -89,6 +89,9 @@ const (
 // Key returns the relay key that the backup belongs to. It is zero unless the manifest
 // was read from a file.
 func (m Manifest) Key() wire.PublicKey { return m.key }
+
+// Compressed reports whether the backup is compressed. Encryption alone makes a file larger.
+func (m Manifest) Compressed() bool { return m.Encrypted && m.Bytes < m.PlainBytes }
 
 // ReadManifest reads the manifest of the backup at path. The error wraps
 // [fs.ErrNotExist] if there is none.

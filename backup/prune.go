@@ -186,12 +186,13 @@ func (f *Folder) planEvictions(plan []Decision) {
 		}
 	}
 	newest := countedBackups(kept)[0]
-	d, err := f.drillDeficit(newest.size, newest.Receipt.SortBytes)
+	sizes := newest.Receipt.Sizes()
+	d, err := f.drillDeficit(sizes.Plain, sizes.Sort)
 	if err != nil {
 		return
 	}
 	if f.DrillsCopy && newest.Receipt.Encrypted {
-		withCopy, err := f.drillDeficit(2*newest.size, newest.Receipt.SortBytes)
+		withCopy, err := f.drillDeficit(2*sizes.Plain, sizes.Sort)
 		if err == nil && len(f.pickForEviction(kept, spaceDeficit{withCopy.need - freed, withCopy.goal - freed})) > 0 {
 			d = withCopy
 		}

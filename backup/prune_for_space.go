@@ -159,10 +159,14 @@ func (f *Folder) Shortfall(list []Entry) (s Shortfall) {
 		return s
 	}
 	newest := good[0]
-	d, err := f.drillDeficit(newest.size, newest.Receipt.SortBytes)
-	if err != nil {
+	sizes := newest.Receipt.Sizes()
+	d, err := f.drillDeficit(sizes.Plain, sizes.Sort)
+	free, disk, spaceErr := f.freeSpace(f.Dir)
+	if err != nil || spaceErr != nil {
 		return s
 	}
+	// The next backup has its full size until it is compressed, even if drills run on another device.
+	d.goal = max(d.goal, space.Reserved(disk)+sizes.Plain-sizes.Stored-free)
 	s.Missing = d.need
 	for _, e := range list {
 		switch {
@@ -174,7 +178,7 @@ func (f *Folder) Shortfall(list []Entry) (s Shortfall) {
 		}
 	}
 	if free, _, err := f.freeSpace(f.StoreDir); err == nil && !sameDevice(f.Dir, f.StoreDir) {
-		s.Missing = max(s.Missing, restoreSpace(newest.size)-free)
+		s.Missing = max(s.Missing, restoreSpace(sizes.Plain)-free)
 	}
 	s.Missing = max(s.Missing, 0)
 

@@ -4,10 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
+
+	"filippo.io/age"
 
 	"github.com/agentmbx/agentmbx/backup/internal/fileio"
 	"github.com/agentmbx/agentmbx/backup/internal/space"
@@ -70,27 +71,18 @@ func (r *Reclaimer) FreeFor(ctx context.Context, dir string, need func(disk int6
 	return r.free(ctx, dir, need).need <= 0
 }
 
-// FreeForCopies drops local copies until dir has space to work on the given number of copies of
-// the backup that m describes. It reports whether they fit.
-func (r *Reclaimer) FreeForCopies(ctx context.Context, dir string, copies int64, m Manifest) bool {
-	return r.FreeFor(ctx, dir, func(disk int64) space.Need { return workSpace(copies*m.Bytes, m.SortBytes, disk) })
+// FreeForWork drops local copies until dir has space to verify, drill or restore a backup of
+// these sizes. It reports whether that fits.
+func (r *Reclaimer) FreeForWork(ctx context.Context, dir string, s Sizes) bool {
+	return r.FreeFor(ctx, dir, func(disk int64) space.Need { return workSpace(s.Plain, s.Sort, disk) })
 }
 
-// FreeForFile is FreeForCopies for one copy of the backup at path, which becomes the Source.
-func (r *Reclaimer) FreeForFile(ctx context.Context, dir, path string) {
+// FreeForFile is FreeForWork for the backup at path, which becomes the Source.
+func (r *Reclaimer) FreeForFile(ctx context.Context, dir, path string, ids []age.Identity) {
 	r.Source = path
-	if info, err := os.Stat(path); err == nil { // the drill reports a missing file
-		r.FreeForCopies(ctx, dir, 1, Manifest{Bytes: info.Size(), SortBytes: SortBytesOf(path)})
+	if s := SizesOf(path, ids); s.Stored > 0 { // the drill reports a missing or empty file
+		r.FreeForWork(ctx, dir, s)
 	}
-}
-
-// SortBytesOf returns the space for sorting that the manifest of the backup at path names, or 0.
-func SortBytesOf(path string) int64 {
-	m, err := ReadManifest(path)
-	if err != nil { // the verification reports it
-		return 0
-	}
-	return min(m.SortBytes, m.Bytes)
 }
 
 // FreeForBackup drops local copies until the backup after a restore fits. Its result is for

@@ -94,7 +94,7 @@ func TestOnlyCopiesThatTheBucketReturnsAreDropped(t *testing.T) {
 				if r.DryRun = dryRun; c.setUp != nil {
 					c.setUp(v, r)
 				}
-				testkit.Equal(t, "fits", r.FreeForCopies(t.Context(), v.Dir, 1, smallBackup), c.fits)
+				testkit.Equal(t, "fits", r.FreeForWork(t.Context(), v.Dir, smallBackup.Sizes()), c.fits)
 				var gone []string
 				for n := 1; n <= 5; n++ {
 					if !slices.Contains(c.want, int64(n)) {
@@ -131,7 +131,7 @@ func TestMissingFolderCausesNoWarning(t *testing.T) {
 
 func TestAdviceNamesBackupsBeforeALargerVolume(t *testing.T) {
 	advise := func(v *bucketVolume, r *Reclaimer) string {
-		r.FreeForCopies(t.Context(), v.Dir, 1, smallBackup)
+		r.FreeForWork(t.Context(), v.Dir, smallBackup.Sizes())
 		return r.Explain(ErrNoSpace).Error()
 	}
 	t.Run("last copies", func(t *testing.T) {
@@ -139,7 +139,7 @@ func TestAdviceNamesBackupsBeforeALargerVolume(t *testing.T) {
 		text := advise(v, &Reclaimer{Folder: v.Folder, Source: v.paths[1]})
 		testkit.Equal(t, "advice", text, "not enough disk space; to make space, remove 2 older backups: agentmbx relay backups prune "+v.name(2)+" "+v.name(3))
 		testkit.Must(v.RemoveNamed(t.Context(), strings.Fields(text[strings.Index(text, "prune ")+6:]), false))
-		testkit.Equal(t, "fits afterwards", (&Reclaimer{Folder: v.Folder}).FreeForCopies(t.Context(), v.Dir, 1, smallBackup), true)
+		testkit.Equal(t, "fits afterwards", (&Reclaimer{Folder: v.Folder}).FreeForWork(t.Context(), v.Dir, smallBackup.Sizes()), true)
 	})
 	t.Run("only as many last copies as the others leave lacking", func(t *testing.T) {
 		v := newBucketVolume(t, 31*mib)
@@ -182,7 +182,7 @@ func TestAdviceSparesWhatTheOperatorIsSaving(t *testing.T) {
 	const keep = "; keep " + withMail + ": it may have the only copy of 70 queued items that a restore left out"
 	testkit.Contains(t, "note", ReplacedNote(v.StoreDir), "prune --replaced "+spare+" "+source+keep)
 	r := &Reclaimer{Folder: v.Folder, Source: filepath.Join(dir, source)}
-	r.FreeForCopies(t.Context(), v.StoreDir, 1, smallBackup)
+	r.FreeForWork(t.Context(), v.StoreDir, smallBackup.Sizes())
 	err := r.Explain(r.Explain(ExplainSpace(ErrNoSpace, v.StoreDir)))
 	testkit.Equal(t, "error", ExplainSpace(err, v.StoreDir).Error(), "not enough disk space; free up space, or enlarge the volume by 72 MiB; "+
 		"replaced stores from before restores or upgrades use 15 B: remove the spare ones with agentmbx relay backups prune --replaced "+spare+keep)
@@ -215,7 +215,7 @@ func TestManualsVolumeSize(t *testing.T) {
 	for _, size := range []int64{mib, 43 * mib, 100 * mib, 5000 * mib} {
 		for _, keep := range []int{0, 1, 7, 30} { // 0 stands for a bucket
 			volume := (7+int64(keep))*size + 80*mib
-			need := size + Device{Size: volume, HasStore: true}.SpaceForUndo(keep, size, size/dedupRowBytes, keep == 0)
+			need := size + Device{Size: volume, HasStore: true}.SpaceForUndo(keep, new(Folder).ExpectedSizes(size, size/dedupRowBytes, Manifest{}), keep == 0)
 			if need > volume || need < volume-size-80*mib {
 				t.Errorf("%d backups of %d MiB: the manual says %d MiB, but %d MiB are needed", keep, size/mib, volume/mib, need/mib)
 			}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"filippo.io/age"
+
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/util/safefile"
 )
@@ -65,6 +67,11 @@ func (f *Folder) Scratch(size int64) string {
 	}
 	// A new volume has no store yet, and may not have its folder either.
 	return tempDir(f.StoreDir, filepath.Dir(f.StoreDir))
+}
+
+// ScratchFor is [Folder.Scratch] for the backup at path.
+func (f *Folder) ScratchFor(path string, ids []age.Identity) string {
+	return f.Scratch(SizesOf(path, ids).Plain)
 }
 
 // tempDir returns the first writable one of the system's temporary folder, others and

@@ -71,27 +71,47 @@ func (f *Folder) Device(list []Entry) (d Device, err error) {
 	return d, nil
 }
 
-// SpaceFor returns the space on d that keep backups of size bytes need, with that for taking and
-// drilling them. With less than minimum, not even the newest can be replaced or drilled.
-func (d Device) SpaceFor(keep int, size, dedupRows int64) (all, minimum int64) {
-	if !d.HasStore { // drills run beside the store, and the oldest backup makes way for the next
-		return int64(max(keep, 2))*size + space.Reserved(d.Size), 2*size + space.Reserved(d.Size)
+// leastCompressedShare is the least that a forecast assumes for a compressed backup, as a share of its store.
+// A young store compresses far better than a grown one, because its pages are nearly empty.
+const leastCompressedShare = 0.4
+
+// ExpectedSizes returns the sizes of a future backup, given that of its SQLite file and its dedup
+// rows. It assumes that the backup is compressed as well as newest, which is zero if there is none.
+func (f *Folder) ExpectedSizes(plain, dedupRows int64, newest Manifest) Sizes {
+	s := Sizes{Stored: plain, Plain: plain, Sort: sortSpace(map[string]int64{"dedup": dedupRows})}
+	if !f.Compress || len(f.Recipients) == 0 {
+		return s
 	}
-	work := workSpace(size, sortSpace(map[string]int64{"dedup": dedupRows}), d.Size)
-	return int64(keep)*size + work.Goal, size + work.Least
+	share := leastCompressedShare
+	if newest.Compressed() {
+		share = max(share, float64(newest.Bytes)/float64(newest.PlainBytes))
+	}
+	s.Stored = int64(share * float64(plain))
+	return s
 }
 
-// SpaceForUndo returns the space on the store's device d for restoring any backup of size bytes,
+// SpaceFor returns the space on d that keep backups of these sizes need, with that for taking and
+// drilling them. With less than minimum, not even the newest can be replaced or drilled.
+func (d Device) SpaceFor(keep int, size Sizes) (all, minimum int64) {
+	if !d.HasStore { // drills run beside the store, and the oldest backup makes way for the next
+		next := size.Plain + space.Reserved(d.Size)
+		return int64(max(keep-1, 1))*size.Stored + next, size.Stored + next
+	}
+	work := workSpace(size.Plain, size.Sort, d.Size)
+	return int64(keep)*size.Stored + work.Goal, size.Stored + work.Least
+}
+
+// SpaceForUndo returns the space on the store's device d for restoring any backup of these sizes,
 // undoing that, and drilling any backup afterwards. It includes the backups if d.HasStore is set,
 // but not the store.
-func (d Device) SpaceForUndo(keep int, size, dedupRows int64, hasBucket bool) int64 {
+func (d Device) SpaceForUndo(keep int, size Sizes, hasBucket bool) int64 {
 	const restores = 2 // each leaves a replaced store, and is followed by a backup
-	backups, working := int64(keep)+restores, int64(1)
+	backups, work := int64(keep)+restores, size
 	if hasBucket { // only the newest backup must stay, but any other is downloaded first
-		backups, working = 1, 2
+		backups, work = 1, size.WithDownload()
 	}
 	if !d.HasStore {
 		backups = 0
 	}
-	return (restores+backups)*size + workSpace(working*size, sortSpace(map[string]int64{"dedup": dedupRows}), d.Size).Goal
+	return restores*size.Plain + backups*size.Stored + workSpace(work.Plain, work.Sort, d.Size).Goal
 }

@@ -137,7 +137,7 @@ func (v *verification) runChecks(ctx context.Context) error {
 	}
 	var plain *os.File
 	if err := v.checkDecryption(func(w io.Writer) (err error) {
-		plain, err = decryptToTemp(ctx, v.path, v.Scratch, decryptedPrefix(v.Key), v.Identities, w, func(done, total int64) { v.Progress("decrypt", done, total) })
+		plain, err = v.decryptToTemp(ctx, w)
 		return err
 	}); err != nil {
 		return err
@@ -278,9 +278,12 @@ func (v *verification) checkDecryption(open func(plain io.Writer) error) error {
 	case err != nil:
 		return err
 	}
-	if r := v.result.Receipt; r != nil && r.Encrypted && r.PlainSHA256 != sum.Hex() {
+	switch r := v.result.Receipt; {
+	case r != nil && r.Encrypted && r.PlainSHA256 != sum.Hex():
 		_ = v.failCheck(CheckDecrypt, "the decrypted file has SHA-256 %s; the manifest says %s", sum.Hex(), r.PlainSHA256)
-	} else {
+	case sum.Size > v.result.Bytes:
+		v.passCheck(CheckDecrypt, "%s after decompression", display.Size(sum.Size))
+	default:
 		v.passCheck(CheckDecrypt, "%s", display.Size(sum.Size))
 	}
 	return nil

@@ -22,7 +22,7 @@ const (
 	CheckFile      = "file"      // a regular, non-empty file that is not a live database
 	CheckManifest  = "receipt"   // the manifest, if there is one, is readable
 	CheckSHA256    = "sha256"    // the size and hash match the manifest
-	CheckDecrypt   = "decrypt"   // an encrypted backup decrypts
+	CheckDecrypt   = "decrypt"   // an encrypted backup decrypts and decompresses
 	CheckStore     = "store"     // it is a relay store with a known schema
 	CheckChecksum  = "checksum"  // the checksum inside the file matches
 	CheckKey       = "relay key" // it belongs to the expected relay
@@ -64,6 +64,14 @@ func (r Report) TakenAt() time.Time {
 		return r.Receipt.At
 	}
 	return r.Info.Heartbeat
+}
+
+// PlainBytesInManifest returns the manifest's PlainBytes, or 0 without a manifest.
+func (r Report) PlainBytesInManifest() int64 {
+	if r.Receipt == nil {
+		return 0
+	}
+	return r.Receipt.PlainBytes
 }
 
 // Fault describes the first failed check, or returns "" if there is none.

@@ -51,7 +51,11 @@ func Run(r jobs.Run) string {
 func (d Describer) Manifest(m backup.Manifest) (list Facts) {
 	list.add("backup", m.File)
 	list.add("off-site", m.Offsite)
-	list.add("size", display.Size(m.Bytes))
+	size := display.Size(m.Bytes)
+	if m.Compressed() {
+		size += ", compressed from " + display.Size(m.PlainBytes)
+	}
+	list.add("size", size)
 	list.add("sha256", m.SHA256)
 	list.add("contains", fmt.Sprintf("%s (%s), %s", display.Plural(m.Items, "item"), display.Size(m.ItemBytes), display.Plural(m.Enrolments, "host")))
 	list.add("epoch", m.Epoch)

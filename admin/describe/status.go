@@ -190,7 +190,9 @@ func (d Describer) addBackup(list *Facts, st admin.Status) {
 	last := "none yet"
 	if newest != nil {
 		encryption := "not encrypted"
-		if newest.Receipt.Encrypted {
+		if newest.Receipt.Compressed() {
+			encryption = "compressed and encrypted"
+		} else if newest.Receipt.Encrypted {
 			encryption = "encrypted"
 		}
 		last = fmt.Sprintf("verified %s, %s, %s", d.age(newest.Receipt.At), display.Size(newest.Receipt.Bytes), encryption)

@@ -36,7 +36,10 @@ const (
 )
 
 // storeSize is the size of a store at one time.
-type storeSize struct{ store, backup, dedupRows int64 }
+type storeSize struct {
+	store, dedupRows int64
+	backup           int64 // before any compression
+}
 
 // growth is how a store develops at the present traffic.
 type growth struct {
@@ -110,9 +113,9 @@ func projectGrowth(st admin.Status, hours []store.Rollup, now time.Time, horizon
 		added := (dedupRows-rows)*rowBytes + (items-st.Totals.Items)*itemBytes
 		size := max(g.now+added, dedupRows*rowBytes+items*itemBytes) // a restore may have dropped rows that the history counts
 		if st.Backend == admin.BackendPostgreSQL {                   // its backups are SQLite files
-			return storeSize{size, dedupRows*exportedDedupBytes + items*itemBytes, dedupRows}
+			return storeSize{size, dedupRows, dedupRows*exportedDedupBytes + items*itemBytes}
 		}
-		return storeSize{size, size, dedupRows}
+		return storeSize{size, dedupRows, size}
 	}
 	finalRows, finalItems := scaleDaily(accepted, horizon), scaleDaily(uncollected, retention)
 	g.final = sizeWith(finalRows, finalItems)
@@ -148,7 +151,7 @@ func (s *survey) checkForecast(ctx context.Context) error {
 	if g == nil {
 		return err
 	}
-	f := &admin.Forecast{ItemsPerDay: g.itemsPerDay, Store: g.final.store, Backup: g.final.backup}
+	f := &admin.Forecast{ItemsPerDay: g.itemsPerDay, Store: g.final.store, Backup: s.backupSizes(g.final).Stored}
 	if policy := s.l.backups.Policy(); policy.Backup.Spec != "" {
 		f.Backups = policy.MostKept
 	}
@@ -174,11 +177,21 @@ func (s *survey) checkForecast(ctx context.Context) error {
 	return nil
 }
 
+// backupSizes returns the sizes of a backup of a store of the given size.
+func (s *survey) backupSizes(size storeSize) backup.Sizes {
+	var newest backup.Manifest
+	if s.Backup != nil {
+		newest = s.Backup.Receipt
+	}
+	return s.l.o.Backups.ExpectedSizes(size.backup, size.dedupRows, newest)
+}
+
 // planVolumes returns what each volume needs for a store of the given size and keep backups.
 func (s *survey) planVolumes(size storeSize, keep int) (list []admin.VolumeForecast) {
 	disk, folder := s.folder.Space.Store, s.folder.Space.Folder
 	backups := admin.VolumeForecast{Name: admin.VolumeBackups, Available: folder.Free + folder.Backups, Size: folder.Size}
-	backups.Needed, backups.Minimum = folder.SpaceFor(keep, size.backup, size.dedupRows)
+	sizes := s.backupSizes(size)
+	backups.Needed, backups.Minimum = folder.SpaceFor(keep, sizes)
 	if s.l.o.Offsite == nil {
 		backups.Minimum = backups.Needed
 	}
@@ -186,7 +199,7 @@ func (s *survey) planVolumes(size storeSize, keep int) (list []admin.VolumeForec
 		v := admin.VolumeForecast{Name: admin.VolumeStore, Needed: size.store, Minimum: size.store, Available: disk.Free + disk.Data, Size: disk.Disk}
 		if keep > 0 {
 			device := backup.Device{Size: disk.Disk, HasStore: folder.HasStore}
-			v.ForUndo = size.store + device.SpaceForUndo(keep, size.backup, size.dedupRows, s.l.o.Offsite != nil)
+			v.ForUndo = size.store + device.SpaceForUndo(keep, sizes, s.l.o.Offsite != nil)
 		}
 		switch {
 		case keep == 0:

@@ -83,16 +83,15 @@ func (l *Local) BeginUpload(ctx context.Context, a admin.UploadAction) (admin.Up
 // freeForUpload refuses a file, unless the store's disk has space for it and for its drill or
 // restore. It drops local copies of backups if that makes the space.
 func (l *Local) freeForUpload(ctx context.Context, a admin.UploadAction) error {
-	const copies = 2
-	dir, size := l.o.Backups.StoreDir, min(a.Bytes, 1<<60) // so that no sum can overflow
+	dir, sizes := l.o.Backups.StoreDir, backup.SizesOfUpload(a.Bytes, a.Manifest).WithDownload()
 	space := l.Reclaimer(a.Actor)
 	space.DryRun = a.DryRun
-	space.FreeForCopies(ctx, dir, copies, backup.Manifest{Bytes: size})
+	space.FreeForWork(ctx, dir, sizes)
 	free, disk, err := safefile.Space(dir)
 	if err != nil {
 		return fmt.Errorf("check the free space in %s: %w", dir, err)
 	}
-	if need := backup.DrillSpace(copies*size, disk); free < need {
+	if need := backup.DrillSpace(sizes.Plain, disk); free < need {
 		return space.Explain(fmt.Errorf("%w: %w in %s to receive and check this file: %s needed, %s free",
 			errkind.ErrRefused, backup.ErrNoSpace, dir, display.Size(need), display.Size(free)))
 	}

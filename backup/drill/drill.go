@@ -217,7 +217,7 @@ func (d *drill) failCheck(name, format string, args ...any) error {
 
 // createScratch checks the free disk space and creates the scratch folder.
 func (d *drill) createScratch() error {
-	st, err := os.Stat(d.File)
+	_, err := os.Stat(d.File)
 	if err != nil {
 		return err
 	}
@@ -225,7 +225,7 @@ func (d *drill) createScratch() error {
 		return err
 	}
 	_, disk, _ := safefile.Space(d.Scratch) // 0 if unknown; Free reports the error
-	need := backup.DrillSpace(st.Size(), disk)
+	need := backup.DrillSpace(backup.SizesOf(d.File, d.Identities).Plain, disk)
 	if left, err := d.Free(d.Scratch); err != nil {
 		return fmt.Errorf("check the free space in %s: %w", d.Scratch, err)
 	} else if left < need {

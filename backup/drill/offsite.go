@@ -31,11 +31,11 @@ func RunOffsite(ctx context.Context, f *offsite.Folder, b offsite.Backup, o Opti
 		return err
 	}
 	free, disk, _ := safefile.Space(o.Scratch) // Fetch and Run report an error
-	switch size := b.Receipt.Bytes; {
+	switch {
 	case b.Receipt.Encrypted && len(o.Identities) == 0:
 		err = f.Download(ctx, b, io.Discard, o.Progress)
 		r.Source, r.Passed, r.RPO = FromOffsiteHash, true, max(at.Sub(r.TakenAt), 0).Seconds()
-	case o.File != "" && free < size+backup.DrillSpace(size, disk):
+	case o.File != "" && free < backup.DrillSpace(b.Receipt.Sizes().WithDownload().Plain, disk):
 		r.Source = FromOffsiteTwin
 		if err = f.Download(ctx, b, io.Discard, o.Progress); err == nil {
 			err = run(o.File)

@@ -52,15 +52,16 @@ func (r *restorer) restoreObject(ctx context.Context, folder *offsite.Folder, b 
 	case b.Receipt.Encrypted && len(r.Identities) == 0:
 		return Receipt{}, fmt.Errorf("%s: %w", b.Path, backup.ErrEncrypted)
 	}
+	sizes := b.Receipt.Sizes().WithDownload()
 	// A reclaimer without a bucket only measures.
-	fits := (&backup.Reclaimer{Folder: r.Reclaimer.Folder}).FreeForCopies(ctx, r.StoreDir, objectCopies, b.Receipt)
+	fits := (&backup.Reclaimer{Folder: r.Reclaimer.Folder}).FreeForWork(ctx, r.StoreDir, sizes)
 	if !fits {
 		if receipt, ok, err := r.restoreLocalCopy(ctx, b); ok {
 			return receipt, err
 		}
 	}
 	r.attempted, r.object = b.Path, bucketObject{b, folder}
-	willFit := r.Reclaimer.FreeForCopies(ctx, r.StoreDir, objectCopies, b.Receipt)
+	willFit := r.Reclaimer.FreeForWork(ctx, r.StoreDir, sizes)
 	if r.Reclaimer.DryRun && willFit && !fits {
 		return r.previewStream(ctx)
 	}
@@ -74,9 +75,6 @@ func (r *restorer) restoreObject(ctx context.Context, folder *offsite.Folder, b 
 	}
 	return receipt, r.Reclaimer.Explain(err)
 }
-
-// objectCopies counts the copies that a restore from a bucket writes: the download, and the new store.
-const objectCopies = 2
 
 // restoreLocalCopy restores b from the backup folder, which needs no space for a download. ok is
 // false if that has no good copy.

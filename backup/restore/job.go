@@ -51,6 +51,7 @@ type job struct {
 	workHandle      *os.File      // keeps workDir recognisable while the store is unlocked
 	dbPath, newPath string        // the store's database and its replacement
 	report          backup.Report // the backup's verification
+	sizes           backup.Sizes
 	copy            workingCopy
 	current         currentStore
 	accessRecords   []revocation.Record
@@ -86,6 +87,7 @@ func (r *restorer) newJob(bucket bucketReader) (*job, error) {
 	if err := j.checkSource(); err != nil {
 		return nil, err
 	}
+	j.sizes = j.measureSource()
 	return j, safefile.Mkdir(j.workDir, 0o700)
 }
 

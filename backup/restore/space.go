@@ -15,17 +15,25 @@ import (
 // checkSpace checks that what remains to be written fits. The size of the merge's journal
 // is an estimate; if the disk fills after all, the store is unchanged.
 func (j *job) checkSpace(ctx context.Context) error {
-	need := min(j.report.Bytes, journalEstimate)
+	need := min(j.sizes.Plain, journalEstimate)
 	if !j.copy.migrated {
 		need += sqlite.RestoreSpace(j.report.Info.Schema, j.report.Rows)
 	}
 	if !j.copy.written {
-		need += j.report.Bytes
+		need += j.sizes.Plain
 	}
 	if old := j.currentSize(); old > 0 && j.mustCopyCurrent() {
 		need += old
 	}
 	return j.requireFree(ctx, need)
+}
+
+// measureSource returns the sizes of the backup to restore.
+func (j *job) measureSource() backup.Sizes {
+	if j.stream != nil {
+		return j.stream.Manifest.Sizes()
+	}
+	return backup.SizesOf(j.path, j.Identities)
 }
 
 // currentSize returns the size of the current store with its WAL.
@@ -97,7 +105,7 @@ const journalEstimate = 1 << 20
 func (j *job) requireFree(ctx context.Context, size int64) error {
 	var sort int64
 	if !j.copy.written {
-		sort = min(backup.SortBytesOf(j.path), size)
+		sort = min(j.sizes.Sort, size)
 	}
 	j.Reclaimer.FreeFor(ctx, j.StoreDir, func(disk int64) space.Need {
 		need := space.Need{Least: size, Goal: space.ForCopy(size+sort, disk).Goal}

@@ -9,8 +9,6 @@ import (
 	"os"
 	"strings"
 
-	"filippo.io/age"
-
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/internal/fileio"
 )
@@ -50,7 +48,7 @@ func (j *job) verifySource(ctx context.Context) (err error) {
 	}
 	copying := backup.Copying{Stream: j.stream, Cache: j.Checked}
 	copying.DecryptTo = func(r backup.Report, plain io.Writer) (string, error) {
-		if err := j.requireFree(ctx, r.Bytes); err != nil {
+		if err := j.requireFree(ctx, j.sizes.Plain); err != nil {
 			return "", err
 		}
 		return j.newPath, j.copySource(ctx, r, plain)
@@ -92,21 +90,26 @@ func (j *job) copySource(ctx context.Context, r backup.Report, plain io.Writer) 
 }
 
 func (j *job) readSource(ctx context.Context, r backup.Report, out io.Writer) error {
-	in, size, err := j.openSource(ctx)
+	in, err := j.openSource(ctx)
 	if err != nil {
 		return err
 	}
 	defer in.Close()
 	read := fileio.NewDigest()
-	tee := &fileio.ErrorReader{Reader: io.TeeReader(in, read)}
+	tee := io.TeeReader(in, read)
 	from := &fileio.ErrorReader{Reader: tee}
 	if r.Encrypted {
-		if from.Reader, err = age.Decrypt(tee, j.Identities...); err != nil {
-			return fmt.Errorf("%s: %w", j.source, tee.ClassifyError(err))
+		plain, err := fileio.Decrypt(tee, j.Identities, r.PlainBytesInManifest())
+		if err != nil {
+			return fmt.Errorf("%s: %w", j.source, err)
 		}
+		if plain.Size > j.sizes.Plain { // the space checks would not hold
+			return fmt.Errorf("the size of %s changed during the restore: try again", j.source)
+		}
+		from.Reader = plain
 	}
-	if _, err := fileio.CopyStream(ctx, out, from, func(n int64) { j.Progress("copy", n, size) }); r.Encrypted && from.Err != nil {
-		return fmt.Errorf("%s: %w", j.source, tee.ClassifyError(from.Err))
+	if _, err := fileio.CopyStream(ctx, out, from, func(n int64) { j.Progress("copy", n, j.sizes.Plain) }); r.Encrypted && from.Err != nil {
+		return fmt.Errorf("%s: %w", j.source, from.Err)
 	} else if err != nil {
 		return fmt.Errorf("copy %s: %w", j.source, err)
 	}
@@ -119,14 +122,14 @@ func (j *job) readSource(ctx context.Context, r backup.Report, out io.Writer) er
 	return nil
 }
 
-// openSource opens the backup to restore, and returns its size.
-func (j *job) openSource(ctx context.Context) (io.ReadCloser, int64, error) {
+// openSource opens the backup to restore.
+func (j *job) openSource(ctx context.Context) (io.ReadCloser, error) {
 	if j.stream != nil {
-		return j.stream.Open(ctx), j.stream.Manifest.Bytes, nil
+		return j.stream.Open(ctx), nil
 	}
-	file, info, err := fileio.OpenRegular(j.path)
+	file, _, err := fileio.OpenRegular(j.path)
 	if err != nil {
-		return nil, 0, err
+		return nil, err
 	}
-	return file, info.Size(), nil
+	return file, nil
 }

@@ -1,4 +1,4 @@
-// Package fileio reads, copies, hashes and decrypts the files of backups and restores.
+// Package fileio reads, copies, hashes, compresses and decrypts the files of backups and restores.
 package fileio
 
 import (

@@ -118,3 +118,9 @@ func Damaged(err error) bool { return dbfile.Damaged(err) }
 // Unwritable reports whether err comes from a failing or full disk or from a file's
 // permissions, and not from the file's contents.
 func Unwritable(err error) bool { return dbfile.Unwritable(err) }
+
+// HeaderSize is the length of the header at the start of an SQLite file.
+const HeaderSize = dbfile.HeaderSize
+
+// SizeInHeader returns the size of the database that has the header h, or 0 if h is not SQLite's.
+func SizeInHeader(h [HeaderSize]byte) int64 { return dbfile.SizeInHeader(h) }

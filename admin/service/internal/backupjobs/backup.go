@@ -79,7 +79,7 @@ func (m *Manager) Backup(ctx context.Context, t *jobs.Task, a admin.BackupArgs) 
 	}
 	if err == nil {
 		if p.afterRestore { // instead of pruning, which leaves the same space
-			space.FreeForCopies(ctx, m.Folder.StoreDir, 1, manifest)
+			space.FreeForWork(ctx, m.Folder.StoreDir, manifest.Sizes())
 		}
 		return o, nil
 	}

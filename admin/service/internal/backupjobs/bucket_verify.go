@@ -43,9 +43,10 @@ func (m *Manager) verifyOffsite(ctx context.Context, source string, opts backup.
 	if err != nil {
 		return backup.Report{}, err
 	}
-	opts.Scratch = m.Folder.Scratch(2 * b.Receipt.Bytes)
+	sizes := b.Receipt.Sizes().WithDownload()
+	opts.Scratch = m.Folder.Scratch(sizes.Plain)
 	advisor := m.advisor()
-	advisor.FreeForCopies(ctx, opts.Scratch, 2, b.Receipt)
+	advisor.FreeForWork(ctx, opts.Scratch, sizes)
 	report, err := folder.Verify(ctx, b, opts)
 	m.markOffsite(ctx, b, report, err)
 	report.MarkCleared = report.Good && folder.Cleared(ctx, b)
@@ -66,14 +67,15 @@ func (m *Manager) drillOffsite(ctx context.Context, source string, o drill.Optio
 			o.File = e.Path
 		}
 	}
-	o.Scratch = m.Folder.Scratch(2 * b.Receipt.Bytes)
+	sizes := b.Receipt.Sizes().WithDownload()
+	o.Scratch = m.Folder.Scratch(sizes.Plain)
 	switch {
 	case b.Receipt.Encrypted && len(o.Identities) == 0: // it only hashes the object
 	case o.File != "": // which takes the place of the download if space is short
 		defer m.Use(o.File)()
-		space.FreeForFile(ctx, o.Scratch, o.File)
+		space.FreeForFile(ctx, o.Scratch, o.File, o.Identities)
 	default:
-		space.FreeForCopies(ctx, o.Scratch, 2, b.Receipt)
+		space.FreeForWork(ctx, o.Scratch, sizes)
 	}
 	o.Record = func(r backup.Report, err error) error {
 		if r.File == o.File { // the drill used the local copy of this backup

@@ -135,8 +135,8 @@ func (m *Manager) drillLocal(ctx context.Context, t *jobs.Task, file string, o d
 		o.TakenAt = t.Started
 	}
 	defer m.Use(o.File)()
-	o.Scratch, o.Record = m.scratchDir(o.File), m.Folder.Record
-	space.FreeForFile(ctx, o.Scratch, o.File)
+	o.Scratch, o.Record = m.Folder.ScratchFor(o.File, o.Identities), m.Folder.Record
+	space.FreeForFile(ctx, o.Scratch, o.File, o.Identities)
 	r, err = drill.Run(ctx, o)
 	return r, errors.Join(err, removeCopy())
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 
 	"github.com/agentmbx/agentmbx/admin"
@@ -59,21 +58,12 @@ func (m *Manager) verifyBackup(ctx context.Context, t *jobs.Task, a admin.Verify
 
 func (m *Manager) verifyFile(ctx context.Context, path string, opts backup.VerifyOptions) (backup.Report, error) {
 	defer m.Use(path)()
-	opts.Scratch = m.scratchDir(path)
+	opts.Scratch = m.Folder.ScratchFor(path, opts.Identities)
 	advisor := m.advisor()
-	advisor.FreeForFile(ctx, opts.Scratch, path)
+	advisor.FreeForFile(ctx, opts.Scratch, path, opts.Identities)
 	report, err := backup.Verify(ctx, path, opts)
 	if err := m.Folder.RecordVerification(&report, err); err != nil {
 		m.Log.Warn("cannot record the result of the verification; the list of backups will not show it", "err", err)
 	}
 	return report, advisor.Explain(err)
-}
-
-// scratchDir returns the folder in which to decrypt or drill the backup at path.
-func (m *Manager) scratchDir(path string) string {
-	var size int64
-	if st, err := os.Stat(path); err == nil {
-		size = st.Size()
-	}
-	return m.Folder.Scratch(size)
 }

@@ -40,6 +40,7 @@ type Settings struct {
 	BackupKeep, BackupKeepDaily   int
 	KeepAllBackups                bool   // see AdoptRetention
 	RecordedSchedule              string // the relay's Retention.Schedule, in a command
+	BackupCompress                bool
 	AgeRecipient                  string
 	AgeIdentity, AgeIdentityFile  string
 	MixedAgeKeys                  bool // AgeRecipient is derived, and leaves out the classic identities

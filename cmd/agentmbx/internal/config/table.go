@@ -99,6 +99,8 @@ func (s *Settings) Table() []Setting {
 			doc: "file with the age identity"},
 		{Key: "backup.allow_unencrypted", Env: []string{"MBX_BACKUP_ALLOW_UNENCRYPTED"}, value: boolean(&s.AllowUnencrypted), def: "false",
 			doc: "allow unencrypted backups in a bucket, or of a store whose earlier backups were encrypted"},
+		{Key: "backup.compress", Env: []string{"MBX_BACKUP_COMPRESS"}, value: boolean(&s.BackupCompress), def: "false",
+			doc: "compress encrypted backups, which 0.12.0 then cannot read"},
 		{Key: "drill.schedule", Env: []string{"MBX_DRILL_SCHEDULE"}, value: schedule(&s.DrillSchedule), def: "43 4 * * 0", reloadable: true, agreed: true,
 			doc: "when to run a drill (a trial restore), in UTC by default"},
 		{Key: "restore_from", Env: []string{"MBX_RELAY_RESTORE_FROM"}, value: backupSource(&s.RestoreFrom),

@@ -50,7 +50,7 @@ func flushBucket(l *service.Local, log *slog.Logger) {
 // newLocal returns the admin service for a store that this process has open. live is nil in a command.
 func newLocal(s config.Settings, st service.Store, r *relay.Control, pub wire.PublicKey, key wire.PrivateKey, setting embedded.Setting, live *liveRelay, log *slog.Logger) (*service.Local, error) {
 	folder := &backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir, Key: pub, Keep: s.BackupKeep, KeepDaily: s.BackupKeepDaily, KeepAll: s.KeepAllBackups,
-		Version: cmdutil.Version, Log: log, Now: time.Now, Config: []byte(s.File)}
+		Compress: s.BackupCompress, Version: cmdutil.Version, Log: log, Now: time.Now, Config: []byte(s.File)}
 	if s.RecordedSchedule != "" {
 		folder.Zone = jobs.Zone(s.RecordedSchedule)
 	}
@@ -90,7 +90,7 @@ func newLocal(s config.Settings, st service.Store, r *relay.Control, pub wire.Pu
 func BackupSettings(s config.Settings) map[string]string {
 	digest := func(v any) string { return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, v))) }
 	return map[string]string{"backup.dir": digest(s.BackupDir), "backup.keep": digest(s.BackupKeep),
-		"backup.keep_daily": digest(s.BackupKeepDaily), "backup.age_recipient": digest(s.AgeRecipient)}
+		"backup.keep_daily": digest(s.BackupKeepDaily), "backup.age_recipient": digest(s.AgeRecipient), "backup.compress": digest(s.BackupCompress)}
 }
 
 // adminSchedule converts a schedule for service.Options, where "" means off.

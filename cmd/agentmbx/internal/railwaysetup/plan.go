@@ -32,6 +32,7 @@ const (
 	EnvBucket    = "MBX_BACKUP_URL"
 	EnvAlerts    = "MBX_ALERTS"
 	envPublicURL = "MBX_RELAY_PUBLIC_URL"
+	envCompress  = "MBX_BACKUP_COMPRESS"
 )
 
 // unfinished is the authority from the first step of a set-up until its last. No version of the
@@ -90,6 +91,9 @@ func (o Options) Vars() []railway.Var {
 		put(railway.Var{Name: EnvRecipient, Value: o.Recipient})
 		put(railway.Var{Name: EnvIdentity, File: o.IdentityFile})
 	}
+	if o.IdentityFile != "" {
+		put(railway.Var{Name: envCompress, Value: "true", Why: "makes encrypted backups smaller"})
+	}
 	if o.Given[EnvBucket] != "" {
 		put(railway.Var{Name: "MBX_RELAY_RESTORE_IF_EMPTY", Value: "true"})
 	}
@@ -119,7 +123,7 @@ type Plan struct{ fresh, existing []step }
 
 // groups are the variables of a new relay, by the rule that applies to them.
 type groups struct {
-	key, encryption, init, authority, accounts, asked []railway.Var
+	key, encryption, compression, init, authority, accounts, asked []railway.Var
 
 	defaults []step
 }
@@ -133,6 +137,8 @@ func NewPlan(o Options) Plan {
 			g.key = append(g.key, v)
 		case v.Name == EnvIdentity, v.Name == EnvRecipient:
 			g.encryption = append(g.encryption, v)
+		case v.Name == envCompress && o.Given[envCompress] == "": // an existing relay may have older cron machines
+			g.compression = append(g.compression, v)
 		case strings.HasPrefix(v.Name, "RAILWAY_"):
 			g.defaults = append(g.defaults, step{unless: anyOf(v.Name), set: []railway.Var{v}})
 		case v.Name == EnvInit:
@@ -172,6 +178,7 @@ func (g groups) freshSteps(o Options) (steps []step) {
 	return slices.Concat(steps, []step{
 		{only: blank, set: []railway.Var{{Name: EnvAuthority, Value: unfinished}}},
 		{unless: isEncryption, set: g.encryption},
+		{unless: anyOf(envCompress), set: g.compression},
 	}, g.defaults, []step{
 		{set: g.asked},
 		{only: withAuthority, set: g.accounts},

@@ -212,7 +212,7 @@ func (c *backupCommand) write(r *cmdutil.Result, err error) error {
 // backUp takes the backup, checks the copy, drills and prunes.
 func (c *backupCommand) backUp(ctx context.Context, s config.Settings, svc admin.API) (_ *cmdutil.Result, err error) {
 	e, a := c.e, c.args
-	noteIgnoredSettings(ctx, e, svc, c.target, "backup.dir", "backup.age_recipient")
+	noteIgnoredSettings(ctx, e, svc, c.target, "backup.dir", "backup.age_recipient", "backup.compress")
 	if !a.Plain {
 		if err := checkRelayEncrypts(ctx, svc, s); err != nil {
 			return nil, err
@@ -283,7 +283,7 @@ func (c *backupCommand) checkCopy(ctx context.Context, s config.Settings, m back
 	if c.target.Remote() {
 		return verifyCopy(ctx, c.e, m, o)
 	}
-	o.Scratch = scratchFolder(s, m.File)
+	o.Scratch = backupFolder(s).ScratchFor(m.File, o.Identities)
 	ctx, release := claimScratch(ctx, s)
 	checked, err = verifyCopy(ctx, c.e, m, o)
 	return checked, release(err)

@@ -101,7 +101,7 @@ func (b remoteBackup) recordVerification(ctx context.Context, e cmdutil.Streams,
 }
 
 func (b remoteBackup) scratchFolder(s config.Settings) string {
-	return (&backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir}).Scratch(2 * b.Receipt.Bytes)
+	return (&backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir}).Scratch(b.Receipt.Sizes().WithDownload().Plain)
 }
 
 func verifyRemote(ctx context.Context, e cmdutil.Streams, s config.Settings, url string, options backup.VerifyOptions) (backup.Report, error) {
@@ -126,7 +126,7 @@ func drillRemote(ctx context.Context, e cmdutil.Streams, s config.Settings, o dr
 	}
 	o.File, o.Scratch = "", b.scratchFolder(s)
 	if !b.Receipt.Encrypted || len(o.Identities) > 0 { // otherwise it only hashes the object
-		space.FreeForCopies(ctx, o.Scratch, 2, b.Receipt)
+		space.FreeForWork(ctx, o.Scratch, b.Receipt.Sizes().WithDownload())
 	}
 	o.Record = func(r backup.Report, err error) error { b.recordVerification(ctx, e, r, err); return nil }
 	r, err := drill.RunOffsite(ctx, b.folder, b.Backup, o)

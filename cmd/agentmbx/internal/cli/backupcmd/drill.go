@@ -209,9 +209,9 @@ func drillWithoutStore(ctx context.Context, e cmdutil.Streams, s config.Settings
 	if offsite.IsURL(a.File) {
 		receipt, err = drillRemote(ctx, e, s, o, space)
 	} else {
-		o.Scratch = scratchFolder(s, a.File)
+		o.Scratch = backupFolder(s).ScratchFor(a.File, ids)
 		o.Record = func(r backup.Report, err error) error { recordVerification(e, backupFolder(s), r, err); return nil }
-		space.FreeForFile(ctx, o.Scratch, o.File)
+		space.FreeForFile(ctx, o.Scratch, o.File, ids)
 		receipt, err = drill.Run(ctx, o)
 	}
 	receipt.Removed, err = space.Dropped(), space.Explain(release(err))

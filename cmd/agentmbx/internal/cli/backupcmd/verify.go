@@ -213,7 +213,7 @@ func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, 
 		// The relay removes leftovers from its folders by key, so without a key prefer the
 		// temporary folder.
 		if !options.Key.IsZero() || unix.Access(options.Scratch, unix.W_OK) != nil {
-			options.Scratch = scratchFolder(s, path)
+			options.Scratch = backupFolder(s).ScratchFor(path, options.Identities)
 		}
 	}
 	show, finish := cmdutil.ProgressBar(e, "verify")
@@ -239,15 +239,6 @@ func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, 
 func claimScratch(ctx context.Context, s config.Settings) (_ context.Context, release func(error) error) {
 	serving := !storage.Locate(s).Shared() && storage.IsListening(ctx, s.StoreDir)
 	return (&backup.Folder{StoreDir: s.StoreDir}).ClaimScratch(ctx, serving)
-}
-
-// scratchFolder returns the folder in which to decrypt or drill the backup at path.
-func scratchFolder(s config.Settings, path string) string {
-	var size int64
-	if st, err := os.Stat(path); err == nil {
-		size = st.Size()
-	}
-	return backupFolder(s).Scratch(size)
 }
 
 func backupFolder(s config.Settings) *backup.Folder {

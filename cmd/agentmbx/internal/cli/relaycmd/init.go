@@ -35,9 +35,9 @@ func NewInit(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "init",
 		Short: "Set up a private relay",
-		Long: `Generate the relay key and the age identity for backups, require approval or an invite
-for new hosts, test the bucket and the alert channel, and save the settings. "relay serve"
-and the other operator commands then need no variables.
+		Long: `Generate the relay key and the age identity for backups, turn on their compression, require
+approval or an invite for new hosts, test the bucket and the alert channel, and save the
+settings. "relay serve" and the other operator commands then need no variables.
 
 On a terminal and without --public-url, it asks for the public URL, a bucket, an alert
 channel, a heartbeat, an accounts issuer and Cloudflare.
@@ -127,6 +127,8 @@ type initResult struct {
 	Warning     string                `json:"warning,omitempty"`
 }
 
+const compressKey = "backup.compress"
+
 // initRelay completes, checks and saves the settings. It writes nothing until every check has passed.
 func initRelay(ctx context.Context, r *config.Reader, dryRun bool) (*cmdutil.Result, error) {
 	s, err := r.Read()
@@ -135,6 +137,9 @@ func initRelay(ctx context.Context, r *config.Reader, dryRun bool) (*cmdutil.Res
 	}
 	// A repeated run must not allow another first start, because the store's disk may be missing.
 	isNew := !r.WasSaved(s) && !storage.Locate(s).Shared()
+	if !r.WasSaved(s) && !r.IsSet(compressKey) { // saved settings may be those of a relay with older cron machines
+		r.Set(compressKey, "true", compressKey)
+	}
 	if isNew {
 		r.Set(config.EnvRequireStore, "true", config.EnvRequireStore)
 	}

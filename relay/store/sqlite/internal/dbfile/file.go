@@ -108,7 +108,7 @@ func CheckHeader(path string) error {
 }
 
 // readHeader returns the header of a file that passes CheckHeader. It is zero for an empty file.
-func readHeader(path string) (h [100]byte, err error) {
+func readHeader(path string) (h [HeaderSize]byte, err error) {
 	h, err = readSQLiteHeader(path)
 	if err != nil || applicationID(h) == ApplicationID || isBlank(h) {
 		return h, err
@@ -117,7 +117,7 @@ func readHeader(path string) (h [100]byte, err error) {
 }
 
 // readSQLiteHeader is like readHeader, but accepts the database of any program.
-func readSQLiteHeader(path string) (h [100]byte, err error) {
+func readSQLiteHeader(path string) (h [HeaderSize]byte, err error) {
 	f, err := safefile.Open(path)
 	if err != nil {
 		return h, safefile.ExplainOwner(err)
@@ -129,7 +129,7 @@ func readSQLiteHeader(path string) (h [100]byte, err error) {
 		return h, nil
 	case err != nil && err != io.ErrUnexpectedEOF:
 		return h, err
-	case n < len(h) || string(h[:16]) != "SQLite format 3\x00":
+	case n < len(h) || !hasMagic(h):
 		return h, fmt.Errorf("%s: %w: not an SQLite database", path, store.ErrNotAStore)
 	}
 	return h, nil
@@ -137,7 +137,7 @@ func readSQLiteHeader(path string) (h [100]byte, err error) {
 
 // CheckFormat is like readHeader, but also refuses a file format that this SQLite does
 // not know. SQLite would report such a file as read-only.
-func CheckFormat(path string) (h [100]byte, err error) {
+func CheckFormat(path string) (h [HeaderSize]byte, err error) {
 	h, err = readHeader(path)
 	if err != nil {
 		return h, err
@@ -154,15 +154,28 @@ func checkNotTruncated(path string, size int64) error {
 	if err != nil {
 		return err
 	}
-	page := int64(binary.BigEndian.Uint16(h[16:]))
-	if page == 1 {
-		page = 1 << 16
-	}
-	if want := page * int64(binary.BigEndian.Uint32(h[28:])); size < want {
+	if want := SizeInHeader(h); size < want {
 		return fmt.Errorf("%s: %w: it is truncated to %d of %d bytes", path, store.ErrNotAStore, size, want)
 	}
 	return nil
 }
+
+// SizeInHeader returns the size of the database that has the header h, or 0 if h is not SQLite's.
+func SizeInHeader(h [HeaderSize]byte) int64 {
+	if !hasMagic(h) {
+		return 0
+	}
+	page := int64(binary.BigEndian.Uint16(h[16:]))
+	if page == 1 {
+		page = 1 << 16
+	}
+	return page * int64(binary.BigEndian.Uint32(h[28:]))
+}
+
+// HeaderSize is the length of the header at the start of an SQLite file.
+const HeaderSize = 100
+
+func hasMagic(h [HeaderSize]byte) bool { return string(h[:16]) == "SQLite format 3\x00" }
 
 // ClearChecksum removes the checksum from a store that is about to change.
 func ClearChecksum(c *tables.Conn) error {
