@@ -30,7 +30,7 @@ var (
 
 // crashFolder returns a Folder that kills the process when it reaches step for the nth time.
 func crashFolder(dir, step string, n int, recipient string) (*Folder, error) {
-	f := &Folder{Dir: filepath.Join(dir, "backups"), StoreDir: dir, Key: backuptest.RelayKey, Keep: 2, Version: "test", Now: time.Now, onStep: backuptest.KillAt(step, n)}
+	f := &Folder{Dir: filepath.Join(dir, "backups"), StoreDir: dir, Key: backuptest.RelayKey, Keep: 2, Compress: true, Version: "test", Now: time.Now, onStep: backuptest.KillAt(step, n)}
 	var err error
 	f.Recipients, err = ParseRecipients(recipient)
 	return f, err

@@ -16,12 +16,17 @@ const mib = 1 << 20
 
 // volume plants n backups of size bytes, as sparse files, in a folder that shares a device
 // with other data. The device has free bytes left when the folder is empty.
-func volume(t *testing.T, n, size, free int64) *Folder {
+func volume(t *testing.T, n, size, free int64, edits ...func(*Manifest)) *Folder {
 	t.Helper()
 	f := fakeFolder(t, 7)
 	sum := wire.HashHex(make([]byte, size))
 	for i := range n {
-		path := f.addFake(t, i+1, func(r *Manifest) { r.Bytes, r.SHA256 = size, sum })
+		path := f.addFake(t, i+1, func(r *Manifest) {
+			r.Bytes, r.SHA256 = size, sum
+			for _, edit := range edits {
+				edit(r)
+			}
+		})
 		backuptest.WriteFile(t, path, nil)
 		if err := os.Truncate(path, size); err != nil {
 			t.Fatal(err)

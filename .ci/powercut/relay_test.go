@@ -18,6 +18,7 @@ import (
 
 	_ "modernc.org/sqlite"
 
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -120,38 +121,50 @@ func TestRecovery(t *testing.T) {
 
 func TestBackup(t *testing.T) {
 	t.Parallel()
+	repeat(t, "sweep", (*machine).sweepBackup)
+}
+
+func TestCompressedBackup(t *testing.T) {
+	t.Parallel()
 	repeat(t, "sweep", func(m *machine) {
-		r, l := m.fillStore()
-		r.stopOrKill()
-		served := m.random.IntN(2) == 0
-		m.sweep(procedure{
-			rewind: true,
-			prepare: func() {
-				if served {
-					m.startRelay()
+		identity, _, err := backup.GenerateIdentity(false)
+		m.check(err)
+		m.env = append(m.env, "MBX_BACKUP_AGE_IDENTITY="+identity, "MBX_BACKUP_COMPRESS=true")
+		m.sweepBackup()
+	})
+}
+
+func (m *machine) sweepBackup() {
+	r, l := m.fillStore()
+	r.stopOrKill()
+	served := m.random.IntN(2) == 0
+	m.sweep(procedure{
+		rewind: true,
+		prepare: func() {
+			if served {
+				m.startRelay()
+			}
+		},
+		run: func() string { return m.report("file", "relay backup") },
+		check: func(file string) {
+			var backups []struct {
+				Path     string
+				Verified bool
+			}
+			m.run("relay backups --json").decode(&backups)
+			found := file == ""
+			for _, b := range backups {
+				m.run("relay verify", b.Path)
+				if b.Path == file && b.Verified {
+					found = true
 				}
-			},
-			run: func() string { return m.report("file", "relay backup") },
-			check: func(file string) {
-				var backups []struct {
-					Path     string
-					Verified bool
-				}
-				m.run("relay backups --json").decode(&backups)
-				found := file == ""
-				for _, b := range backups {
-					m.run("relay verify", b.Path)
-					if b.Path == file && b.Verified {
-						found = true
-					}
-				}
-				if !found {
-					m.Fatalf("got backups %v; want %s, verified", backups, file)
-				}
-				l.restart(m)
-				m.run("relay backup")
-			},
-		})
+			}
+			if !found {
+				m.Fatalf("got backups %v; want %s, verified", backups, file)
+			}
+			l.restart(m)
+			m.run("relay backup")
+		},
 	})
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/util/safefile"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -178,6 +179,25 @@ func TestDrillOfAnEncryptedBackup(t *testing.T) {
 	o.Identities = []age.Identity{other, id}
 	if r, err := s.drill(t.Context(), o); err != nil || !r.Passed || r.SHA256 != receipt.SHA256 {
 		t.Errorf("with the identity: got %v, %s", err, text(r))
+	}
+}
+
+func TestDrillOfACompressedBackupRequiresItsFullSize(t *testing.T) {
+	s := newSite(t)
+	id := testkit.AgeIdentity()
+	f := s.folder()
+	f.Recipients, f.Compress = []age.Recipient{id.Recipient()}, true
+	m := testkit.Must(f.Create(t.Context(), s.store, "", nil))
+	testkit.Succeeds(t, "remove the manifest", os.Remove(m.File+".json"))
+	o := s.options(m.File)
+	o.Identities = []age.Identity{id}
+	_, disk, _ := safefile.Space(t.TempDir())
+	need := backup.DrillSpace(m.PlainBytes, disk)
+	for free, want := range map[int64]error{need - 1: backup.ErrNoSpace, need: nil} {
+		o.Free = func(string) (int64, error) { return free, nil }
+		if r, err := s.drill(t.Context(), o); !errors.Is(err, want) || r.Passed != (want == nil) {
+			t.Errorf("with %d bytes free: got %v, %s; want %v", free, err, text(r), want)
+		}
 	}
 }
 

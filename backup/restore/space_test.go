@@ -3,6 +3,7 @@ package restore
 import (
 	"context"
 	"errors"
+	"os"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -25,13 +26,19 @@ func TestRestoreRequiresOneCopy(t *testing.T) {
 	plain := takeBackup(t, f, s)
 	f.Recipients = []age.Recipient{id.Recipient()}
 	encrypted := takeBackup(t, f, s)
+	f.Compress = true
+	compressed, withoutManifest := takeBackup(t, f, s), takeBackup(t, f, s)
+	if err := os.Remove(withoutManifest.File + ".json"); err != nil || !compressed.Compressed() {
+		t.Fatalf("got %v, %+v; want a compressed backup", err, compressed)
+	}
 	backuptest.PutItem(t, s, backuptest.Key("beta").Public(), "large", 4<<20)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	for _, m := range []backup.Manifest{plain, encrypted} {
+	for _, m := range []backup.Manifest{plain, encrypted, compressed, withoutManifest} {
+		size := max(m.Bytes, m.PlainBytes)
 		for _, do := range []func(context.Context, testOptions) (Receipt, error){previewRestore, runRestore} {
-			for free, want := range map[int64]error{m.Bytes - 1: backup.ErrNoSpace, m.Bytes + journalEstimate: nil} {
+			for free, want := range map[int64]error{size - 1: backup.ErrNoSpace, size + journalEstimate: nil} {
 				dir := copyDir(t, base)
 				before, err := backuptest.FolderBytes(dir)
 				if err != nil {

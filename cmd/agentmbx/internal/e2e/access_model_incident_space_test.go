@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -64,6 +65,8 @@ func runOnFilledVolume(s *scenario) {
 	s.launchAndSettle()
 	s.check()
 	v.fill()
+	// How many random numbers fill takes depends on when the WAL is checkpointed.
+	s.rand = rand.New(rand.NewPCG(uint64(s.seed), 3))
 
 	v.step("drill", v.drillAny)
 	source := v.pickBackup()

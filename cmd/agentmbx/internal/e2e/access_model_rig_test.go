@@ -41,6 +41,7 @@ type modelRelay struct {
 	issuer     string
 	keep       int            // backups
 	bucket     *s3test.Server // nil if it has none
+	compress   bool           // changes at each start, so that a scenario has both kinds of backup
 	bucketDown bool
 	database   *modelDatabase // nil if it never uses PostgreSQL
 	onPostgres bool
@@ -79,7 +80,7 @@ func (d *modelRelay) env() []string {
 		"MBX_RELAY_DIR=" + d.dir, "MBX_RELAY_PORT=0", "MBX_RELAY_KEY=" + d.key.Seed(), "MBX_RELAY_PUBLIC_URL=" + tokenAudience,
 		"MBX_BACKUP_SCHEDULE=off", "MBX_DRILL_SCHEDULE=off", fmt.Sprint("MBX_BACKUP_KEEP=", d.keep), "MBX_ADMIN_LISTEN=127.0.0.1:0",
 		"MBX_BACKUP_AGE_RECIPIENT=" + d.identity.Recipient().String(), "MBX_BACKUP_AGE_IDENTITY=" + d.identity.String(),
-		fmt.Sprint("MBX_RELAY_LIMIT_MAX_OWNER_ITEMS=", accountQuota),
+		fmt.Sprint("MBX_BACKUP_COMPRESS=", d.compress), fmt.Sprint("MBX_RELAY_LIMIT_MAX_OWNER_ITEMS=", accountQuota),
 	}
 	if d.settings.bucket { // as on Railway
 		env = append(env, "MBX_ADMIN_TRUST_PROXY=real-ip")
@@ -101,7 +102,7 @@ func (d *modelRelay) env() []string {
 
 // serve starts the relay. It returns false if the relay exits instead of serving.
 func (d *modelRelay) serve() bool {
-	d.started = time.Now().Truncate(time.Millisecond)
+	d.started, d.compress = time.Now().Truncate(time.Millisecond), !d.compress
 	cmd := program(d.t, "relay", "serve")
 	// A restore closes and reopens the listeners. Meanwhile, another socket could take a port that is not reserved.
 	ports := []string{"MBX_RELAY_PORT=" + testkit.ReservePort(d.t).String(), "MBX_ADMIN_LISTEN=" + testkit.ReservePort(d.t).Addr()}

@@ -240,7 +240,7 @@ func (s *scenario) setUp() {
 
 // prepare creates the issuer that the private authority may need, and the hosts of every scenario.
 func (s *scenario) prepare(private string) {
-	s.private = private
+	s.private, s.relay.compress = private, s.seed%2 == 0
 	if s.private == accountAuthority {
 		s.issuerKey = jwkstest.NewKey("EdDSA", "key")
 		s.relay.issuer = jwkstest.NewIssuer(s.t, s.issuerKey).URL

@@ -82,7 +82,7 @@ func (r *watchedRelay) useBucket() *s3test.Server {
 func (r *watchedRelay) useRecovery() *s3test.Server {
 	bucket := s3test.Start(r.t)
 	r.env = slices.Concat(r.env, bucket.Env(),
-		[]string{"MBX_BACKUP_URL=" + bucketURL, "MBX_RELAY_RESTORE_IF_EMPTY=true", "MBX_BACKUP_AGE_IDENTITY=" + newIdentity(r.t).String()})
+		[]string{"MBX_BACKUP_URL=" + bucketURL, "MBX_RELAY_RESTORE_IF_EMPTY=true", "MBX_BACKUP_AGE_IDENTITY=" + newIdentity(r.t).String(), "MBX_BACKUP_COMPRESS=true"})
 	return bucket
 }
 

@@ -46,7 +46,7 @@ func newBucketRelay(t *testing.T, env ...string) *bucketRelay {
 	r.env = slices.Concat(r.bucket.Env(), []string{
 		"MBX_RELAY_DIR=" + r.dir, "MBX_RELAY_PORT=" + quietPort(t), "MBX_RELAY_KEY=" + key.Seed(),
 		"MBX_BACKUP_URL=" + bucketURL, "MBX_RELAY_RESTORE_IF_EMPTY=true", "MBX_BACKUP_SCHEDULE=off", "MBX_DRILL_SCHEDULE=off",
-		"MBX_BACKUP_AGE_RECIPIENT=" + r.identity.Recipient().String(), "MBX_BACKUP_AGE_IDENTITY=" + r.identity.String(),
+		"MBX_BACKUP_AGE_RECIPIENT=" + r.identity.Recipient().String(), "MBX_BACKUP_AGE_IDENTITY=" + r.identity.String(), "MBX_BACKUP_COMPRESS=true",
 	}, env)
 	return r
 }

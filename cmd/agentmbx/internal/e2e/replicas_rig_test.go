@@ -68,7 +68,7 @@ func newTestCluster(t testing.TB, replicas int, env ...string) *testCluster {
 	webhook := httptest.NewServer(c.webhook)
 	t.Cleanup(webhook.Close)
 	c.env = slices.Concat(s3test.Start(t).Env(), []string{
-		"MBX_BACKUP_URL=" + bucketURL, "MBX_BACKUP_AGE_IDENTITY=" + newIdentity(t).String(),
+		"MBX_BACKUP_URL=" + bucketURL, "MBX_BACKUP_AGE_IDENTITY=" + newIdentity(t).String(), "MBX_BACKUP_COMPRESS=true",
 		"MBX_RELAY_DATABASE_URL=" + c.dsn, "MBX_RELAY_KEY=" + c.key.Seed(), openMetrics,
 		fmt.Sprintf(`MBX_ALERTS={"channels":{"ops":{"type":"webhook","url":%q}}}`, webhook.URL),
 	}, env)
