@@ -63,6 +63,9 @@ func TestRailwayImageUpgrade(t *testing.T) {
 		o.restore(oldBackup)
 	})
 	o.step("return to the release", func() {
+		o.run("railway variable set MBX_BACKUP_COMPRESS=true --skip-deploys && railway up --ci")
+		testkit.Contains(o.t, "the backup", o.run("railway ssh -- agentmbx relay backup"), "compressed from")
+		o.follow("Stop compressing backups", 1)
 		o.failHalfWay(o.guide.blocks(o.t, "Return to the same schema", 1)[0])
 		o.follow("Return to the same schema", 1)
 		testkit.Equal(o.t, "version", o.takeSnapshot().Version, releaseVersion)

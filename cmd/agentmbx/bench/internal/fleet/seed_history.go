@@ -139,10 +139,12 @@ func (w *historyWriter) writeMessages(messages []pastMessage) error {
 		prefixes = append(prefixes, at.UnixMilli(), abbreviated)
 	}
 	for _, m := range messages {
-		// Only the hash of a receipt that may be pushed again must be real.
-		delivered, acked, content := m.receipts[0], m.receipts[1], []byte(m.id)
-		addRow(m.from, m.to, m.id, content, m.at)
-		addRow(m.to, m.from, delivered.ID(), content, delivered.At.Add(receiptDelay))
+		// Only the hash of a receipt that may be pushed again must be real. The others must differ,
+		// or a backup would compress better than a real one.
+		delivered, acked := m.receipts[0], m.receipts[1]
+		addRow(m.from, m.to, m.id, []byte(m.id), m.at)
+		addRow(m.to, m.from, delivered.ID(), []byte(delivered.ID()), delivered.At.Add(receiptDelay))
+		content := []byte(acked.ID())
 		if m.signed != nil {
 			size, err := fmt.Fprintf(w.receipts, "%s %s", acked.ID(), m.signed)
 			if err != nil {

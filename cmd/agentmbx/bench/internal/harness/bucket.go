@@ -19,6 +19,7 @@ import (
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/time/rate"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/bench/internal/fleet"
 	"github.com/agentmbx/agentmbx/relay/client"
@@ -26,10 +27,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// bucketRows measure what it costs to keep waiting mail in a bucket.
+// bucketRows measure what it costs to keep backups and waiting mail in a bucket.
 var bucketRows = []row{
 	{"offline", (*bench).measureOfflinePushes},
 	{"fleet", (*bench).compareFleets},
+	{"compression", (*bench).measureCompression},
 	{"recovery", func(b *bench, ctx context.Context) error { return b.measureRecovery(ctx, 0) }},
 	{"slow-recovery", func(b *bench, ctx context.Context) error { return b.measureRecovery(ctx, 100*time.Millisecond) }},
 }
@@ -39,7 +41,28 @@ type bucket struct {
 	*httptest.Server
 	env          []string // the relay's settings, with encryption
 	delay        atomic.Int64
-	mailRequests atomic.Int64 // under FINGERPRINT-mail/
+	sendRate     *rate.Limiter // of all responses together, in bytes a second
+	mailRequests atomic.Int64  // under FINGERPRINT-mail/
+}
+
+// sendBurst is the most bytes that a bucket with a limited rate sends at once.
+const sendBurst = 256 << 10
+
+// pacedResponse writes no faster than its limiter allows.
+type pacedResponse struct {
+	http.ResponseWriter
+	limiter *rate.Limiter
+}
+
+func (w pacedResponse) Write(p []byte) (written int, err error) {
+	for part := range slices.Chunk(p, sendBurst) {
+		time.Sleep(w.limiter.ReserveN(time.Now(), len(part)).Delay())
+		n, err := w.ResponseWriter.Write(part)
+		if written += n; err != nil {
+			return written, err
+		}
+	}
+	return written, nil
 }
 
 // startBucket returns an empty bucket, which stopAll closes.
@@ -50,13 +73,13 @@ func (b *bench) startBucket() (*bucket, error) {
 	if err := errors.Join(err, backend.CreateBucket("bench")); err != nil {
 		return nil, err
 	}
-	s, s3 := new(bucket), gofakes3.New(backend).Server()
+	s, s3 := &bucket{sendRate: rate.NewLimiter(rate.Inf, sendBurst)}, gofakes3.New(backend).Server()
 	s.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.Contains(r.URL.Path+r.URL.Query().Get("prefix"), "-mail/") {
 			s.mailRequests.Add(1)
 		}
 		time.Sleep(time.Duration(s.delay.Load()))
-		s3.ServeHTTP(w, r)
+		s3.ServeHTTP(pacedResponse{w, s.sendRate}, r)
 	}))
 	s.env = []string{
 		"MBX_BACKUP_URL=s3://bench/relay", "AWS_ENDPOINT_URL=" + s.URL, "AWS_DEFAULT_REGION=auto", "AWS_S3_URL_STYLE=path",

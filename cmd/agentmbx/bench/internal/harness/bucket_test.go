@@ -10,7 +10,7 @@ import (
 func TestQuickBucketRun(t *testing.T) {
 	testkit.RequireLinux(t, "the benchmark reads /proc")
 	binary := relayBinary(t)
-	report := runQuickly(t, binary, "-bucket", "-other", binary, "-only", "offline,fleet,recovery")
+	report := runQuickly(t, binary, "-bucket", "-other", binary, "-only", "offline,fleet,compression,recovery")
 	testkit.Equal(t, "rows of pushes", len(report.Rows), 2)
 	figures := map[string]float64{}
 	for _, f := range report.Fleet {
@@ -20,6 +20,9 @@ func TestQuickBucketRun(t *testing.T) {
 		figures[f.Name] = f.Value // the recovery's come last
 	}
 	testkit.Equal(t, "items recovered", figures["items recovered"], 200)
+	if share := figures["backup ÷ store"]; share <= 0 || share >= 1 {
+		t.Errorf("got a backup of %v times its store; want it compressed", share)
+	}
 	if figures[mailRequestsFigure] == 0 {
 		t.Error("the bucket counted none of the recovery's requests for mail")
 	}
