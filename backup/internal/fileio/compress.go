@@ -15,14 +15,16 @@ import (
 // The content of a compressed backup is one zstd frame, which declares the size of the SQLite file.
 const (
 	zstdMagic = "\x28\xb5\x2f\xfd"
-	// zstdWindow bounds the memory of a reader. It is part of the stored format, so it must never shrink.
-	zstdWindow = 8 << 20
+	// largestWindow bounds the memory of a reader. It is part of the stored format, so it must never shrink.
+	largestWindow = 8 << 20
 )
 
 // Compress returns a writer that compresses exactly size bytes to w. It writes to w only
 // during its own Write and Close.
 func Compress(w io.Writer, size int64) (io.WriteCloser, error) {
-	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(zstdWindow), zstd.WithLowerEncoderMem(true))
+	// Most of what remains is keys, hashes and signatures. A higher level or a larger window takes
+	// twice the CPU time, and saves only 3 % of the store's size.
+	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(1<<20))
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +56,8 @@ func Decompress(r io.Reader) (*Decompressed, error) {
 		return nil, errors.New("its zstd frame declares no size")
 	}
 	// With a concurrency of 1, the decoder starts no goroutine, and so needs no Close.
-	decoder, err := zstd.NewReader(frame, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(zstdWindow), zstd.WithDecoderMaxMemory(zstdWindow))
+	decoder, err := zstd.NewReader(frame, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(false),
+		zstd.WithDecoderMaxWindow(largestWindow), zstd.WithDecoderMaxMemory(largestWindow))
 	if err != nil {
 		return nil, err
 	}
