@@ -84,6 +84,15 @@ func TestCompressedBackupKeepsItsNameAndManifest(t *testing.T) {
 	}
 }
 
+// The file is stored data of 0.13.0, so it must never be generated again.
+func TestStoredCompressedBackupOpens(t *testing.T) {
+	ids := testkit.Must(ParseIdentities("identity.txt", backuptest.ReadFile(t, "testdata/compressed/identity.txt")))
+	report, err := Verify(t.Context(), "testdata/compressed/backup.db.age", VerifyOptions{Identities: ids, Scratch: t.TempDir()})
+	if err != nil || !report.Good || !report.Receipt.Compressed() || report.Totals.Enrolments != 10 {
+		t.Errorf("got %+v, %v; want a good, compressed backup of 10 hosts", report, err)
+	}
+}
+
 func TestUnencryptedBackupIsNeverCompressed(t *testing.T) {
 	s := backuptest.FilledStore(t, t.TempDir())
 	f := folderOf(t, s)

@@ -30,6 +30,7 @@ var intendedBreaks = []intendedBreak{
 	{what: "after a rekey, a relay that no host has returned to is unhealthy", phrase: "key-refused"},
 	{what: "relay init no longer asks about metrics", phrase: "question"},
 	{what: "a relay from relay init or the unit does not start without its store", phrase: "MBX_RELAY_INIT"},
+	{what: "relay init turns on compressed backups, which the release cannot read", phrase: "backup.compress"},
 	{what: "backups fail if the age identity is unusable", phrase: "age identity"},
 	{what: "an empty MBX_RELAY_DATABASE_URL creates no SQLite store", phrase: "empty `MBX_RELAY_DATABASE_URL`"},
 	{what: "YAML tags and anchors in text, and invalid bytes in agentmbx.env, are read as typed or refused", phrase: "read as typed"},

@@ -150,7 +150,7 @@ func TestRailwayInit(t *testing.T) {
 	files, first := f.files(), f.variables()
 	f.wantVariables(map[string]string{"MBX_RELAY_KEY": files["relay.key"], "MBX_BACKUP_AGE_IDENTITY": files["backup.key"],
 		"MBX_RELAY_AUTHORITY": "jwks", "MBX_RELAY_TRUST_PROXY": "cloudflare", "MBX_HEARTBEAT_URL": hookURL,
-		"MBX_RELAY_RESTORE_IF_EMPTY": "true", "AWS_SECRET_ACCESS_KEY": s3test.SecretAccessKey})
+		"MBX_RELAY_RESTORE_IF_EMPTY": "true", "MBX_BACKUP_COMPRESS": "true", "AWS_SECRET_ACCESS_KEY": s3test.SecretAccessKey})
 	for _, name := range []string{"relay.key", "backup.key"} {
 		if info, err := os.Stat(filepath.Join(f.dir, name)); err != nil || info.Mode() != 0o600 {
 			t.Errorf("%s: got %v, %v; want mode 0600", name, info, err)

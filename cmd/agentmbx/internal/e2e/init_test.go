@@ -109,7 +109,7 @@ func TestRelayInit(t *testing.T) {
 	if stranger.enrolAt(o.url) == nil {
 		t.Error("a host enrolled without approval")
 	}
-	o.run(nil, "backup").want(t, 0, ".db.age")
+	o.run(nil, "backup").want(t, 0, ", compressed from ")
 	o.run(nil, "config", "check", "--probe").want(t, 0, "bucket: ok\nalert channel ops: ok\n")
 	o.run(nil, args...).want(t, 3, "already has a relay's store")
 	if readFile(t, envFile) != saved {
@@ -130,6 +130,26 @@ func TestRelayInit(t *testing.T) {
 	writeFile(t, envFile, saved)
 	wantSubstrings(t, o.serve().Output.String(), "restored MBX_RELAY_RESTORE_IF_EMPTY", key)
 	o.run(nil, "config", "check", "--probe").want(t, 0, "alert channel ops: ok")
+}
+
+func TestRelayInitCompressesOnlyANewRelay(t *testing.T) {
+	t.Parallel()
+	const line = "MBX_BACKUP_COMPRESS=true\n"
+	o := newOperator(t)
+	envFile := filepath.Join(o.dir, "agentmbx.env")
+	o.run(nil, "init", "--public-url", o.url).want(t, 0, "")
+	before, after, found := strings.Cut(readFile(t, envFile), line)
+	if !found {
+		t.Fatalf("agentmbx.env lacks %q", line)
+	}
+	earlier := before + after
+	writeFile(t, envFile, earlier) // as 0.12.0 saved it
+	o.run(nil, "init", "--public-url", o.url).want(t, 0, "")
+	testkit.Equal(t, "the earlier file is unchanged", readFile(t, envFile) == earlier, true)
+
+	o = newOperator(t)
+	o.run([]string{"MBX_BACKUP_COMPRESS=false"}, "init", "--public-url", o.url).want(t, 0, "")
+	testkit.Equal(t, "compresses against the operator's choice", strings.Contains(readFile(t, filepath.Join(o.dir, "agentmbx.env")), line), false)
 }
 
 func TestRelayInitRefusesBadInput(t *testing.T) {

@@ -175,7 +175,7 @@ func TestUploadToADamagedStore(t *testing.T) {
 func TestUploadOfAnEncryptedCopyToAnEmptyRelay(t *testing.T) {
 	t.Parallel()
 	id, home := testkit.AgeIdentity(), t.TempDir()
-	r := newUploadRelay(t, "MBX_BACKUP_AGE_RECIPIENT="+id.Recipient().String())
+	r := newUploadRelay(t, "MBX_BACKUP_AGE_RECIPIENT="+id.Recipient().String(), "MBX_BACKUP_COMPRESS=true")
 	file, identity := filepath.Join(home, "copy.db.age"), filepath.Join(home, "backup.key")
 	writeFile(t, identity, id.String())
 	lost := r.createToken("owner")
