@@ -242,7 +242,11 @@ func TestRailwaySetupConsultsTheDeployments(t *testing.T) {
 			if tt.set == "" {
 				code = 3
 			} else if tt.set != asked && tt.flag == "" { // without --bucket, only init gives a new relay an age key
-				set = strings.TrimPrefix(set, encryption)
+				given := encryption
+				if tt.listing != key { // which may be that of a relay to recover
+					given += "BACKUP_COMPRESS "
+				}
+				set = strings.TrimPrefix(set, given)
 			}
 			if r.code != code || set != tt.set || !strings.Contains(r.out+r.errw, tt.output) {
 				t.Errorf("got %+v and set %q; want exit code %d and %+v", r, set, code, tt)

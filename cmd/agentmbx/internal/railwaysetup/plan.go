@@ -178,7 +178,7 @@ func (g groups) freshSteps(o Options) (steps []step) {
 	return slices.Concat(steps, []step{
 		{only: blank, set: []railway.Var{{Name: EnvAuthority, Value: unfinished}}},
 		{unless: isEncryption, set: g.encryption},
-		{unless: anyOf(envCompress), set: g.compression},
+		{unless: anyOf(envCompress, EnvKey), set: g.compression}, // a service with a key may be about to recover a relay
 	}, g.defaults, []step{
 		{set: g.asked},
 		{only: withAuthority, set: g.accounts},
