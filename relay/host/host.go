@@ -114,6 +114,7 @@ type Host struct {
 	tickMu   sync.RWMutex   // Tick and RotateKey lock it, and the daemon's jobs share it
 	closing  sync.WaitGroup // the watchers of waitForMail that have yet to stop
 	shuffles atomic.Uint64  // seeds the order of the peers, so that a simulation can be replayed
+	isKept   bool           // a Keeper has opened it
 
 	itemsPerTx    int                         // items received in one transaction; tests lower it
 	checkInterval time.Duration               // tickInterval; tests raise it
@@ -243,6 +244,9 @@ func (h *Host) Key() wire.PublicKey { return h.self.PublicKey() }
 
 // reloadFiles picks up changes that another process made to the keys or the configuration.
 func (h *Host) reloadFiles(ctx context.Context) error {
+	if err := h.checkKept(ctx); err != nil {
+		return err
+	}
 	changed, err := h.self.ReloadKeys()
 	if err == nil && changed {
 		err = h.queueRotations(ctx)

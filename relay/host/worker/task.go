@@ -150,7 +150,7 @@ func (t *task) watch(ctx context.Context, interrupt context.CancelCauseFunc) (st
 	}
 }
 
-// checkInterval returns how often each running task is checked. Each check opens host.db, so the
+// checkInterval returns how often each running task is checked. Each check reads its message, so the
 // interval grows with the number of jobs.
 func (w *Worker) checkInterval() time.Duration {
 	const least, perJob, most = time.Second, 100 * time.Millisecond, 15 * time.Second

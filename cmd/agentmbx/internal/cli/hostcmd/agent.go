@@ -112,20 +112,16 @@ func (c *mailboxChoice) warnOfOthers(what string, boxes []string) {
 }
 
 // serveMailbox creates the chosen mailbox for a command that keeps running, and calls ready with its
-// address and the host's folder. Each call of open then opens the home as a command does, and so
-// sees new keys and a restored host.db.
-func (f *homeFlag) serveMailbox(ctx context.Context, mailbox *mailboxChoice, ready func(address, dir string) error) (open func(context.Context, func(host.Agent) error) error, err error) {
+// address and the host's folder. It returns the mailbox's name.
+func (f *homeFlag) serveMailbox(ctx context.Context, mailbox *mailboxChoice, ready func(address, dir string) error) (string, error) {
 	name, err := mailbox.name()
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	if name == "" {
-		return nil, errkind.Usage(errors.New("name the agent's mailbox with --mailbox or MBX_AGENT"))
+		return "", errkind.Usage(errors.New("name the agent's mailbox with --mailbox or MBX_AGENT"))
 	}
-	open = func(ctx context.Context, fn func(host.Agent) error) error {
-		return f.withHost(ctx, nil, func(h *host.Host, _ string) error { return fn(h.Agent(name)) })
-	}
-	return open, f.withHost(ctx, nil, func(h *host.Host, dir string) error {
+	return name, f.withHost(ctx, nil, func(h *host.Host, dir string) error {
 		if err := h.AddMailbox(ctx, name, nil); err != nil {
 			return err
 		}

@@ -103,18 +103,27 @@ func onLoggingHost(e cmdutil.Streams, cmd *cobra.Command, log *slog.Logger) cmdu
 
 // withHost opens the host with the given logger and calls fn with the host and its folder.
 func (f *homeFlag) withHost(ctx context.Context, log *slog.Logger, fn func(h *host.Host, dir string) error) error {
-	o, err := f.hostOptions()
+	h, dir, err := f.openHost(ctx, log)
 	if err != nil {
 		return err
+	}
+	return hostError(errors.Join(fn(h, dir), h.Close()))
+}
+
+// openHost returns the host, which the caller must close, and its folder.
+func (f *homeFlag) openHost(ctx context.Context, log *slog.Logger) (*host.Host, string, error) {
+	o, err := f.hostOptions()
+	if err != nil {
+		return nil, "", err
 	}
 	o.Log, o.UseSIGIO = log, true
 	o.IsOwnTask = func(mailbox, id string) (bool, error) { return worker.IsOwnTask(o.Home, mailbox, id) }
 	o.CanInterrupt = func(mailbox, id string) (bool, error) { return worker.HasTask(o.Home, mailbox, id) }
 	h, err := host.Open(ctx, o)
 	if err != nil {
-		return hostError(fmt.Errorf("%s: %w", o.Home, err))
+		return nil, "", hostError(fmt.Errorf("%s: %w", o.Home, err))
 	}
-	return hostError(errors.Join(fn(h, o.Home), h.Close()))
+	return h, o.Home, nil
 }
 
 // hostError classifies a host's error, and adds the next step to some.

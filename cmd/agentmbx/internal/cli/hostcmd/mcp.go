@@ -1,11 +1,13 @@
 package hostcmd
 
 import (
+	"context"
 	"io"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/host/mcp"
 )
 
@@ -25,11 +27,15 @@ See docs/start/agents.md and docs/hosts/mcp.md.`,
 	mailbox := bindMailbox(e, cmd, "")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		ctx := cmd.Context()
-		open, err := home.serveMailbox(ctx, mailbox, func(address, _ string) error {
+		name, err := home.serveMailbox(ctx, mailbox, func(address, _ string) error {
 			return cmdutil.PrintLines(e.Err, "serving "+address+" over MCP on standard input and output")
 		})
 		if err != nil {
 			return err
+		}
+		// Each call opens the home as a command does, and so sees new keys and a restored host.db.
+		open := func(ctx context.Context, fn func(host.Agent) error) error {
+			return home.withHost(ctx, nil, func(h *host.Host, _ string) error { return fn(h.Agent(name)) })
 		}
 		return mcp.Serve(ctx, open, cmdutil.Version, cmdutil.Interruptible(ctx, cmdutil.RawInput(e.In), io.Discard), e.Out)
 	}

@@ -125,14 +125,21 @@ func runWorker(ctx context.Context, w *worker.Worker, home *homeFlag, mailbox *m
 	}
 	// A relative home must not be resolved again, because the working folder may be moved or deleted.
 	resolved := &homeFlag{dir: w.Home, cmd: home.cmd, isSet: true}
-	w.Open, err = resolved.serveMailbox(ctx, mailbox, func(address, _ string) error {
+	w.Mailbox, err = resolved.serveMailbox(ctx, mailbox, func(address, _ string) error {
 		w.Ready = func() { w.Log.Info("ready", "address", address, "jobs", w.Jobs) }
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	return w.Run(ctx)
+	keeper := &host.Keeper{Open: func(ctx context.Context) (*host.Host, error) {
+		h, _, err := resolved.openHost(ctx, nil)
+		return h, err
+	}}
+	w.Open = func(ctx context.Context, fn func(host.Agent) error) error {
+		return hostError(keeper.Use(ctx, func(h *host.Host) error { return fn(h.Agent(w.Mailbox)) }))
+	}
+	return errors.Join(w.Run(ctx), hostError(keeper.Close()))
 }
 
 func checkWorker(w *worker.Worker, program string) error {
