@@ -115,23 +115,29 @@ const clockTick = 10 * time.Millisecond
 
 // cpuOf returns the CPU time that a process and its ended children have used.
 func cpuOf(pid int) (time.Duration, error) {
+	own, children, err := cpuTimesOf(pid)
+	return own + children, err
+}
+
+// cpuTimesOf returns the CPU time of a process, and that of the children that it has waited for.
+func cpuTimesOf(pid int) (own, children time.Duration, err error) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	f := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:])) // from field 3 on
 	if len(f) < 15 {
-		return 0, fmt.Errorf("/proc/%d/stat is too short", pid)
+		return 0, 0, fmt.Errorf("/proc/%d/stat is too short", pid)
 	}
-	var sum time.Duration
-	for _, field := range f[11:15] {
-		ticks, err := strconv.ParseInt(field, 10, 64)
+	var times [4]time.Duration // user and system time, of the process and then of its children
+	for i := range times {
+		ticks, err := strconv.ParseInt(f[11+i], 10, 64)
 		if err != nil {
-			return 0, err
+			return 0, 0, err
 		}
-		sum += time.Duration(ticks) * clockTick
+		times[i] = time.Duration(ticks) * clockTick
 	}
-	return sum, nil
+	return times[0] + times[1], times[2] + times[3], nil
 }
 
 // ownCPU returns the CPU time that this process has used.

@@ -24,6 +24,7 @@ type Report struct {
 	Idle      *Idle       `json:"idle,omitempty"`
 	Memory    []Overload  `json:"memory,omitempty"`
 	Turns     []Turns     `json:"turns,omitempty"`
+	Work      []Work      `json:"work,omitempty"`
 	WakeUps   []WakeUps   `json:"wake_ups,omitempty"`
 	Fleet     []Figure    `json:"fleet,omitempty"`
 	Backups   []BackupRow `json:"backups,omitempty"`
@@ -132,6 +133,9 @@ func (r *Report) write(out io.Writer, asJSON bool) error {
 	}
 	if len(r.Turns) > 0 {
 		r.writeTurns(&b)
+	}
+	if len(r.Work) > 0 {
+		r.writeWork(&b)
 	}
 	if len(r.Backups) > 0 {
 		r.writeBackups(&b)
