@@ -102,9 +102,13 @@ func newPage[M Message | SentMessage](list []M, limit int) Page[M] {
 
 func (m *Message) fillFromEnvelope(env []byte) error {
 	e, err := storedEnvelope(env)
-	if err != nil {
-		return err
+	if err == nil {
+		m.fill(e)
 	}
+	return err
+}
+
+func (m *Message) fill(e wire.Envelope) {
 	m.ID, m.From, m.To, m.Thread, m.Kind, m.Subject, m.Body = e.ID, e.From, e.To, e.Thread, e.Kind, e.Subject, e.Body
 	m.NeedsReply, m.Refs, m.SentAt = e.NeedsReply, e.Refs, e.TS
 	m.Tags, m.Meta = nilIfEmpty(e.Meta.Tags), newMessageMeta(e.Meta)
@@ -112,13 +116,18 @@ func (m *Message) fillFromEnvelope(env []byte) error {
 	if e.ReplyTo != nil {
 		m.ReplyTo = *e.ReplyTo
 	}
-	return nil
 }
 
 // fillListed is like fillFromEnvelope, but reports an unreadable envelope in the subject, so
 // that the rest of a list can still be shown.
 func (m *Message) fillListed(id string, env []byte) {
-	if m.fillFromEnvelope(env) != nil {
+	m.fillListedWith(storedEnvelope, id, env)
+}
+
+func (m *Message) fillListedWith(decode func([]byte) (wire.Envelope, error), id string, env []byte) {
+	if e, unreadable := decode(env); unreadable == nil {
+		m.fill(e)
+	} else {
 		m.Subject, m.To = "("+errUnreadable.Error()+")", []string{}
 	}
 	m.ID = id
@@ -134,8 +143,7 @@ func (m *Message) checkReadable() error {
 
 // fillSummary is like fillListed, but leaves out the body.
 func (m *Message) fillSummary(id string, env []byte) {
-	m.fillListed(id, env)
-	m.Body = ""
+	m.fillListedWith(wire.DecodeWithoutBodies, id, env)
 }
 
 // storedEnvelope decodes an envelope that this host validated and stored earlier. It does

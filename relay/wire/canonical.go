@@ -47,6 +47,11 @@ func Decode(doc []byte, v any) error {
 	if err := CheckJSON(doc); err != nil {
 		return err
 	}
+	return decodeChecked(doc, v)
+}
+
+// decodeChecked is Decode for a document that is known to be strict JSON.
+func decodeChecked(doc []byte, v any) error {
 	if err := json.Unmarshal(doc, v, alreadyChecked); err != nil {
 		return fmt.Errorf("decode: %w", errType) // the library's text may quote the document
 	}
