@@ -90,6 +90,8 @@ func (h *testHost) jobLink(n int, invite *wire.Invite) wire.Link {
 
 func (h *testHost) keyOf(link wire.Link) wire.LinkKey { return h.pairLinkOf(link.Host).LinkKey }
 
+func (h *testHost) LinkID(link wire.Link) string { return h.pairLinkOf(link.Host).ID() }
+
 func (h *testHost) links() []LinkInfo { return testkit.Must(h.Links(h.w.t.Context())) }
 
 // tickTwice runs two ticks, a second apart. If the first learns that a job has ended, the second unpairs it.

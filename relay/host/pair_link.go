@@ -50,6 +50,10 @@ type LinkOptions struct {
 	// RelayTimeout, if positive, limits the time to connect to the relay, and then the time to offer
 	// the link. Unlike a context's deadline, it does not count the slow derivation of the link's keys.
 	RelayTimeout time.Duration
+
+	// Created, if not nil, receives the ID under which [Host.Links] lists the new link. Deriving that
+	// from the link would be as slow as creating it.
+	Created func(id string)
 }
 
 // limitRelayWait returns the context for one exchange with the relay.
@@ -94,9 +98,6 @@ func (h *Host) NewPairLink(ctx context.Context, o LinkOptions) (wire.Link, error
 	}
 	return h.withCurrentKey(ctx, func() (wire.Link, error) { return h.offerLink(ctx, o) })
 }
-
-// LinkID returns the ID under which [Host.Links] lists a link that this host has created.
-func (h *Host) LinkID(link wire.Link) string { return h.pairLinkOf(link.Host).ID() }
 
 func (h *Host) offerLink(ctx context.Context, o LinkOptions) (wire.Link, error) {
 	if h.relayURL() != "" {
@@ -172,6 +173,9 @@ func (h *Host) offerLink(ctx context.Context, o LinkOptions) (wire.Link, error) 
 	})
 	if err != nil {
 		return wire.Link{}, err
+	}
+	if o.Created != nil {
+		o.Created(first.ID())
 	}
 	return wire.Link{RelayURL: s.url, Fingerprint: s.relayKey.Fingerprint(), Invite: o.Invite.Invite, Host: self}, nil
 }

@@ -308,3 +308,18 @@ func TestJobLinkOutlastsAMoveOnlyWithTheOldAddress(t *testing.T) {
 	home.admit(renewed).finish(home)
 	noCheck(t, home.doctorOnline(), LevelWarn, "jobs")
 }
+
+func TestNewLinkReportsItsIDAfterOneDerivation(t *testing.T) {
+	home, _ := newJobHome(t, 1)
+	derivations, derive := 0, home.pairingKey
+	home.pairingKey = func(token string) [32]byte {
+		derivations++
+		return derive(token)
+	}
+	var id string
+	o := jobLinkOptions(2, home.w.relay.jobInvite(time.Hour))
+	o.Created = func(created string) { id = created }
+	testkit.Must(home.NewPairLink(t.Context(), o))
+	testkit.Equal(t, "ID", id, home.links()[1].ID)
+	testkit.Equal(t, "derivations", derivations, 1)
+}

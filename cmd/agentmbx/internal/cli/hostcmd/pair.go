@@ -254,13 +254,11 @@ func (c *pairCommand) createLink(ctx context.Context, h *host.Host, relayTimeout
 	}
 	if c.jobs != 0 {
 		o.Jobs, o.Life = c.jobs, cmp.Or(c.ttl, wire.MaxJobLinkLife)
+		o.Created = func(id string) { c.out.Jobs, c.out.LinkID = c.jobs, id }
 	}
 	link, err := h.NewPairLink(ctx, o)
 	if err != nil {
 		return err
-	}
-	if c.jobs != 0 {
-		c.out.Jobs, c.out.LinkID = c.jobs, h.LinkID(link)
 	}
 	c.out.LinkExpires, c.out.Uses, c.out.Replaces = link.Host.Expires, link.Host.Uses, link.Host.Replaces
 	c.out.Link, err = link.Text()
