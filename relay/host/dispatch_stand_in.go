@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
+	"github.com/agentmbx/agentmbx/relay/host/internal/wake"
 	"github.com/agentmbx/agentmbx/relay/util/backoff"
 )
 
@@ -14,6 +15,10 @@ import (
 const (
 	firstStandInPause = 500 * time.Millisecond
 	maxStandInPause   = 5 * time.Second
+
+	// A job has nothing else to do, so it begins with shorter pauses while the relay works.
+	firstJobPause = 40 * time.Millisecond
+	shortPauses   = 4
 )
 
 // standIn runs a daemon's rounds for a command that waits while no daemon is running. It holds
@@ -21,6 +26,7 @@ const (
 type standIn struct {
 	host   *Host
 	rounds int
+	short  int // how many of the rounds had a short pause
 	next   time.Time
 }
 
@@ -58,11 +64,29 @@ func (s *standIn) runRound(ctx context.Context) error {
 	}
 	report, err := h.Tick(ctx)
 	if !report.leavesWork() {
-		s.next = time.Now().Add(backoff.Double(firstStandInPause, maxStandInPause, s.rounds))
+		s.schedule(report)
 	}
 	if failure := h.relay.backoff.pendingFailure(); failure != nil && failure.retry.AsksForPause() {
 		s.next = time.Now().Add(h.relay.backoff.open.Remaining())
 	}
 	s.rounds++
 	return err
+}
+
+// schedule sets the time of the round after the one that has the report.
+func (s *standIn) schedule(report Report) {
+	pause, isShort := s.nextPause(report)
+	s.next = time.Now().Add(pause)
+	if isShort { // a wait otherwise checks only once a second
+		time.AfterFunc(pause, func() { s.host.sendSignal(wake.Mail) })
+	}
+}
+
+func (s *standIn) nextPause(report Report) (pause time.Duration, isShort bool) {
+	relayWorks := report.Relay.State == hostdb.RelayOK && report.Relay.Failed == 0
+	if s.host.opts.Temporary && relayWorks && s.short < shortPauses {
+		s.short++
+		return firstJobPause << (s.short - 1), true
+	}
+	return backoff.Double(firstStandInPause, maxStandInPause, s.rounds-s.short), false
 }
