@@ -114,7 +114,9 @@ type Host struct {
 	tickMu   sync.RWMutex   // Tick and RotateKey lock it, and the daemon's jobs share it
 	closing  sync.WaitGroup // the watchers of waitForMail that have yet to stop
 	shuffles atomic.Uint64  // seeds the order of the peers, so that a simulation can be replayed
-	isKept   bool           // a Keeper has opened it
+
+	isKept    bool        // a Keeper has opened it
+	isRetired atomic.Bool // its Keeper is waiting to close it
 
 	itemsPerTx    int                         // items received in one transaction; tests lower it
 	checkInterval time.Duration               // tickInterval; tests raise it

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
+	"github.com/agentmbx/agentmbx/relay/host/internal/wake"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
@@ -15,11 +16,14 @@ type Keeper struct {
 	// Open opens the home, at the first use and whenever the open one cannot be used again.
 	Open func(ctx context.Context) (*Host, error)
 
-	// Each use shares mu. A host is closed before the next is opened, because a process's
-	// connections to one file share its WAL index and the record of a failed sync.
-	mu   sync.RWMutex
-	host *Host // nil while the home is closed
+	// A host is closed before the next is opened, because a process's connections
+	// to one file share its WAL index and the record of a failed sync.
+	mu   sync.Mutex   // guards host, and the start of each use
+	uses sync.RWMutex // each use shares it; lock it only with mu
+	host *Host        // nil while the home is closed
 }
+
+var errRetired = errors.New("the home must be opened again")
 
 // Use calls fn with the host, which is valid only during the call. fn must not call Use. A wait for mail
 // in fn fails once the home must be opened again, which other uses wait for.
@@ -29,47 +33,28 @@ func (k *Keeper) Use(ctx context.Context, fn func(*Host) error) error {
 		return err
 	}
 	err = fn(h)
-	k.mu.RUnlock()
+	k.uses.RUnlock()
+	if err == nil || errkind.Of(Classify(err)) != errkind.ErrFailed {
+		return err
+	}
 	// Closing checkpoints and removes the WAL, which may be all the space that a full disk can spare.
-	if isUnexpected(err) && k.mu.TryLock() {
-		defer k.mu.Unlock()
-		return errors.Join(err, k.closeHost())
-	}
-	return err
+	return errors.Join(err, k.closeIfUnused(h))
 }
 
-func isUnexpected(err error) bool {
-	return err != nil && errkind.Of(Classify(err)) == errkind.ErrFailed
-}
-
-// acquire returns a host that is current. Unless it fails, the caller shares k.mu.
+// acquire returns a host that is current. Unless it fails, the caller shares k.uses.
 func (k *Keeper) acquire(ctx context.Context) (*Host, error) {
-	for reopened := false; ; reopened = true {
-		k.mu.RLock()
-		h := k.host
-		var err error
-		if h != nil {
-			if err = h.reloadFiles(ctx); err == nil {
-				return h, nil
-			}
-		}
-		k.mu.RUnlock()
-		if err != nil && reopened {
-			return nil, err
-		}
-		if err := k.reopen(ctx, h); err != nil { // unlike reloadFiles, it explains what is wrong with the home
-			return nil, err
-		}
-	}
-}
-
-// reopen replaces stale, which may be nil, unless another use has done so.
-func (k *Keeper) reopen(ctx context.Context, stale *Host) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.host != stale {
-		return nil
+	if k.host == nil || k.host.reloadFiles(ctx) != nil { // opening reports a lasting problem, and explains it
+		if err := k.reopen(ctx); err != nil {
+			return nil, err
+		}
 	}
+	k.uses.RLock()
+	return k.host, nil
+}
+
+func (k *Keeper) reopen(ctx context.Context) error {
 	if err := k.closeHost(); err != nil {
 		return err
 	}
@@ -84,19 +69,36 @@ func (k *Keeper) reopen(ctx context.Context, stale *Host) error {
 	return nil
 }
 
-// Close waits for every use to end, and closes the home.
+// Close ends any wait for mail, waits for every use to end, and closes the home.
 func (k *Keeper) Close() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.closeHost()
 }
 
+func (k *Keeper) closeIfUnused(h *Host) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.host != h || !k.uses.TryLock() {
+		return nil
+	}
+	k.uses.Unlock()
+	return k.closeHost()
+}
+
+// closeHost is Close for a caller that holds k.mu.
 func (k *Keeper) closeHost() error {
 	h := k.host
 	if h == nil {
 		return nil
 	}
 	k.host = nil
+	h.isRetired.Store(true)
+	if !k.uses.TryLock() {
+		h.sendSignal(wake.Mail)
+		k.uses.Lock()
+	}
+	defer k.uses.Unlock()
 	return h.Close()
 }
 
@@ -107,6 +109,9 @@ func (h *Host) checkKept(ctx context.Context) error {
 	}
 	if err := h.db.CheckCurrent(ctx); err != nil {
 		return err
+	}
+	if h.isRetired.Load() {
+		return errRetired
 	}
 	return hostdir.Check(h.opts.Home)
 }

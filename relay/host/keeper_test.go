@@ -84,7 +84,8 @@ func (k *keptHome) runSQL(query string) (first int) {
 
 // startWait waits for mail in a use of its own, as an idle worker does.
 func (k *keptHome) startWait() (ended <-chan error) {
-	idle, done := make(chan struct{}, 1), make(chan error, 1)
+	testkit.NoError(k.t, wake.Mail.Create(k.opts.Home))
+	idle, done := make(chan struct{}, 2), make(chan error, 1)
 	wait := &Wait{Idle: func(DaemonStatus) error {
 		select {
 		case idle <- struct{}{}:
@@ -97,7 +98,9 @@ func (k *keptHome) startWait() (ended <-chan error) {
 			return errorOf(h.Agent("owner").Next(k.t.Context(), NextQuery{Thread: "none", Wait: wait}))
 		})
 	}()
-	testkit.Receive(k.t, "the wait", idle)
+	for range 2 { // the second check follows the start of the watcher
+		testkit.Receive(k.t, "the wait", idle)
+	}
 	return done
 }
 
@@ -144,7 +147,8 @@ func TestKeeperWritesOnlyToTheHomesFile(t *testing.T) {
 				if isWaiting {
 					ended = k.startWait()
 				}
-				testkit.NoError(t, c.replace(k.opts.Home, backup, old), k.send("after"))
+				testkit.NoError(t, c.replace(k.opts.Home, backup, old), wake.Mail.Send(old)) // tests have no poll
+				testkit.NoError(t, k.send("after"))
 				if isWaiting && testkit.Receive(t, "the wait's end", ended) == nil {
 					t.Error("the wait found mail")
 				}
@@ -186,6 +190,14 @@ func TestKeptWaitEndsAfterAMigration(t *testing.T) {
 	k.runSQL("PRAGMA user_version = 1000")
 	testkit.NoError(t, wake.Mail.Send(k.opts.Home))
 	testkit.ErrorIs(t, "the wait", testkit.Receive(t, "the wait's end", ended), ErrNewerDB)
+}
+
+// The problem that made one use close the host may be over before a wait can see it.
+func TestClosingAKeptHostEndsItsWaits(t *testing.T) {
+	k := newKeptHome(t)
+	ended := k.startWait()
+	testkit.NoError(t, k.keeper.Close())
+	testkit.ErrorIs(t, "the wait", testkit.Receive(t, "the wait's end", ended), errRetired)
 }
 
 func TestKeeperSeesNewKeysAndConfiguration(t *testing.T) {
