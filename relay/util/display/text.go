@@ -14,7 +14,8 @@ import (
 func Unsafe(r rune) bool {
 	isEmbeddingOrOverride := 0x202a <= r && r <= 0x202e
 	isIsolate := 0x2066 <= r && r <= 0x2069
-	return isEmbeddingOrOverride || isIsolate || r == unicode.ReplacementChar || unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp)
+	isSeparator := r == 0x2028 || r == 0x2029
+	return isEmbeddingOrOverride || isIsolate || isSeparator || r == unicode.ReplacementChar || unicode.IsControl(r)
 }
 
 // Line replaces each Unsafe character of s with a question mark.
