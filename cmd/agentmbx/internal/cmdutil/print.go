@@ -37,6 +37,7 @@ func PrintJSON(out io.Writer, v any) error {
 func Printable(s string) string { return display.Line(s) }
 
 // EscapeJSON escapes the characters of a JSON document that are unsafe for a terminal.
+// If it has none, the result is doc itself.
 func EscapeJSON(doc []byte) []byte {
 	var out []byte
 	done := 0 // bytes of doc already copied to out
@@ -47,6 +48,9 @@ func EscapeJSON(doc []byte) []byte {
 		out = append(out, doc[done:i]...)
 		out = fmt.Appendf(out, `\u%04x`, r) // no unsafe rune exceeds 0xffff
 		done = i + utf8.RuneLen(r)
+	}
+	if done == 0 {
+		return doc
 	}
 	return append(out, doc[done:]...)
 }
