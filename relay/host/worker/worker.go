@@ -158,8 +158,8 @@ func (w *Worker) next(ctx context.Context) (t *task, err error) {
 	return t, nil
 }
 
-// skipNotices acks replies and notices until it has leased a task. They share one call of Open, which costs far
-// more than an ack. It returns without a task after a batch, so that Open can load a rotated key.
+// skipNotices acks replies and notices until it has leased a task. They share one call of Open, which
+// checks the home. It returns without a task after a batch, so that Open can load a rotated key.
 func (w *Worker) skipNotices(ctx context.Context, a host.Agent, q host.NextQuery) (m host.Message, found bool, err error) {
 	const batch = 100
 	for range batch {
