@@ -52,12 +52,12 @@ type APIWriter interface {
 	MaintenanceWriter
 }
 
-// Page is one page of a list. A filter examines at most [MaxExamined] rows per page, so a
+// Page is one page of a list. A filter stops after about [MaxExamined] rows, so a
 // page may be short or empty even though Next is set.
 type Page[T any] struct {
 	Items  []T    `json:"items"`
 	Next   string `json:"next,omitempty"` // pass as Paging.After for the next page; "" at the end
-	Looked int64  `json:"looked"`         // rows examined for this page
+	Looked int64  `json:"looked"`         // rows examined for this page; it may omit those that the store filtered out
 }
 
 // Limits of a [Page].

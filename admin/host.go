@@ -110,6 +110,8 @@ type EnrolmentFilter struct {
 	// NotMoved selects the live hosts that have not been seen at the announced URL. Without
 	// an announcement, it causes errkind.ErrNotFound.
 	NotMoved bool `json:"not_moved,omitempty"`
+	// CurrentKeys omits the keys that hosts have rotated away from.
+	CurrentKeys bool `json:"current_keys,omitempty"`
 
 	// Each of these selects only live hosts.
 	Presence string `json:"presence,omitempty"` // a value of relay.Presence.State

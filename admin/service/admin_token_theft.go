@@ -150,23 +150,11 @@ func (snap *snapshot) accountBlocksDuring(includes func(time.Time) bool) (list [
 
 // revocationsDuring omits the keys that a rotation has retired.
 func (snap *snapshot) revocationsDuring(includes func(time.Time) bool) (list []admin.UnloggedChange, err error) {
-	var revoked []store.Enrolment
-	if err := snap.Enrolments(nil, func(e store.Enrolment) bool {
-		if !e.Live() && includes(e.RevokedAt) {
-			revoked = append(revoked, e)
-		}
-		return true
-	}); err != nil {
-		return nil, err
-	}
-	for _, e := range revoked {
-		current, err := snap.Reader.CurrentKey(e.Key)
-		if err != nil {
-			return list, err
-		}
-		if current == e.Key {
+	err = snap.SearchEnrolments(store.EnrolmentQuery{Revoked: true, CurrentKeys: true}, nil, "", func(e store.Enrolment) bool {
+		if includes(e.RevokedAt) {
 			list = append(list, admin.UnloggedChange{At: e.RevokedAt, Op: admin.UnloggedRevocation, Name: e.Name, Fingerprint: e.Key.Fingerprint(), Account: e.Account})
 		}
-	}
-	return list, nil
+		return true
+	})
+	return list, err
 }

@@ -96,7 +96,9 @@ func (scan *rekeyScan) advance(r store.Reader, p *relay.PresenceReader, rekey ti
 	if scan.finished || len(scan.found) > maxNamedHosts {
 		return nil
 	}
-	next, more, err := readBatch(rekeyStepHosts, func(each func(store.Enrolment) bool) error { return r.Enrolments(scan.last, each) })
+	next, more, err := readBatch(rekeyStepHosts, func(each func(store.Enrolment) bool) error {
+		return r.SearchEnrolments(store.EnrolmentQuery{Live: true}, scan.last, "", each)
+	})
 	if err != nil {
 		return err
 	}

@@ -77,6 +77,20 @@ func (snap *snapshot) loggedKeys(ctx context.Context, match func(admin.Host) boo
 
 func (s hostSet) hasKey(key wire.PublicKey) bool { return s == nil || s[key.Fingerprint()] }
 
+// knownKeys returns the keys of the set. It returns nil if the set matches other keys too, as it does
+// with the fingerprint of a key that the relay has forgotten.
+func (s hostSet) knownKeys() (keys []wire.PublicKey) {
+	for text := range s {
+		if key, err := wire.ParsePublicKey(text); err == nil {
+			keys = append(keys, key)
+		}
+	}
+	if len(s) > 2*len(keys) { // each key is there with its fingerprint
+		return nil
+	}
+	return keys
+}
+
 // occursIn reports whether text contains one of the keys or fingerprints as a word.
 func (s hostSet) occursIn(text []byte) bool {
 	if s == nil {

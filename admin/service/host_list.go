@@ -77,9 +77,14 @@ func (l *Local) Enrolments(ctx context.Context, f admin.EnrolmentFilter) (page a
 // are blocked solely through their account.
 func (snap *snapshot) listEnrolments(p *pager[admin.Enrolment], f admin.EnrolmentFilter, at cursor, list string) error {
 	text := newSearchText(f.Text)
-	return p.fillPage(at, rowSource[store.Enrolment, admin.Enrolment]{
-		read: func(after cursor, each func(store.Enrolment) bool) error {
-			return snap.Enrolments(after.resumeAfter(store.Enrolment{Key: after.Key, Name: after.Name}), each)
+	q := enrolmentQuery(f, text)
+	source := rowSource[store.Enrolment, admin.Enrolment]{
+		prefetch: func(batch []store.Enrolment) {
+			store.PrefetchEach(snap, batch, func(e store.Enrolment) {
+				if ok, _ := snap.matchesEnrolment(f, e, text); ok {
+					snap.prefetchEnrolmentView(e)
+				}
+			})
 		},
 		render: func(e store.Enrolment) (view admin.Enrolment, ok bool, err error) {
 			view, ok, err = snap.matchEnrolment(f, e, text)
@@ -89,32 +94,39 @@ func (snap *snapshot) listEnrolments(p *pager[admin.Enrolment], f admin.Enrolmen
 			return view, ok, err
 		},
 		cursorOf: func(e store.Enrolment) cursor { return cursor{List: list, Key: e.Key, Name: e.Name} },
-	})
+	}
+	q.Live = q.Live || list == listByAccount
+	return snap.searchEnrolments(p, q, at, source)
 }
 
 // matchEnrolment returns the view of a host that matches the filter.
 func (snap *snapshot) matchEnrolment(f admin.EnrolmentFilter, e store.Enrolment, text searchText) (view admin.Enrolment, ok bool, err error) {
+	if ok, err := snap.matchesEnrolment(f, e, text); !ok || err != nil {
+		return view, false, err
+	}
+	view, err = snap.enrolmentView(e)
+	isOmitted := f.CurrentKeys && !view.RotatedTo.Key.IsZero()
+	return view, !isOmitted, err
+}
+
+func (snap *snapshot) matchesEnrolment(f admin.EnrolmentFilter, e store.Enrolment, text searchText) (bool, error) {
 	if !matchesHost(f, e, text) {
-		return view, false, nil
+		return false, nil
 	}
 	if !f.NotSeenSince.IsZero() {
 		idle, err := snap.relay.IdleSince(snap.Reader, e, f.NotSeenSince)
 		inState := e.Live() || f.State == admin.StateRevoked
 		if err != nil || !idle || !inState {
-			return view, false, err
+			return false, err
 		}
 	}
 	if f.NotMoved {
 		moved, err := snap.move.HasMoved(snap.Reader, e.Key)
 		if err != nil || moved || !e.Live() {
-			return view, false, err
+			return false, err
 		}
 	}
-	if ok, err := snap.matchesPresence(f, e); !ok || err != nil {
-		return view, false, err
-	}
-	view, err = snap.enrolmentView(e)
-	return view, true, err
+	return snap.matchesPresence(f, e)
 }
 
 func matchesHost(f admin.EnrolmentFilter, e store.Enrolment, text searchText) bool {
@@ -212,6 +224,21 @@ func (snap *snapshot) hostsBlockedBy(d store.Denial) ([]store.Enrolment, error) 
 	}
 	slices.SortFunc(hosts, func(a, b store.Enrolment) int { return slices.Compare(a.Key[:], b.Key[:]) })
 	return hosts, err
+}
+
+// prefetchEnrolmentView makes the lookups of enrolmentView, which stops at the first that has not been fetched.
+func (snap *snapshot) prefetchEnrolmentView(e store.Enrolment) {
+	if e.Live() {
+		_, _ = snap.presenceOf(&e)
+		_, _ = relay.ReadWatch(snap.Reader, e.Key)
+	} else {
+		_, _ = snap.currentHost(e.Key)
+	}
+	_, _ = snap.Seen(e.Key)
+	_, _ = snap.activeDenial(e.Key.Fingerprint(), e.ClientID)
+	_, _ = relay.ReadAccountState(snap.Reader, e.Account)
+	_, _, _ = snap.SenderCount(e.Key)
+	_, _ = snap.QueueUsage(e.Key)
 }
 
 func (snap *snapshot) enrolmentView(e store.Enrolment) (admin.Enrolment, error) {

@@ -25,12 +25,16 @@ func (l *Local) SetWatch(ctx context.Context, a admin.WatchAction) (admin.HostRe
 	return l.hostResult(ctx, a.HostAction, changed)
 }
 
-// presenceReader returns the snapshot's reader of presence.
-func (snap *snapshot) presenceReader() (_ *relay.PresenceReader, err error) {
-	if snap.presence == nil {
-		snap.presence, err = snap.relay.NewPresenceReader(snap.Reader)
+// presenceReader returns the snapshot's reader of presence. It keeps none after an error, because a prefetch fails at first.
+func (snap *snapshot) presenceReader() (*relay.PresenceReader, error) {
+	if snap.presence != nil {
+		return snap.presence, nil
 	}
-	return snap.presence, err
+	p, err := snap.relay.NewPresenceReader(snap.Reader)
+	if err == nil {
+		snap.presence = p
+	}
+	return p, err
 }
 
 // presenceOf returns the presence of a host. e is nil for a key that is not enrolled.

@@ -64,20 +64,58 @@ func (snap *snapshot) listItems(p *pager[admin.Item], filter admin.ItemFilter, a
 	switch {
 	case !f.Target.IsZero() && after.Target != f.Target:
 		return fmt.Errorf("%w: after is a cursor for another target's queue", errkind.ErrBadRequest)
-	case f.Sender.IsZero():
-		return snap.scanItems(p, f, after, false)
+	case !f.Sender.IsZero():
+		return snap.listSenderItems(p, f, after)
 	}
-	return snap.listSenderItems(p, f, after)
+	q := store.ItemQuery{ID: f.ID, Kind: f.Kind, AcceptedBefore: f.OlderThan}
+	if f.Target.IsZero() && q != (store.ItemQuery{}) {
+		return snap.searchItems(p, f, q, after)
+	}
+	return snap.scanItems(p, f, after, false)
 }
+
+// searchItems adds the items of all queues that follow after and match q to the page.
+func (snap *snapshot) searchItems(p *pager[admin.Item], f itemFilter, q store.ItemQuery, after store.ItemMark) error {
+	through, err := snap.ItemWindow(after, int(p.maxExamined))
+	end, err := windowEnd(itemCursor(through), err)
+	if err != nil {
+		return err
+	}
+	if end.atStart() {
+		through = store.ItemMark{Target: maxKey, Seq: math.MaxInt64}
+	}
+	return p.fillWindow(itemCursor(after), end, snap.itemSource(f, func(after store.ItemMark, each func(store.Item) bool) error {
+		return snap.SearchItems(q, after, through, each)
+	}))
+}
+
+func itemCursor(m store.ItemMark) cursor { return cursor{List: listItems, Key: m.Target, N: m.Seq} }
 
 // scanItems adds the items that follow after to the page. If f names a target, it stops at
 // the end of that queue. more means that the caller has further items to list.
 func (snap *snapshot) scanItems(p *pager[admin.Item], f itemFilter, after store.ItemMark, more bool) error {
-	return p.fillPage(cursor{List: listItems, Key: after.Target, N: after.Seq}, rowSource[store.Item, admin.Item]{
+	source := snap.itemSource(f, func(after store.ItemMark, each func(store.Item) bool) error {
+		return snap.Items(after, func(it store.Item) bool {
+			inQueue := f.Target.IsZero() || it.Target == f.Target
+			return inQueue && each(it)
+		})
+	})
+	source.more = more
+	return p.fillPage(itemCursor(after), source)
+}
+
+// itemSource lists those items of read that match f.
+func (snap *snapshot) itemSource(f itemFilter, read func(after store.ItemMark, each func(store.Item) bool) error) rowSource[store.Item, admin.Item] {
+	return rowSource[store.Item, admin.Item]{
 		read: func(after cursor, each func(store.Item) bool) error {
-			return snap.Items(store.ItemMark{Target: after.Key, Seq: after.N}, func(it store.Item) bool {
-				inQueue := f.Target.IsZero() || it.Target == f.Target
-				return inQueue && each(it)
+			return read(store.ItemMark{Target: after.Key, Seq: after.N}, each)
+		},
+		prefetch: func(batch []store.Item) {
+			store.PrefetchEach(snap, batch, func(it store.Item) {
+				if f.matchesItem(it) {
+					_, _ = snap.findEnrolment(it.Target)
+					_, _ = snap.findEnrolment(it.Sender)
+				}
 			})
 		},
 		render: func(it store.Item) (view admin.Item, ok bool, err error) {
@@ -88,8 +126,7 @@ func (snap *snapshot) scanItems(p *pager[admin.Item], f itemFilter, after store.
 			return view, true, err
 		},
 		cursorOf: func(it store.Item) cursor { return cursor{List: listItems, Key: it.Target, N: it.Seq} },
-		more:     more,
-	})
+	}
 }
 
 func matchesItem(f admin.ItemFilter, it store.Item) bool {
@@ -141,7 +178,7 @@ func (snap *snapshot) listSenderItemsInQueue(p *pager[admin.Item], f itemFilter,
 	}
 	p.page.Looked++
 	if p.isFull() {
-		p.page.Next = cursor{List: listItems, Key: after.Target, N: after.Seq}.String()
+		p.page.Next = itemCursor(after).String()
 		return p.ctx.Err()
 	}
 	if !found {

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -100,6 +101,9 @@ func (snap *snapshot) listQueues(p *pager[admin.Queue], f admin.QueueFilter, at 
 		read: func(after cursor, each func(store.Queue) bool) error { // the store uses only the field that it sorts by
 			return snap.Queues(f.Sort, after.resumeAfter(store.Queue{Target: after.Key, Usage: store.Usage{Items: after.N, Bytes: after.N}, Oldest: after.timestamp()}), each)
 		},
+		prefetch: func(batch []store.Queue) {
+			store.PrefetchEach(snap, batch, func(q store.Queue) { _, _, _ = snap.matchQueue(q, text) })
+		},
 		render: func(q store.Queue) (admin.Queue, bool, error) { return snap.matchQueue(q, text) },
 		cursorOf: func(q store.Queue) cursor {
 			c := cursor{List: listQueues + string(f.Sort), Key: q.Target}
@@ -179,14 +183,12 @@ func (snap *snapshot) matchQueue(q store.Queue, text searchText) (view admin.Que
 	if !text.matchesAny(view.Target.Fingerprint, view.Target.Name, view.Account) {
 		return view, false, nil
 	}
-	if view.LastSeen, err = snap.relay.LastSeen(snap.Reader, q.Target); err != nil {
-		return view, false, err
-	}
-	if view.Presence, err = snap.presenceOf(e); err != nil {
-		return view, false, err
-	}
-	u, err := snap.relay.QuotaUsage(snap.Reader, relay.QuotaSubject{Host: q.Target})
-	view.Limit, view.Percent = u.Limit, u.Percent
+	// A prefetch makes these lookups in one round trip, although each fails at first.
+	seen, errSeen := snap.relay.LastSeen(snap.Reader, q.Target)
+	presence, errPresence := snap.presenceOf(e)
+	u, errQuota := snap.relay.QuotaUsage(snap.Reader, relay.QuotaSubject{Host: q.Target})
+	view.LastSeen, view.Presence, view.Limit, view.Percent = seen, presence, u.Limit, u.Percent
+	err = cmp.Or(errSeen, errPresence, errQuota)
 	return view, err == nil, err
 }
 

@@ -42,9 +42,18 @@ func (l *Local) Messages(ctx context.Context, f admin.MessageFilter) (admin.Page
 		if err != nil {
 			return err
 		}
-		return p.fillPage(at, rowSource[messageRow, admin.TracedItem]{
+		end, err := snap.messageWindow(f, at, int(p.maxExamined))
+		if err != nil {
+			return err
+		}
+		q := store.CopyQuery{Since: f.Since, Senders: senders.knownKeys(), Targets: targets.knownKeys(), SkipReceipts: true}
+		if !end.atStart() {
+			q.Since = end.timestamp()
+			rejected = slices.DeleteFunc(rejected, func(r rejectionRow) bool { return r.cursor.At < end.At })
+		}
+		return p.fillWindow(at, end, rowSource[messageRow, admin.TracedItem]{
 			read: func(after cursor, each func(messageRow) bool) error {
-				return mergeMessages(snap.Reader, rejected, f, after, each)
+				return mergeMessages(snap.Reader, rejected, q, f.Until, after, each)
 			},
 			render: func(r messageRow) (it admin.TracedItem, ok bool, err error) {
 				switch c := r.accepted; {
@@ -63,6 +72,19 @@ func (l *Local) Messages(ctx context.Context, f admin.MessageFilter) (admin.Page
 			cursorOf: func(r messageRow) cursor { return r.cursor },
 		})
 	})
+}
+
+// messageWindow returns the cursor that follows about n more copies, or the zero cursor if the search ends sooner.
+func (snap *snapshot) messageWindow(f admin.MessageFilter, at cursor, n int) (cursor, error) {
+	before := f.Until
+	if !at.atStart() {
+		before = at.timestamp()
+	}
+	oldest, err := snap.CopyWindow(before, n)
+	if err == nil && !oldest.After(f.Since) {
+		return cursor{}, nil
+	}
+	return windowEnd(cursor{List: listAccepted, At: oldest.UnixMilli()}, err)
 }
 
 func isMessageID(id string) bool {
@@ -90,8 +112,8 @@ func (snap *snapshot) rejectedRows(found []relay.Rejection, f admin.MessageFilte
 }
 
 // mergeMessages calls each for the rows of both lists after a cursor, until it returns false.
-func mergeMessages(r store.Reader, rejected []rejectionRow, f admin.MessageFilter, after cursor, each func(messageRow) bool) error {
-	before := store.CopyCursor{AcceptedAt: f.Until}
+func mergeMessages(r store.Reader, rejected []rejectionRow, q store.CopyQuery, until time.Time, after cursor, each func(messageRow) bool) error {
+	before := store.CopyCursor{AcceptedAt: until}
 	switch after.List {
 	case listAccepted:
 		before = store.CopyCursor{AcceptedAt: after.timestamp(), Row: store.DedupKey{Sender: after.Key, ItemID: after.Name, Target: after.To}}
@@ -111,7 +133,7 @@ func mergeMessages(r store.Reader, rejected []rejectionRow, f admin.MessageFilte
 		}
 		return more
 	}
-	err := r.CopiesBefore(before, f.Since, func(c store.Copy, at store.CopyCursor) bool {
+	err := r.CopiesBefore(before, q, func(c store.Copy, at store.CopyCursor) bool {
 		row := messageRow{accepted: c}
 		row.cursor = cursor{List: listAccepted, At: at.AcceptedAt.UnixMilli(), Name: at.Row.ItemID, Key: at.Row.Sender, To: at.Row.Target}
 		more = yieldRejected(row.cursor.At) && each(row)

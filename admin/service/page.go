@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -153,6 +155,8 @@ type rowSource[R, T any] struct {
 	render   func(R) (v T, ok bool, err error)
 	cursorOf func(R) cursor
 	more     bool // another list follows this one
+	// prefetch, if set, combines the round trips that render will make for a batch.
+	prefetch func([]R)
 }
 
 // fillPage adds the rows that follow after to the page, until the page is full or the list
@@ -171,6 +175,9 @@ func (p *pager[T]) fillPage[R any](after cursor, source rowSource[R, T]) error {
 		read, more, err := readBatch(n, func(each func(R) bool) error { return source.read(after, each) })
 		if err != nil {
 			return err
+		}
+		if source.prefetch != nil {
+			source.prefetch(read)
 		}
 		for i, r := range read {
 			item, ok, err := source.render(r)
@@ -193,6 +200,27 @@ func (p *pager[T]) fillPage[R any](after cursor, source rowSource[R, T]) error {
 		}
 		after = source.cursorOf(read[len(read)-1])
 	}
+}
+
+// fillWindow is fillPage for a source that the store filters. The store examines about p.maxExamined rows
+// for one page: source must stop at end, which is the zero cursor if the list has fewer.
+func (p *pager[T]) fillWindow[R any](after, end cursor, source rowSource[R, T]) error {
+	source.more = !end.atStart()
+	if err := p.fillPage(after, source); err != nil {
+		return err
+	}
+	if source.more && !p.isFull() {
+		p.page.Next, p.page.Looked = end.String(), p.maxExamined
+	}
+	return nil
+}
+
+// windowEnd returns end, or the zero cursor if err says that the list is shorter than the window.
+func windowEnd(end cursor, err error) (cursor, error) {
+	if errors.Is(err, store.ErrNotFound) {
+		return cursor{}, nil
+	}
+	return end, err
 }
 
 // readBatch reads up to n rows and reports whether there are more.

@@ -1,6 +1,7 @@
 package service_test
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -63,6 +65,50 @@ func roundTripsAboutAHost(t *testing.T, rotations, peers int) map[string]int64 {
 	} {
 		do() // so that the order of the calls does not decide what is cached
 		counts[call] = st.RoundTrips(do)
+	}
+	return counts
+}
+
+//test:slow
+func TestRoundTripsOfAListDoNotGrowWithItsRows(t *testing.T) {
+	t.Parallel()
+	short, long := roundTripsOfLists(t, 3), roundTripsOfLists(t, 14)
+	for list, n := range long {
+		if n > short[list] {
+			t.Errorf("%s: got %d round trips for a long list; want at most the %d of a short one", list, n, short[list])
+		}
+	}
+}
+
+// roundTripsOfLists counts the round trips of lists of hosts that have each rotated once and have mail.
+func roundTripsOfLists(t *testing.T, hosts int) map[string]int64 {
+	ctx, relayKey := t.Context(), admintest.NewKey()
+	st := pgtest.OpenCounting(t, postgres.Options{Key: relayKey.Public()})
+	r := admintest.New(t, admintest.Options{Key: relayKey, Store: st})
+	for i := range hosts {
+		name := fmt.Sprint("host", i)
+		r.AddHosts(store.Enrolment{Name: name, Account: "of " + name})
+		r.Update(func(tx store.Tx) error {
+			old, current := admintest.HostKey(name), admintest.HostKey("new "+name)
+			_, errRotate := tx.Rotate(store.Rotation{Old: old, New: current, Name: name, Record: []byte("{}"), At: r.Now()})
+			_, errInsert := tx.Insert(storetest.Mail(current, old, name, 10))
+			return errors.Join(errRotate, errInsert)
+		})
+	}
+	page := admin.Paging{Limit: 50}
+	counts := map[string]int64{}
+	for list, do := range map[string]func(){
+		"keys": func() { testkit.Must(r.Enrolments(ctx, admin.EnrolmentFilter{Paging: page})) },
+		"hosts": func() {
+			testkit.Must(r.Enrolments(ctx, admin.EnrolmentFilter{Paging: page, CurrentKeys: true, Text: "host"}))
+		},
+		"version": func() { testkit.Must(r.Enrolments(ctx, admin.EnrolmentFilter{Paging: page, Version: "unknown"})) },
+		"watched": func() { testkit.Must(r.Enrolments(ctx, admin.EnrolmentFilter{Paging: page, Watched: true})) },
+		"items":   func() { testkit.Must(r.Items(ctx, admin.ItemFilter{Paging: page, Kind: store.KindEnvelope})) },
+		"queues":  func() { testkit.Must(r.Queues(ctx, admin.QueueFilter{Paging: page})) },
+	} {
+		do() // so that the order of the calls does not decide what is cached
+		counts[list] = st.RoundTrips(do)
 	}
 	return counts
 }

@@ -129,6 +129,23 @@ func (f *fakeStore) Items(after store.ItemMark, each func(store.Item) bool) erro
 	return nil
 }
 
+func (f *fakeStore) ItemWindow(after store.ItemMark, n int) (store.ItemMark, error) {
+	list, _, err := readBatch(n, func(each func(store.Item) bool) error { return f.Items(after, each) })
+	if len(list) < n {
+		return store.ItemMark{}, store.ErrNotFound
+	}
+	return store.ItemMark{Target: list[n-1].Target, Seq: list[n-1].Seq}, err
+}
+
+func (f *fakeStore) SearchItems(q store.ItemQuery, after, through store.ItemMark, each func(store.Item) bool) error {
+	return f.Items(after, func(it store.Item) bool {
+		if cmp.Or(compareKeys(it.Target, through.Target), cmp.Compare(it.Seq, through.Seq)) > 0 {
+			return false
+		}
+		return !matchesItem(admin.ItemFilter{ID: q.ID, Kind: q.Kind, OlderThan: q.AcceptedBefore}, it) || each(it)
+	})
+}
+
 func (f *fakeStore) Item(target wire.PublicKey, seq int64) (store.Item, error) {
 	for _, it := range f.items {
 		if it.Target == target && it.Seq == seq && !it.Held {
@@ -164,7 +181,7 @@ func paged[T any](t *testing.T, limit int, maxExamined int64, list func(p *pager
 	t.Helper()
 	after := ""
 	for range 10_000 {
-		at, err := parseCursor(after, listItems, listBlocked)
+		at, err := parseCursor(after, listItems, listBlocked, listEnrolments)
 		if err != nil {
 			t.Fatal(err)
 		}

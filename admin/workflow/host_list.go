@@ -2,22 +2,29 @@ package workflow
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 )
 
 // maxHostPages limits the requests for one page of [ListHosts].
 const maxHostPages = 12
 
-// ListHosts is [admin.API.Enrolments] without former keys, so that each host has one row. It
-// filters on the client. A page is short only at the end of
-// the list, or after thousands of rows that were left out.
+// ListHosts is [admin.API.Enrolments] without former keys, so that each host has one row. A
+// relay of 0.12.0 cannot omit them, so then it filters on the client. A page is short only at the
+// end of the list, or after thousands of rows that were left out.
 //
 // A search that finds nothing else finds a host by a whole former name or fingerprint.
 func ListHosts(ctx context.Context, svc admin.API, f admin.EnrolmentFilter) (admin.Page[admin.Enrolment], error) {
-	page, err := listCurrentKeys(ctx, svc, f)
+	current := f
+	current.CurrentKeys = true
+	page, err := listCurrentKeys(ctx, svc, current)
+	if errors.Is(err, errkind.ErrBadRequest) {
+		page, err = listCurrentKeys(ctx, svc, f)
+	}
 	if err != nil || len(page.Items) > 0 || page.Next != "" || !isPlainSearch(f) {
 		return page, err
 	}

@@ -1,6 +1,7 @@
 package workflow
 
 import (
+	"context"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -54,20 +56,35 @@ func TestListHostsHasOneRowForEachHost(t *testing.T) {
 		{2, admin.StateAll, first.Fingerprint(), "ann"},
 	} {
 		f := admin.EnrolmentFilter{Paging: admin.Paging{Limit: c.limit}, State: c.state, Text: c.text}
-		var got []string
-		for {
-			page := testkit.Must(ListHosts(ctx, r.Local, f))
-			for _, h := range page.Items {
-				got = append(got, h.Name)
-			}
-			if f.After = page.Next; f.After == "" {
-				break
-			}
-			got = append(got, "|")
-		}
-		testkit.Equal(t, "pages", strings.Join(got, " "), c.want)
+		testkit.Equal(t, "pages", pagesOfHosts(t, r.Local, f), c.want)
+		testkit.Equal(t, "pages of 0.12.0", pagesOfHosts(t, listsFormerKeys{r.Local}, f), c.want)
 	}
 	account := testkit.Must(r.Account(ctx, "acme"))
 	testkit.Equal(t, "revoked keys in JSON", account.Revoked, 37)
 	testkit.Equal(t, "hosts of the account", describe.AccountFacts(account, time.Time.String)[2][1], "3 live, 1 revoked key")
+}
+
+// pagesOfHosts returns the names on all pages, with a bar between two pages.
+func pagesOfHosts(t *testing.T, svc admin.API, f admin.EnrolmentFilter) string {
+	var got []string
+	for {
+		page := testkit.Must(ListHosts(t.Context(), svc, f))
+		for _, h := range page.Items {
+			got = append(got, h.Name)
+		}
+		if f.After = page.Next; f.After == "" {
+			return strings.Join(got, " ")
+		}
+		got = append(got, "|")
+	}
+}
+
+// listsFormerKeys is a relay of 0.12.0.
+type listsFormerKeys struct{ admin.API }
+
+func (r listsFormerKeys) Enrolments(ctx context.Context, f admin.EnrolmentFilter) (none admin.Page[admin.Enrolment], _ error) {
+	if f.CurrentKeys {
+		return none, errkind.ErrBadRequest
+	}
+	return r.API.Enrolments(ctx, f)
 }

@@ -457,6 +457,7 @@ type Reader interface {
 	Prefetcher
 	RollupReader
 	RotationReader
+	SearchReader
 	SharedReader
 	TraceReader
 

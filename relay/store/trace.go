@@ -28,16 +28,15 @@ type Copy struct {
 }
 
 // TraceReader finds items by ID or time alone, for as long as they have dedup rows or are
-// held. The cost of each method depends only on how many it returns.
+// held. Unless it filters them, the cost of a method depends only on how many it returns.
 type TraceReader interface {
 	// Copies returns up to limit copies with an item ID, in no particular order.
 	Copies(itemID string, limit int) ([]Copy, error)
 	// CopiesWithPrefix is like Copies for the IDs that start with prefix.
 	CopiesWithPrefix(prefix string, limit int) ([]Copy, error)
-	// CopiesBefore calls each for the copies before a cursor that were accepted at or after
-	// since, newest first, until it returns false. It reads little more than those copies
-	// and the others of the same millisecond.
-	CopiesBefore(before CopyCursor, since time.Time, each func(Copy, CopyCursor) bool) error
+	// CopiesBefore calls each for the copies before a cursor that match q, newest first, until it
+	// returns false. It examines little more than the copies of that period; see [SearchReader].
+	CopiesBefore(before CopyCursor, q CopyQuery, each func(Copy, CopyCursor) bool) error
 	// QueuedBefore counts the target's queued items below seq, up to limit.
 	QueuedBefore(target wire.PublicKey, seq int64, limit int) (int, error)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 type revokedWriter interface{ PutRevoked(store.Enrolment) error }
@@ -36,7 +37,8 @@ func TestCostDoesNotGrowWithTheStore(t *testing.T) {
 			err = errors.Join(err, push(id)(tx), tx.PutEnrolment(store.Enrolment{Key: storetest.Key(id), Name: "h" + id, EnrolledAt: at}))
 			err = errors.Join(err, tx.(revokedWriter).PutRevoked(store.Enrolment{Key: storetest.Key("old" + id), Name: "old", Account: "acme", EnrolledAt: at, RevokedAt: at}))
 		}
-		return errors.Join(err, tx.PutEnrolment(store.Enrolment{Key: bob, Name: "bob", Account: "acme", EnrolledAt: at}))
+		_, errAlone := tx.Insert(storetest.Mail(storetest.Key("1"), alice, "alone", 10))
+		return errors.Join(err, errAlone, tx.PutEnrolment(store.Enrolment{Key: bob, Name: "bob", Account: "acme", EnrolledAt: at}))
 	})
 	later := at.AddDate(1, 0, 0)
 	stopAfter := func(n int) func() bool { return func() bool { n--; return n > 0 } }
@@ -77,11 +79,21 @@ func TestCostDoesNotGrowWithTheStore(t *testing.T) {
 		},
 		"search": func(x *tx) error {
 			from := store.CopyCursor{AcceptedAt: at.Add(500 * time.Second)}
-			return x.CopiesBefore(from, at.Add(495*time.Second), func(store.Copy, store.CopyCursor) bool { return true })
+			return x.CopiesBefore(from, store.CopyQuery{Since: at.Add(495 * time.Second)}, func(store.Copy, store.CopyCursor) bool { return true })
 		},
 		"open search": func(x *tx) error {
 			more := stopAfter(limit)
-			return x.CopiesBefore(store.CopyCursor{AcceptedAt: later}, time.Time{}, func(store.Copy, store.CopyCursor) bool { return more() })
+			return x.CopiesBefore(store.CopyCursor{AcceptedAt: later}, store.CopyQuery{}, func(store.Copy, store.CopyCursor) bool { return more() })
+		},
+		"window of a search": func(x *tx) error {
+			_, errHosts := x.EnrolmentWindow("h5", true, limit)
+			_, errItems := x.ItemWindow(store.ItemMark{Target: bob, Seq: 500}, limit)
+			_, errCopies := x.CopyWindow(later, limit)
+			return errors.Join(errHosts, errItems, errCopies)
+		},
+		"search for an ID": func(x *tx) error {
+			through := store.ItemMark{Target: wire.PublicKey{0xff, 0xff}}
+			return x.SearchItems(store.ItemQuery{ID: "alone"}, store.ItemMark{}, through, func(store.Item) bool { return true })
 		},
 		"queues": func(x *tx) error {
 			more := stopAfter(limit)

@@ -138,7 +138,7 @@ func wantFoundByTime(t *testing.T, s *Store) {
 		var traced []store.DedupKey
 		for next, more := (store.CopyCursor{AcceptedAt: end}), true; more && len(traced) <= len(want); {
 			more = false
-			testkit.NoError(t, r.(tables.Reader).CopiesBefore(next, time.Time{}, func(_ store.Copy, at store.CopyCursor) bool {
+			testkit.NoError(t, r.(tables.Reader).CopiesBefore(next, store.CopyQuery{}, func(_ store.Copy, at store.CopyCursor) bool {
 				traced, next = append(traced, at.Row), at
 				more = len(traced)%7 == 0
 				return !more

@@ -103,6 +103,19 @@ func TestPlans(t *testing.T) {
 		{"enrolments, next page", func(tx store.Tx) error {
 			return tx.Enrolments(&store.Enrolment{Name: "0"}, func(store.Enrolment) bool { return true })
 		}, []string{"enrolments_list (<expr>=? AND host_pubkey>?)", "enrolments_list (<expr>>?)"}, false},
+		{"search of live hosts", func(tx store.Tx) error {
+			q := store.EnrolmentQuery{Live: true, NotSeenSince: at}
+			return tx.SearchEnrolments(q, &store.Enrolment{Name: "0"}, "z", func(store.Enrolment) bool { return true })
+		}, []string{"enrolments_name (<expr>>? AND <expr><?)", "s USING PRIMARY KEY (host_pubkey=?)"}, false},
+		{"windows of searches", func(tx store.Tx) error {
+			_, errHosts := tx.EnrolmentWindow("", false, 9)
+			_, errItems := tx.ItemWindow(store.ItemMark{}, 9)
+			_, errCopies := tx.CopyWindow(at, 9)
+			return errors.Join(ignoreNotFound(errHosts), ignoreNotFound(errItems), ignoreNotFound(errCopies))
+		}, []string{"INDEX enrolments_list (<expr>>?)", "COVERING INDEX sqlite_autoindex_items_1", "dedup_accepted (accepted_at<?)", "PRIMARY KEY (accepted_at<?)"}, false},
+		{"search for an ID", func(tx store.Tx) error {
+			return tx.SearchItems(store.ItemQuery{ID: "1"}, store.ItemMark{}, store.ItemMark{Target: a}, func(store.Item) bool { return true })
+		}, []string{items + "(target_pubkey=?)", "d USING PRIMARY KEY (item_id=?)"}, false},
 		{"live by name", func(tx store.Tx) error { _, err := tx.LiveByName("a", 5); return err }, []string{"enrolments_name (<expr>=?)"}, false},
 		{"live in an account", func(tx store.Tx) error { _, err := tx.LiveInAccount("a", "a"); return ignoreNotFound(err) },
 			[]string{"enrolments_account (account=? AND <expr>=?)"}, false},
@@ -203,7 +216,7 @@ func TestPlans(t *testing.T) {
 		{"copies", func(tx store.Tx) error { _, err := txImpl(tx).Copies("1", 9); return err },
 			[]string{"quarantine_id (item_id>? AND item_id<?)", "d USING PRIMARY KEY (item_id>? AND item_id<?)", "dedup USING PRIMARY KEY (item_id>? AND item_id<?)"}, false},
 		{"copies by time", func(tx store.Tx) error {
-			return txImpl(tx).CopiesBefore(store.CopyCursor{}, time.Time{}, func(store.Copy, store.CopyCursor) bool { return true })
+			return txImpl(tx).CopiesBefore(store.CopyCursor{}, store.CopyQuery{}, func(store.Copy, store.CopyCursor) bool { return true })
 		}, byTime, false},
 		{"purge dedup", func(tx store.Tx) error { _, _, err := txImpl(tx).PurgeDedup(nil, store.DedupKey{}, 9); return err },
 			[]string{"PRIMARY KEY ((item_id,sender_pubkey,target_pubkey)>(?,?,?))"}, false},

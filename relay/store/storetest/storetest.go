@@ -44,6 +44,7 @@ func Run(t *testing.T, open Opener) {
 		{"rotation", rotationTests},
 		{"held", heldTests},
 		{"trace", traceTests},
+		{"search", searchTests},
 		{"released", releaseTests},
 		{"lists", listTests},
 		{"runs", runTests},

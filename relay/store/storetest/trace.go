@@ -42,7 +42,7 @@ var traceTests = []subtest{
 			var all []store.Copy
 			next := store.CopyCursor{AcceptedAt: epoch0.Add(time.Millisecond)}
 			for range 9 { // one more than there are copies, which all have the same time
-				err = errors.Join(err, tx.CopiesBefore(next, epoch0, func(c store.Copy, at store.CopyCursor) bool {
+				err = errors.Join(err, tx.CopiesBefore(next, store.CopyQuery{Since: epoch0}, func(c store.Copy, at store.CopyCursor) bool {
 					all, next = append(all, c), at
 					return false
 				}))

@@ -202,7 +202,7 @@ const ItemGone = "NOT EXISTS (SELECT 1 FROM items i" + sameItem + ") AND NOT EXI
 const sameItem = " WHERE i.target_pubkey = d.target_pubkey AND i.seq = d.seq AND i.item_id = d.item_id LIMIT 1 OFFSET 0"
 
 func (r Reader) Prunable(before time.Time, limit int) ([]store.DedupKey, error) {
-	query := r.Conn.selectByTime("sender_pubkey, item_id, target_pubkey", ItemGone) + " ORDER BY accepted LIMIT ?3"
+	query := r.Conn.selectByTime("sender_pubkey, item_id, target_pubkey", ItemGone, allPrefixes) + " ORDER BY accepted LIMIT ?3"
 	return r.Conn.Collect(DedupKeyOf, query, int64(math.MinInt64), before.UnixMilli()-1, limit)
 }
 

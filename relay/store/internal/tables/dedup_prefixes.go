@@ -142,17 +142,23 @@ func (c *Conn) admitPrefix(prefix string, newRows int) (bool, error) {
 // SQLite from building a temporary index of the whole table for those columns.
 const listedAs = "d.item_id >= p.prefix AND d.item_id < p.prefix || char(127) AND +d.accepted_at = p.accepted_at AND +d.prefix_length = length(p.prefix)"
 
+// Conditions on the row p of dedup_prefixes, which save the lookup of its dedup rows.
+const (
+	allPrefixes             = "TRUE"
+	prefixesWithoutReceipts = "p.abbreviated >= ' '" // see abbreviate
+)
+
 // selectByTime returns a query for the dedup rows d that were accepted from ?1 to ?2, inclusive,
 // and satisfy a condition. It adds the column "accepted", by which the result can be ordered
 // without sorting it.
-func (c *Conn) selectByTime(columns, condition string) string {
+func (c *Conn) selectByTime(columns, condition, prefixes string) string {
 	inRange := "accepted_at BETWEEN ?1 AND ?2 AND " + condition
 	indexed := "SELECT " + columns + ", d.accepted_at AS accepted FROM dedup d WHERE d." + inRange
 	if !c.hasPrefixes() {
 		return indexed
 	}
 	return indexed + " AND d.prefix_length = 0 UNION ALL SELECT " + columns + ", p.accepted_at" +
-		" FROM dedup_prefixes p CROSS JOIN dedup d WHERE p." + inRange + " AND " + listedAs
+		" FROM dedup_prefixes p CROSS JOIN dedup d WHERE p." + inRange + " AND " + prefixes + " AND " + listedAs
 }
 
 // prefixesAgree returns true only if prefixComparisons would find nothing. It reads each table

@@ -51,14 +51,7 @@ func (r Reader) ByClientID(clientID string, limit int) ([]store.Enrolment, error
 }
 
 func (r Reader) Enrolments(after *store.Enrolment, each func(store.Enrolment) bool) error {
-	head, tail := r.Conn.EnrolmentQuery("SELECT "+EnrolmentColumns+" FROM enrolments"), " ORDER BY lower(host_name), host_pubkey"
-	yield := func(row Row) bool { return each(EnrolmentOf(row)) }
-	if after == nil {
-		return r.scanRanges(yield, indexRange{head + " WHERE lower(host_name) >= ''" + tail, nil})
-	}
-	return r.scanRanges(yield,
-		indexRange{head + " WHERE lower(host_name) = lower(?) AND host_pubkey > ? ORDER BY host_pubkey", []any{after.Name, after.Key}},
-		indexRange{head + " WHERE lower(host_name) > lower(?)" + tail, []any{after.Name}})
+	return r.SearchEnrolments(store.EnrolmentQuery{}, after, "", each)
 }
 
 func (r Reader) ByFingerprint(fp string, limit int) ([]store.Enrolment, error) {

@@ -19,14 +19,20 @@ func (c *Conn) queryKeySet(each func(Row) error, query string, keys []wire.Publi
 	if len(keys) == 0 {
 		return nil
 	}
+	w := &conditions{}
+	asked := "(" + c.selectKeys(w, keys) + ") asked"
+	return c.Query(each, strings.Replace(query, "asked", asked, 1), w.args...)
+}
+
+// selectKeys returns a query with a row for each of keys, in its column k. There must be at least one.
+func (c *Conn) selectKeys(w *conditions, keys []wire.PublicKey) string {
 	packed := packKeys(keys)
+	list := w.bind(packed)
 	if c.remote != nil {
-		const asked = "(SELECT substr(CAST(?1 AS bytea), i, 32) AS k FROM generate_series(1, length(CAST(?1 AS bytea)), 32) i) asked"
-		return c.Query(each, strings.Replace(query, "asked", asked, 1), packed)
+		return "SELECT substr(CAST(" + list + " AS bytea), i, 32) AS k FROM generate_series(1, length(CAST(" + list + " AS bytea)), 32) i"
 	}
-	const asked = "(SELECT substr(?1, 32 * key + 1, 32) AS k FROM json_each(?2)) asked"
 	onePerKey := "[" + strings.Repeat(",0", len(packed)/32)[1:] + "]"
-	return c.Query(each, strings.Replace(query, "asked", asked, 1), packed, onePerKey)
+	return "SELECT substr(" + list + ", 32 * key + 1, 32) AS k FROM json_each(" + w.bind(onePerKey) + ")"
 }
 
 // LiveKeys returns those of keys that have a live enrolment and no successor, each with up to 20

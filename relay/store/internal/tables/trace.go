@@ -47,17 +47,25 @@ func copyOf(row Row) store.Copy {
 }
 
 // CopiesBefore finds dedup rows by their time, as the sweep does.
-func (r Reader) CopiesBefore(before store.CopyCursor, since time.Time, each func(store.Copy, store.CopyCursor) bool) error {
+func (r Reader) CopiesBefore(before store.CopyCursor, q store.CopyQuery, each func(store.Copy, store.CopyCursor) bool) error {
 	const columns = `sender_pubkey, item_id, target_pubkey, seq, d.accepted_at,
 		CASE WHEN EXISTS (SELECT 1 FROM quarantine i` + sameItem + `) THEN 'held' ELSE ` + unheldState + ` END, dropped, dropped_at`
-	query := r.Conn.selectByTime(columns, "(d.accepted_at <> ?2 OR (item_id, sender_pubkey, target_pubkey) < (?3, ?4, ?5))") +
-		" ORDER BY accepted DESC, item_id DESC, sender_pubkey DESC, target_pubkey DESC"
+	w := &conditions{args: []any{q.Since.UnixMilli(), before.AcceptedAt.UnixMilli(), before.Row.ItemID, before.Row.Sender, before.Row.Target}}
+	r.Conn.requireKeys(w, "sender_pubkey", q.Senders)
+	r.Conn.requireKeys(w, "target_pubkey", q.Targets)
+	w.require("(d.accepted_at <> ?2 OR (item_id, sender_pubkey, target_pubkey) < (?3, ?4, ?5))")
+	prefixes := allPrefixes
+	if q.SkipReceipts {
+		w.require("substr(item_id, 1, 8) <> 'receipt:'")
+		prefixes = prefixesWithoutReceipts
+	}
+	query := r.Conn.selectByTime(columns, w.String(), prefixes) + " ORDER BY accepted DESC, item_id DESC, sender_pubkey DESC, target_pubkey DESC"
 	return r.scanRanges(func(row Row) bool {
 		c := copyOf(row)
 		at := store.CopyCursor{AcceptedAt: c.AcceptedAt, Row: c.DedupKey}
 		c.ItemID = strings.TrimPrefix(c.ItemID, orphanPrefix)
 		return each(c, at)
-	}, indexRange{query, []any{since.UnixMilli(), before.AcceptedAt.UnixMilli(), before.Row.ItemID, before.Row.Sender, before.Row.Target}})
+	}, indexRange{query, w.args})
 }
 
 func (r Reader) QueuedBefore(target wire.PublicKey, seq int64, limit int) (n int, err error) {
