@@ -1,8 +1,8 @@
 # Benchmarks. The Makefile includes this file.
 
-.PHONY: bench bench-release bench-build bench-relay bench-replicas bench-cluster bench-fleet bench-check bench-turn bench-host bench-backup bench-restore bench-bucket bench-admin bench-trace bench-accounts bench-metrics bench-evidence bench-alerts
+.PHONY: bench bench-release bench-build bench-relay bench-replicas bench-cluster bench-fleet bench-check bench-turn bench-host bench-backup bench-restore bench-bucket bench-admin bench-trace bench-searches bench-accounts bench-metrics bench-evidence bench-alerts
 
-bench: ## run every benchmark: relay, replicas, fleet, host, backups, bucket, admin API, traces, accounts, metrics, alerts, evidence
+bench: ## run every benchmark: relay, replicas, fleet, host, backups, bucket, admin API, traces, searches, accounts, metrics, alerts, evidence
 	$(MAKE) bench-relay
 	$(MAKE) bench-replicas
 	$(MAKE) bench-cluster
@@ -12,6 +12,7 @@ bench: ## run every benchmark: relay, replicas, fleet, host, backups, bucket, ad
 	$(MAKE) bench-bucket
 	$(MAKE) bench-admin
 	$(MAKE) bench-trace
+	$(MAKE) bench-searches
 	$(MAKE) bench-accounts
 	$(MAKE) bench-metrics
 	$(MAKE) bench-alerts
@@ -80,6 +81,12 @@ bench-admin: ## measure admin lists with a million items, holding a message to m
 
 bench-trace: ## measure a trace among a million dedup rows, and what tracing costs a push
 	$(GO) test -run '^$$' -bench Trace -benchtime 20x -timeout 30m ./admin/service
+
+SEARCH_BENCH = $(GO) run -trimpath ./cmd/agentmbx/bench -searches -rounds 3 -bin bin/agentmbx $(RELEASE_BINARY:%=-other %)
+
+bench-searches: build bench-release ## compare searches of messages, items and hosts with the release, at 20,000 hosts and with 21 days of mail (BENCH_FLAGS='-fleet-cache DIR')
+	$(SEARCH_BENCH) -fleet-hosts 20000 -fleet-days 1 $(BENCH_FLAGS)
+	$(SEARCH_BENCH) -fleet-hosts 1000 -fleet-days 21 $(BENCH_FLAGS)
 
 bench-accounts: ## measure account tokens, signed requests from an account's host, and the deny list
 	$(GO) test -run '^$$' -bench Verify ./relay/authority/jwks

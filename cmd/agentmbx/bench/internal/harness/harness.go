@@ -2,7 +2,7 @@
 // it measures how long an agent waits for a message from another host. With -fleet, it
 // measures a relay that has many hosts and weeks of history. With -backups, it measures
 // backups, drills and restores of that relay's store. With -bucket, it measures the cost of
-// keeping waiting mail in a bucket.
+// keeping waiting mail in a bucket. With -searches, it measures an operator's searches of the fleet's store.
 //
 // Every server is a child process with its data on a real disk. The servers of a row
 // take turns in each round, and a ratio is the median of the same-round ratios,
@@ -81,6 +81,7 @@ type options struct {
 	hosts                bool // measure turns between two hosts
 	backups              bool // measure backups, drills and restores
 	bucket               bool // measure relays that have a bucket
+	searches             bool // measure searches of the admin CLI
 	fleet                fleetOptions
 	peerCLI              string
 	rounds               int
@@ -116,6 +117,7 @@ func parseOptions(args []string) (options, error) {
 	f.BoolVar(&o.hosts, "hosts", false, "measure the turns of a conversation between two hosts, and an idle daemon")
 	f.BoolVar(&o.backups, "backups", false, "compare backups, drills and restores with -other and sqlite3; -fleet-hosts, -fleet-days, -fleet-cache and -fleet-timeout apply")
 	f.BoolVar(&o.bucket, "bucket", false, "measure pushes, a fleet and a recovery with a bucket; the -fleet-… flags apply")
+	f.BoolVar(&o.searches, "searches", false, "compare searches of messages, items and hosts with -other; -fleet-hosts, -fleet-days and -fleet-cache apply")
 	o.fleet.bindFlags(f)
 	f.StringVar(&o.peerCLI, "peer-cli", "", "with -hosts, the `binary` of the NATS CLI to compare with")
 	f.IntVar(&o.longTurns, "turns", 400, "with -hosts, turns in the long conversation; the default exhausts the relay's rate limit")
@@ -164,7 +166,12 @@ func parseOptions(args []string) (options, error) {
 		}
 		o.senders = 20 // so that a tenth of the targets can be offline
 	}
-	if o.fleet.enabled || o.backups || o.bucket {
+	if o.searches {
+		if o.fleet.enabled || o.backups || o.bucket || o.hosts || o.replicas || o.presign || o.profile != "" || o.only != "" {
+			return o, errors.New("-searches cannot be combined with -fleet, -backups, -bucket, -hosts, -replicas, -presign, -profile or -only")
+		}
+	}
+	if o.fleet.enabled || o.backups || o.bucket || o.searches {
 		if err := o.fleet.validate(); err != nil {
 			return o, err
 		}
@@ -244,6 +251,8 @@ func Run(ctx context.Context, args []string, out, progress io.Writer, peers ...P
 		err = b.takeProfile(ctx)
 	case b.backups:
 		err = b.measureBackups(ctx)
+	case b.searches:
+		err = b.measureSearches(ctx)
 	case b.fleet.enabled:
 		err = b.measureFleet(ctx)
 	default:
