@@ -52,8 +52,8 @@ type APIWriter interface {
 	MaintenanceWriter
 }
 
-// Page is one page of a list. A filter stops after about [MaxExamined] rows, so a
-// page may be short or empty even though Next is set.
+// Page is one page of a list. A filter stops after about [MaxExamined] rows, not counting the enrolments
+// that the store skips, so a page may be short or empty even though Next is set.
 type Page[T any] struct {
 	Items  []T    `json:"items"`
 	Next   string `json:"next,omitempty"` // pass as Paging.After for the next page; "" at the end

@@ -150,7 +150,7 @@ func (snap *snapshot) accountBlocksDuring(includes func(time.Time) bool) (list [
 
 // revocationsDuring omits the keys that a rotation has retired.
 func (snap *snapshot) revocationsDuring(includes func(time.Time) bool) (list []admin.UnloggedChange, err error) {
-	err = snap.SearchEnrolments(store.EnrolmentQuery{Revoked: true, CurrentKeys: true}, nil, "", func(e store.Enrolment) bool {
+	err = snap.SearchEnrolments(store.EnrolmentQuery{Revoked: true, CurrentKeys: true}, nil, func(e store.Enrolment) bool {
 		if includes(e.RevokedAt) {
 			list = append(list, admin.UnloggedChange{At: e.RevokedAt, Op: admin.UnloggedRevocation, Name: e.Name, Fingerprint: e.Key.Fingerprint(), Account: e.Account})
 		}

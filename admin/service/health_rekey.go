@@ -97,7 +97,7 @@ func (scan *rekeyScan) advance(r store.Reader, p *relay.PresenceReader, rekey ti
 		return nil
 	}
 	next, more, err := readBatch(rekeyStepHosts, func(each func(store.Enrolment) bool) error {
-		return r.SearchEnrolments(store.EnrolmentQuery{Live: true}, scan.last, "", each)
+		return r.SearchEnrolments(store.EnrolmentQuery{Live: true}, scan.last, each)
 	})
 	if err != nil {
 		return err

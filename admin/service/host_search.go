@@ -39,19 +39,10 @@ func (snap *snapshot) searchEnrolments(p *pager[admin.Enrolment], q store.Enrolm
 			return p.fillPage(at, source)
 		}
 	}
-	var through string
-	var end cursor
-	if skipsRows(q) {
-		var err error
-		through, err = snap.EnrolmentWindow(at.Name, q.Live, int(p.maxExamined))
-		if end, err = windowEnd(source.cursorOf(store.Enrolment{Name: through, Key: maxKey}), err); err != nil {
-			return err
-		}
-	}
 	source.read = func(after cursor, each func(store.Enrolment) bool) error {
-		return snap.SearchEnrolments(q, resume(after), through, each)
+		return snap.SearchEnrolments(q, resume(after), each)
 	}
-	return p.fillWindow(at, end, source)
+	return p.fillPage(at, source)
 }
 
 // selectsFew reports whether q usually selects few of the rows that a search by name would examine.
@@ -61,11 +52,6 @@ func selectsFew(q store.EnrolmentQuery) bool {
 	}
 	revokedHosts := q.Revoked && q.CurrentKeys
 	return revokedHosts || q.Account != "" || q.Text != ""
-}
-
-// skipsRows reports whether a search may examine more rows than it returns. Live hosts have an index.
-func skipsRows(q store.EnrolmentQuery) bool {
-	return q != store.EnrolmentQuery{Live: q.Live}
 }
 
 // byNameAndKey is the order of [store.Reader.Enrolments].

@@ -93,12 +93,22 @@ func TestMessagesInEveryState(t *testing.T) {
 func TestMessagesBehindABacklog(t *testing.T) {
 	t.Parallel()
 	r := newTraceRig(t)
-	r.send(r.alpha, r.gamma)
-	r.Clock.Advance(time.Millisecond)
-	r.backlog(admin.MaxExamined + 1)
-	if got := r.search(admin.MessageFilter{Sender: "alpha"}); got != "gamma queued" {
-		t.Errorf("got %q; want the oldest message", got)
+	sendNew := func(to *wiretest.Host) {
+		r.draft = r.alpha.Draft(to, "hello", "the body")
+		clear(r.sealed)
+		r.send(r.alpha, to)
 	}
+	sendNew(r.gamma)
+	r.acceptOnly(r.gamma, r.beta)
+	sendNew(r.gamma)
+	sendNew(r.beta)
+	sendNew(r.gamma)
+	r.backlog(admin.MaxExamined + 1) // the first page ends with this millisecond
+	sendNew(r.gamma)
+	const want = "gamma rejected, gamma rejected, beta queued, gamma rejected, gamma queued"
+	testkit.Equal(t, "messages", r.search(admin.MessageFilter{Sender: "alpha"}), want)
+	first := testkit.Must(r.Messages(t.Context(), admin.MessageFilter{Paging: firstPage, Sender: "alpha"}))
+	testkit.Equal(t, "messages on the first page", len(first.Items), 2)
 }
 
 func TestMessagesRejectedOverV1(t *testing.T) {

@@ -7,16 +7,13 @@ import (
 )
 
 // SearchReader filters lists in the database. No index serves these filters, so a search costs as
-// much as the rows that it examines. To bound that, find the end of a window of rows first, and
-// search up to there. The methods that find one read only an index.
+// much as the rows that it examines. To bound a search of mail, find the end of a window of rows
+// first, which reads only an index, and search up to there.
+//
+// Enrolments have no windows: SQLite reads the row for each entry of their index, which would double the cost.
 type SearchReader interface {
-	// EnrolmentWindow returns the name of the nth enrolment after those named after, in lower case
-	// and in the order of Enrolments. It counts only live ones if live is set. If there are fewer
-	// than n, it returns ErrNotFound.
-	EnrolmentWindow(after string, live bool, n int) (string, error)
-	// SearchEnrolments is like Enrolments for those that match q. It ends with the hosts named
-	// through, unless that is "".
-	SearchEnrolments(q EnrolmentQuery, after *Enrolment, through string, each func(Enrolment) bool) error
+	// SearchEnrolments is like Enrolments for those that match q.
+	SearchEnrolments(q EnrolmentQuery, after *Enrolment, each func(Enrolment) bool) error
 	// FewEnrolments returns all enrolments that match q, in no particular order. If there are more
 	// than limit, it returns none and false. It may read the whole table, but does so several
 	// times faster than SearchEnrolments.

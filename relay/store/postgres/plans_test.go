@@ -86,10 +86,9 @@ func TestCostDoesNotGrowWithTheStore(t *testing.T) {
 			return x.CopiesBefore(store.CopyCursor{AcceptedAt: later}, store.CopyQuery{}, func(store.Copy, store.CopyCursor) bool { return more() })
 		},
 		"window of a search": func(x *tx) error {
-			_, errHosts := x.EnrolmentWindow("h5", true, limit)
 			_, errItems := x.ItemWindow(store.ItemMark{Target: bob, Seq: 500}, limit)
 			_, errCopies := x.CopyWindow(later, limit)
-			return errors.Join(errHosts, errItems, errCopies)
+			return errors.Join(errItems, errCopies)
 		},
 		"search for an ID": func(x *tx) error {
 			through := store.ItemMark{Target: wire.PublicKey{0xff, 0xff}}

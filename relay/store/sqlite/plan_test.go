@@ -105,14 +105,13 @@ func TestPlans(t *testing.T) {
 		}, []string{"enrolments_list (<expr>=? AND host_pubkey>?)", "enrolments_list (<expr>>?)"}, false},
 		{"search of live hosts", func(tx store.Tx) error {
 			q := store.EnrolmentQuery{Live: true, NotSeenSince: at}
-			return tx.SearchEnrolments(q, &store.Enrolment{Name: "0"}, "z", func(store.Enrolment) bool { return true })
-		}, []string{"enrolments_name (<expr>>? AND <expr><?)", "s USING PRIMARY KEY (host_pubkey=?)"}, false},
+			return tx.SearchEnrolments(q, &store.Enrolment{Name: "0"}, func(store.Enrolment) bool { return true })
+		}, []string{"enrolments_name (<expr>>?)", "s USING PRIMARY KEY (host_pubkey=?)"}, false},
 		{"windows of searches", func(tx store.Tx) error {
-			_, errHosts := tx.EnrolmentWindow("", false, 9)
 			_, errItems := tx.ItemWindow(store.ItemMark{}, 9)
 			_, errCopies := tx.CopyWindow(at, 9)
-			return errors.Join(ignoreNotFound(errHosts), ignoreNotFound(errItems), ignoreNotFound(errCopies))
-		}, []string{"INDEX enrolments_list (<expr>>?)", "COVERING INDEX sqlite_autoindex_items_1", "dedup_accepted (accepted_at<?)", "PRIMARY KEY (accepted_at<?)"}, false},
+			return errors.Join(ignoreNotFound(errItems), ignoreNotFound(errCopies))
+		}, []string{"COVERING INDEX sqlite_autoindex_items_1", "dedup_accepted (accepted_at<?)", "PRIMARY KEY (accepted_at<?)"}, false},
 		{"search for an ID", func(tx store.Tx) error {
 			return tx.SearchItems(store.ItemQuery{ID: "1"}, store.ItemMark{}, store.ItemMark{Target: a}, func(store.Item) bool { return true })
 		}, []string{items + "(target_pubkey=?)", "d USING PRIMARY KEY (item_id=?)"}, false},

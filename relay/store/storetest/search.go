@@ -19,29 +19,23 @@ var searchTests = []subtest{
 	{"a search of copies lists what a filter of all would", testCopySearch},
 }
 
-// searchHosts returns the keys that match q, which must not depend on the method or the windows.
+// searchHosts returns the keys that match q, one at a time. FewEnrolments must agree.
 func (h *Harness) searchHosts(q store.EnrolmentQuery) (keys []wire.PublicKey) {
 	h.Helper()
-	h.Read(func(r store.Reader) error {
-		keys = nil
-		var after *store.Enrolment
-		for last := ""; ; {
-			through, err := r.EnrolmentWindow(last, q.Live, 2)
-			if err != nil && !errors.Is(err, store.ErrNotFound) {
-				return err
-			}
-			if err := r.SearchEnrolments(q, after, through, func(e store.Enrolment) bool { keys = append(keys, e.Key); return true }); err != nil {
-				return err
-			}
-			if through == "" {
-				break
-			}
-			last, after = through, &store.Enrolment{Name: through, Key: lastKey}
+	for after := (*store.Enrolment)(nil); ; {
+		next := h.collect(func(r store.Reader, each func(store.Enrolment) bool) error {
+			return r.SearchEnrolments(q, after, func(e store.Enrolment) bool { each(e); return false })
+		})
+		if len(next) == 0 {
+			break
 		}
+		keys, after = append(keys, next[0].Key), &next[0]
+	}
+	h.Read(func(r store.Reader) error {
 		few, complete, err := r.FewEnrolments(q, len(keys))
 		want(h, "few enrolments", []bool{complete, len(few) == len(keys)}, []bool{true, true})
 		for _, e := range few {
-			want(h, "among those of the windows", slices.Contains(keys, e.Key), true)
+			want(h, "among those of the search", slices.Contains(keys, e.Key), true)
 		}
 		if err != nil || len(keys) == 0 {
 			return err

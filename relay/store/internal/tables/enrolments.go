@@ -51,7 +51,7 @@ func (r Reader) ByClientID(clientID string, limit int) ([]store.Enrolment, error
 }
 
 func (r Reader) Enrolments(after *store.Enrolment, each func(store.Enrolment) bool) error {
-	return r.SearchEnrolments(store.EnrolmentQuery{}, after, "", each)
+	return r.SearchEnrolments(store.EnrolmentQuery{}, after, each)
 }
 
 func (r Reader) ByFingerprint(fp string, limit int) ([]store.Enrolment, error) {

@@ -39,21 +39,12 @@ func (c *Conn) requireKeys(w *conditions, column string, keys []wire.PublicKey) 
 	}
 }
 
-// enrolmentsByName starts a query of the table e in the order of names. The partial index skips revoked keys.
-func enrolmentsByName(live bool) string {
-	if live {
-		return " FROM enrolments e INDEXED BY enrolments_name WHERE revoked_at IS NULL AND "
+func (r Reader) SearchEnrolments(q store.EnrolmentQuery, after *store.Enrolment, each func(store.Enrolment) bool) error {
+	table := "enrolments e"
+	if q.Live {
+		table += " INDEXED BY enrolments_name" // the partial index skips former keys
 	}
-	return " FROM enrolments e WHERE "
-}
-
-func (r Reader) EnrolmentWindow(after string, live bool, n int) (string, error) {
-	return r.Conn.findOne(TextOf, "SELECT lower(host_name)"+enrolmentsByName(live)+
-		"lower(host_name) > lower(?) ORDER BY lower(host_name) LIMIT 1 OFFSET ?", after, n-1)
-}
-
-func (r Reader) SearchEnrolments(q store.EnrolmentQuery, after *store.Enrolment, through string, each func(store.Enrolment) bool) error {
-	selectFrom := r.Conn.EnrolmentQuery("SELECT " + EnrolmentColumns + enrolmentsByName(q.Live))
+	selectFrom := r.Conn.EnrolmentQuery("SELECT " + EnrolmentColumns + " FROM " + table + " WHERE ")
 	var ranges []indexRange
 	later := r.Conn.enrolmentConditions(q)
 	if after == nil {
@@ -63,9 +54,6 @@ func (r Reader) SearchEnrolments(q store.EnrolmentQuery, after *store.Enrolment,
 		ties.require("lower(host_name) = lower(" + ties.bind(after.Name) + ") AND host_pubkey > " + ties.bind(after.Key))
 		ranges = append(ranges, indexRange{selectFrom + ties.String() + " ORDER BY host_pubkey", ties.args})
 		later.require("lower(host_name) > lower(" + later.bind(after.Name) + ")")
-	}
-	if through != "" {
-		later.require("lower(host_name) <= lower(" + later.bind(through) + ")")
 	}
 	ranges = append(ranges, indexRange{selectFrom + later.String() + " ORDER BY lower(host_name), host_pubkey", later.args})
 	return r.scanRanges(func(row Row) bool { return each(EnrolmentOf(row)) }, ranges...)

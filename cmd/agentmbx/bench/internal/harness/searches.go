@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/bench/internal/fleet"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/util/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -83,8 +84,8 @@ func (b *bench) measureSearches(ctx context.Context) error {
 			turns[p] = append(turns[p], turn)
 		}
 	}
-	b.report.addNote(fmt.Sprintf("The store has %d hosts, %d days of history and %d queued items. Figures are medians of the CPU time of the command and the relay.",
-		b.fleet.hosts, b.fleet.days, b.fleet.hosts*queuedPerHost))
+	b.report.addNote(fmt.Sprintf("The store has %d hosts, %s of history and %d queued items. Figures are medians of the CPU time of the command and the relay.",
+		b.fleet.hosts, display.Plural(b.fleet.days, "day"), b.fleet.hosts*queuedPerHost))
 	return r.recordSearches(searches, turns)
 }
 
@@ -97,7 +98,7 @@ func (r *fleetRun) fillQueues(ctx context.Context) (lastID string, err error) {
 	defer func() { err = errors.Join(err, st.Close()) }()
 	var hosts []store.Enrolment
 	err = st.View(ctx, func(v store.Reader) error {
-		return v.SearchEnrolments(store.EnrolmentQuery{Live: true}, nil, "", func(e store.Enrolment) bool { hosts = append(hosts, e); return true })
+		return v.SearchEnrolments(store.EnrolmentQuery{Live: true}, nil, func(e store.Enrolment) bool { hosts = append(hosts, e); return true })
 	})
 	if err != nil {
 		return "", err
