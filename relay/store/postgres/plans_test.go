@@ -81,6 +81,14 @@ func TestCostDoesNotGrowWithTheStore(t *testing.T) {
 			from := store.CopyCursor{AcceptedAt: at.Add(500 * time.Second)}
 			return x.CopiesBefore(from, store.CopyQuery{Since: at.Add(495 * time.Second)}, func(store.Copy, store.CopyCursor) bool { return true })
 		},
+		"search by host": func(x *tx) error {
+			q := store.CopyQuery{Since: at.Add(495 * time.Second), Senders: []wire.PublicKey{alice}, Targets: []wire.PublicKey{bob}, SkipReceipts: true}
+			return x.CopiesBefore(store.CopyCursor{AcceptedAt: at.Add(500 * time.Second)}, q, func(store.Copy, store.CopyCursor) bool { return true })
+		},
+		"live hosts": func(x *tx) error {
+			more := stopAfter(limit)
+			return x.SearchEnrolments(store.EnrolmentQuery{Live: true, CurrentKeys: true}, nil, func(store.Enrolment) bool { return more() })
+		},
 		"open search": func(x *tx) error {
 			more := stopAfter(limit)
 			return x.CopiesBefore(store.CopyCursor{AcceptedAt: later}, store.CopyQuery{}, func(store.Copy, store.CopyCursor) bool { return more() })
