@@ -136,8 +136,8 @@ func (w *hostWatcher) scanHosts(ctx context.Context, newest *backup.Entry, now t
 // as far as backedUp, because a recovery gives a host in that backup its current key.
 func readJoinTimes(r store.Reader, backedUp time.Time) (times []time.Time, _ error) {
 	var hosts []store.Enrolment
-	err := r.Enrolments(nil, func(e store.Enrolment) bool {
-		if e.Live() && !e.IsJob() {
+	err := r.SearchEnrolments(store.EnrolmentQuery{Live: true}, nil, func(e store.Enrolment) bool {
+		if !e.IsJob() {
 			hosts = append(hosts, e)
 		}
 		return true
