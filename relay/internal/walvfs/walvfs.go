@@ -40,6 +40,7 @@ import (
 	"sync"
 
 	"modernc.org/libc"
+	"modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
 
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitec"
@@ -61,7 +62,7 @@ const (
 // parent is the default VFS.
 var parent *sqlite3.Tsqlite3_vfs
 
-// Register makes both VFSs available. It may be called more than once.
+// Register makes both VFSs available, and makes SQLite sync with fdatasync. It may be called more than once.
 func Register() error { return registerOnce() }
 
 var registerOnce = sync.OnceValue(func() error {
@@ -69,6 +70,11 @@ var registerOnce = sync.OnceValue(func() error {
 	defer tls.Close()
 	if parent = sqlitec.At[sqlite3.Tsqlite3_vfs](sqlite3.Xsqlite3_vfs_find(tls, 0)); parent == nil {
 		return errors.New("register the SQLite VFS: SQLite could not be initialised")
+	}
+	// fdatasync makes a commit as durable as fsync does, without writing the file's
+	// timestamps. Systems that lack it keep using fsync.
+	if _, err := sqlite.Fdatasync(true); err != nil && !errors.Is(err, sqlite.ErrFdatasyncUnavailable) {
+		return err
 	}
 	return errors.Join(registerVFS(tls, Durable, openDurable), registerVFS(tls, Joined, openJoined))
 })

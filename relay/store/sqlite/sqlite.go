@@ -11,8 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	driverpkg "modernc.org/sqlite"
-
 	"github.com/agentmbx/agentmbx/relay/internal/claim"
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/internal/walvfs"
@@ -114,9 +112,6 @@ func Open(ctx context.Context, o Options) (_ *Store, err error) {
 	if err := prepareDir(o.Dir, o.Key != wire.PublicKey{}); err != nil {
 		return nil, err
 	}
-	// fdatasync makes a commit as durable as fsync does, without writing the file's
-	// timestamps. Systems that lack it keep using fsync.
-	_, _ = driverpkg.Fdatasync(true)
 	if l == nil {
 		if l, err = AcquireLock(ctx, o.Dir, o.LockWait, o.Waiting); err != nil {
 			return nil, err
