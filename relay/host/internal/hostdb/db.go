@@ -67,7 +67,7 @@ type DB struct {
 
 	// These fields require writing.
 	warnOfReserve func(error) // nil if writes do not maintain the reserve
-	hasSmallWAL   bool
+	keepsWriter   bool        // no reader may take over the writer's connection
 }
 
 const (
@@ -123,6 +123,33 @@ func (d *DB) Connect() error {
 }
 
 func (d *DB) newConn() *conn { return &conn{file: d.File, stmts: map[string]*sql.Stmt{}} }
+
+// openWriter opens the write connection, or takes over an idle reader's. Each new connection parses the
+// schema, so a command that reads and writes in turn shares one. It requires d.writing.
+func (d *DB) openWriter() error {
+	if d.writer.raw != nil {
+		return nil
+	}
+	select {
+	case <-d.readers.Ready():
+		reader := d.readers.Take()
+		d.writer.swap(reader)
+		d.readers.Put(reader)
+	default:
+	}
+	return d.writer.open()
+}
+
+// takeOverWriter gives an idle writer's connection to a reader that has none; see openWriter.
+func (d *DB) takeOverWriter(reader *conn) {
+	if reader.raw != nil || d.writer == nil || !d.writing.TryLock() {
+		return
+	}
+	defer d.writing.Unlock()
+	if !d.keepsWriter {
+		reader.swap(d.writer)
+	}
+}
 
 var hostSchema = sqlitefile.Schema{ID: applicationID, Foreign: ErrForeignDB}
 
@@ -215,6 +242,9 @@ func (d *DB) write(ctx context.Context, prepare func(), fn func(t *Tx) error) er
 	if err := d.CheckFiles(); err != nil {
 		return err
 	}
+	if err := d.openWriter(); err != nil {
+		return d.translateError(d.File.Guard.Explain(err))
+	}
 	prepare()
 	t := d.writer.newTx(d.now())
 	endWait := d.beginLockWait()
@@ -246,6 +276,7 @@ func (d *DB) Read(ctx context.Context, fn func(t *Tx) error) error {
 		if err := d.CheckFiles(); err != nil {
 			return err
 		}
+		d.takeOverWriter(c)
 		return d.translateError(c.newTx(d.now()).run("BEGIN", fn))
 	case <-ctx.Done():
 		return ctx.Err()
@@ -257,7 +288,8 @@ func (d *DB) Read(ctx context.Context, fn func(t *Tx) error) error {
 func (d *DB) DataVersion() (n int64, err error) {
 	d.writing.Lock()
 	defer d.writing.Unlock()
-	if err := d.writer.open(); err != nil {
+	d.keepsWriter = true // each connection has its own numbers
+	if err := d.openWriter(); err != nil {
 		return 0, d.translateError(err)
 	}
 	st, err := d.writer.prepare("PRAGMA data_version")

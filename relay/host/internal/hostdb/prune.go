@@ -145,7 +145,7 @@ func (d *DB) runScript(ctx context.Context, script string) error {
 	if err := errors.Join(d.File.Guard.Err(), d.CheckFiles()); err != nil {
 		return err
 	}
-	err := d.writer.open()
+	err := d.openWriter()
 	if err == nil {
 		_, err = d.writer.raw.ExecContext(ctx, script)
 	}

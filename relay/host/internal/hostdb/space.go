@@ -50,9 +50,9 @@ func reserveSize(dbSize, available int64) int64 {
 // proceeds, and no other tries again. Call it before the first write.
 func (d *DB) KeepReserve(warn func(error)) { d.warnOfReserve = warn }
 
-// prepareSpace runs before a write, and requires d.writing.
+// prepareSpace runs before a write, and requires d.writing and an open writer.
 func (d *DB) prepareSpace() {
-	if d.warnOfReserve == nil || d.writer.open() != nil { // the write reports that error
+	if d.warnOfReserve == nil {
 		return
 	}
 	// A write also reports SQLite's errors, which are not about the reserve.
@@ -85,7 +85,7 @@ func (d *DB) adaptToSpace() error {
 }
 
 func (d *DB) setSmallWAL(small bool) error {
-	if small == d.hasSmallWAL {
+	if small == d.writer.hasSmallWAL {
 		return nil
 	}
 	pages, bytes := 1000, sqlitefile.WALSizeLimit // 1000 is SQLite's default
@@ -96,7 +96,7 @@ func (d *DB) setSmallWAL(small bool) error {
 	if _, err := d.writer.raw.ExecContext(context.Background(), script); err != nil {
 		return err
 	}
-	d.hasSmallWAL = small
+	d.writer.hasSmallWAL = small
 	return nil
 }
 

@@ -14,7 +14,12 @@ type conn struct {
 	file  *sqlitefile.DB
 	raw   *sql.Conn // nil until the first use
 	stmts map[string]*sql.Stmt
+
+	hasSmallWAL bool // see DB.setSmallWAL
 }
+
+// swap exchanges two idle connections, with their statements and settings.
+func (c *conn) swap(other *conn) { *c, *other = *other, *c }
 
 func (c *conn) open() (err error) {
 	if c.raw == nil {
