@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
+	"strconv"
 	"strings"
 	"time"
 
@@ -64,6 +65,10 @@ func sum(s string, maxTerms int, scale func(unit string) int64) (n int64, ok boo
 
 // Int parses a whole decimal number such as 10000, 10,000, 10_000 or 1e4.
 func Int(s string) (int64, error) {
+	// Every host command reads plain numbers from its files, which need no regular expression.
+	if n, err := strconv.ParseInt(s, 10, 64); err == nil && len(s) <= maxNumberLength {
+		return n, nil
+	}
 	if n, ok := sum(s, 1, func(unit string) int64 { return map[string]int64{"": 1}[unit] }); ok {
 		return n, nil
 	}

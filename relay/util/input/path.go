@@ -7,21 +7,23 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+
+	"github.com/agentmbx/agentmbx/relay/util/lazyregexp"
 )
 
 // pathMistakes are texts that would be valid paths, but are rarely meant as one.
 var pathMistakes = []struct {
-	pattern *regexp.Regexp
+	pattern func() *regexp.Regexp
 	err     string
 }{
-	{regexp.MustCompile(`^$`), "expected a path"},
-	{regexp.MustCompile(`AGE-SECRET-KEY-|PRIVATE KEY-`), "expected the path of a file, not the key itself"},
-	{regexp.MustCompile(`^[A-Za-z]:\\|^\\\\|^[\w.-]+@[\w.-]+:|^[\w.-]+:/[^/]`), "expected a local path, not a Windows or remote one"},
-	{regexp.MustCompile(`^[A-Za-z][A-Za-z0-9+]*://`), "expected a local path, not a URL"},
-	{regexp.MustCompile(`^[~$]|^%\w+%|\$[{(]`), "expected the full path: only ~/ and $HOME/ are expanded"},
-	{regexp.MustCompile(`^["'“‘]|["”]$`), "expected a path without an unmatched quote"},
-	{regexp.MustCompile(`\s#(\s|$|[^\d./][^./]*$)`), "expected a path without a comment after it"},
-	{regexp.MustCompile(`\p{Cc}`), "expected a path without control characters"},
+	{lazyregexp.New(`^$`), "expected a path"},
+	{lazyregexp.New(`AGE-SECRET-KEY-|PRIVATE KEY-`), "expected the path of a file, not the key itself"},
+	{lazyregexp.New(`^[A-Za-z]:\\|^\\\\|^[\w.-]+@[\w.-]+:|^[\w.-]+:/[^/]`), "expected a local path, not a Windows or remote one"},
+	{lazyregexp.New(`^[A-Za-z][A-Za-z0-9+]*://`), "expected a local path, not a URL"},
+	{lazyregexp.New(`^[~$]|^%\w+%|\$[{(]`), "expected the full path: only ~/ and $HOME/ are expanded"},
+	{lazyregexp.New(`^["'“‘]|["”]$`), "expected a path without an unmatched quote"},
+	{lazyregexp.New(`\s#(\s|$|[^\d./][^./]*$)`), "expected a path without a comment after it"},
+	{lazyregexp.New(`\p{Cc}`), "expected a path without control characters"},
 }
 
 // Path applies [Trim] to a path and expands a leading ~ or $HOME. If s literally
@@ -46,10 +48,10 @@ func Path(s string) (string, error) {
 		clean = filepath.Clean(home) + "/" + rest
 	}
 	for _, m := range pathMistakes {
-		if !m.pattern.MatchString(clean) {
+		if !m.pattern().MatchString(clean) {
 			continue
 		}
-		if _, err := os.Lstat(clean); err != nil && m.pattern.MatchString(missingPart(clean)) {
+		if _, err := os.Lstat(clean); err != nil && m.pattern().MatchString(missingPart(clean)) {
 			return "", errors.New(m.err)
 		}
 	}
