@@ -106,7 +106,7 @@ func (m app) routeKey(msg tea.KeyMsg) (app, tea.Cmd) {
 
 // handleGlobalKey handles the keys that work on every screen and passes on the others.
 func (m app) handleGlobalKey(msg tea.KeyMsg) (app, tea.Cmd) {
-	n := len(tabNames)
+	n := len(tabNames())
 	switch {
 	case key.Matches(msg, keyQuit):
 		m, cmd, closed := m.goBack()

@@ -26,7 +26,7 @@ func (m app) goBack() (app, tea.Cmd, bool) {
 }
 
 // isStacked reports whether the current screen was opened over a numbered tab.
-func (m app) isStacked() bool { return m.current >= len(tabNames) }
+func (m app) isStacked() bool { return m.current >= len(tabNames()) }
 
 const overviewTab = 0
 
@@ -34,7 +34,7 @@ func (m app) isOnOverview() bool { return m.current == overviewTab }
 
 // showTab switches to a numbered tab, closes the stacked screens and loads the tab.
 func (m app) showTab(i int) (app, tea.Cmd) {
-	m.tabs, m.current, m.baseTab, m.showingHelp = m.tabs[:len(tabNames)], i, i, false
+	m.tabs, m.current, m.baseTab, m.showingHelp = m.tabs[:len(tabNames())], i, i, false
 	return m.loadTab(i)
 }
 
@@ -49,7 +49,7 @@ func (m app) pushScreen(s kit.Screen, named bool) (app, tea.Cmd) {
 		t.loadedAt = m.tabs[m.current].loadedAt
 	}
 	m.tabs = append(slices.Clone(m.tabs), t)
-	if n := len(tabNames); len(m.tabs) > n+maxStacked {
+	if n := len(tabNames()); len(m.tabs) > n+maxStacked {
 		m.tabs = slices.Delete(m.tabs, n, n+1)
 	}
 	m.current, m.showingHelp = len(m.tabs)-1, false
@@ -69,7 +69,7 @@ func (m app) popScreen() app {
 
 // trail returns the screens from the one that the tab line names to the current one.
 func (m app) trail() []tab {
-	stack := m.tabs[len(tabNames):]
+	stack := m.tabs[len(tabNames()):]
 	for i, t := range slices.Backward(stack) {
 		if t.named {
 			return stack[i:]

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	tea "github.com/charmbracelet/bubbletea"
 
@@ -16,7 +17,9 @@ import (
 )
 
 // tabNames are the names of the numbered tabs on the command line, in tab order.
-var tabNames = kit.Map(screens.Tabs(), func(s kit.Screen) string { return strings.ToLower(s.Title()) })
+var tabNames = sync.OnceValue(func() []string {
+	return kit.Map(screens.Tabs(), func(s kit.Screen) string { return strings.ToLower(s.Title()) })
+})
 
 // aliases are other names that the command line accepts.
 var aliases = map[string]string{"enrolments": "hosts", "enrollments": "hosts", "deliveries": "alerts", "drills": "backups", "denials": "deny",
@@ -37,7 +40,7 @@ type commandLine struct {
 // because they are not visible elsewhere.
 func (m app) commandNames() []string {
 	names := kit.Map(m.namedScreens(), func(s screens.Entry) string { return s.Name })
-	return slices.Concat(names, tabNames, []string{"help", "quit"})
+	return slices.Concat(names, tabNames(), []string{"help", "quit"})
 }
 
 func (m app) completionsOf(prefix string) []string {
@@ -124,7 +127,7 @@ func (m app) openByName(name, arg string) (next app, cmd tea.Cmd, ok bool) {
 	name = strings.ToLower(name)
 	name = cmp.Or(aliases[name], name)
 	s, isNamed := m.findScreen(name)
-	switch at := slices.Index(tabNames, name); {
+	switch at := slices.Index(tabNames(), name); {
 	case name == "ctx" && arg != "":
 		m, cmd = m.startSwitch(arg)
 	case isNamed && s.Check != nil && s.Check(arg) != nil:

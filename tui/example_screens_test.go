@@ -127,7 +127,7 @@ func TestJumpAndReturn(t *testing.T) {
 	for range 3 * maxStacked {
 		s.command("trace x")
 	}
-	if got, want := len(s.app.tabs), len(tabNames)+maxStacked; got != want {
+	if got, want := len(s.app.tabs), len(tabNames())+maxStacked; got != want {
 		t.Errorf("got %d open screens; want %d", got, want)
 	}
 }

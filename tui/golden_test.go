@@ -61,7 +61,7 @@ func TestViewsOfANewRelay(t *testing.T) {
 // Every tab says that it is loading or cannot be loaded, and keeps its data after a later error.
 func TestFailuresOnEveryTab(t *testing.T) {
 	t.Parallel()
-	for at := range tabNames {
+	for at := range tabNames() {
 		f := newFullService()
 		s := newDriver(t, f)
 		load := s.pressLate(fmt.Sprint(at + 1))

@@ -64,7 +64,7 @@ func (m app) tabLine() (line string) {
 // drawTabs draws the numbered tabs, each with the number of things that wait there.
 func (m app) drawTabs(style tabStyle, markBase bool) string {
 	line, counts := " ", screens.TabCounts(m.status)
-	for i, title := range kit.Map(m.tabs[:len(tabNames)], tab.Title) {
+	for i, title := range kit.Map(m.tabs[:len(tabNames())], tab.Title) {
 		count := ""
 		switch n := counts[title]; {
 		case n == 0 || style.maxCount == 0:

@@ -26,7 +26,7 @@ func (s *driver) claimsNoHealth() *driver {
 func TestHealthIsShownOnlyWhileCurrent(t *testing.T) {
 	t.Parallel()
 	newDriver(t, newHealthyService()).sees("connecting").claimsNoHealth()
-	for at := range tabNames {
+	for at := range tabNames() {
 		for badge, err := range map[string]error{"DISCONNECTED": errDisconnected, "REQUEST FAILED": context.DeadlineExceeded, "FAILED": errors.New("401 unauthorized")} {
 			f := newHealthyService()
 			s := newDriver(t, f).showTab(atOverview).sees("no alarms").showTab(at).sees("healthy")

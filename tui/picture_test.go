@@ -118,7 +118,7 @@ func TestPictures(t *testing.T) {
 			t.Parallel()
 			relay := newRelay(t)
 			for _, size := range [][2]int{{80, 24}, {140, 40}} {
-				for at, tab := range tabNames {
+				for at, tab := range tabNames() {
 					w, h, keys := size[0], size[1], fmt.Sprint(at+1)
 					s, plain := relay.open(t, w, h, keys, withColour), relay.open(t, w, h, keys).lacks("to scroll")
 					testkit.Equal(t, "the view without its styles", widget.StripStyles(s.view()), plain.view())

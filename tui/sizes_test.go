@@ -116,7 +116,7 @@ func TestEveryScreenFits(t *testing.T) {
 	t.Parallel()
 	r := newRealRelay(t)
 	id := r.sendMessage(r.enrol("sender"), r.enrol("target"))
-	lines := append([]string{}, tabNames...)
+	lines := append([]string{}, tabNames()...)
 	for _, spec := range screens.Others() {
 		lines = append(lines, spec.Name)
 		if spec.Arg != "" {
