@@ -78,7 +78,11 @@ func (a Agent) Inbox(ctx context.Context, q InboxQuery) (page Page[Message], err
 	if q.After, err = a.expandID(ctx, hostdb.Received, q.After); err != nil {
 		return page, err
 	}
-	err = a.repeatUntilMail(ctx, q.Wait, func() (found bool, err error) {
+	prepare := prepareListing
+	if q.Lease != 0 {
+		prepare = a.prepareClaim
+	}
+	err = a.repeatUntilMail(ctx, q.Wait, prepare, func() (found bool, err error) {
 		if q.Lease != 0 {
 			page, err = a.claim(ctx, claimQuery{after: q.After, limit: q.Limit, lease: q.Lease})
 			return len(page.Messages) > 0, err

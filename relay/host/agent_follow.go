@@ -20,7 +20,7 @@ func (a Agent) Follow(ctx context.Context, q InboxQuery, show func(Message) erro
 	if err != nil {
 		return err
 	}
-	return a.repeatUntilMail(ctx, q.Wait, func() (bool, error) {
+	return a.repeatUntilMail(ctx, q.Wait, prepareListing, func() (bool, error) {
 		if err := a.host.catchUpOnRemovals(ctx); err != nil {
 			return false, err
 		}

@@ -77,7 +77,7 @@ func (a Agent) Next(ctx context.Context, q NextQuery) (Message, error) {
 	}
 	var page Page[Message]
 	cursor := q.claimCursor()
-	err := a.repeatUntilMail(ctx, q.Wait, func() (found bool, err error) {
+	err := a.repeatUntilMail(ctx, q.Wait, a.prepareClaim, func() (found bool, err error) {
 		var ended error // checked first, because a peer can reply and then leave
 		if q.Wait != nil && q.Thread != "" {
 			ended = a.checkThreadAnswerable(ctx, q.Thread)

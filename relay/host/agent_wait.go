@@ -32,13 +32,19 @@ type Wait struct {
 }
 
 // repeatUntilMail calls find until it finds mail, or only once if w is nil. It fails if the
-// mailbox does not exist, or is removed during the wait.
-func (a Agent) repeatUntilMail(ctx context.Context, w *Wait, find func() (found bool, err error)) error {
+// mailbox does not exist, or is removed during the wait. Before it waits, it compiles the statements
+// of prepare, unless that is nil.
+func (a Agent) repeatUntilMail(ctx context.Context, w *Wait, prepare func(*hostdb.Tx) error, find func() (found bool, err error)) error {
 	if found, err := find(); found || err != nil {
 		return err
 	}
 	if err := a.CheckMailbox(ctx); err != nil || w == nil {
 		return err
+	}
+	if prepare != nil {
+		if err := a.host.db.Prepare(ctx, prepare); err != nil {
+			return err
+		}
 	}
 	waitCtx := ctx
 	if w.Timeout > 0 {
@@ -80,7 +86,7 @@ func (a Agent) repeatUntilMail(ctx context.Context, w *Wait, find func() (found 
 
 // waitUntil is repeatUntilMail for a condition of the whole host.
 func (h *Host) waitUntil(ctx context.Context, w Wait, isDone func(*hostdb.Tx) (bool, error)) error {
-	return h.Agent("owner").repeatUntilMail(ctx, &w, func() (bool, error) { return h.db.ReadValue(ctx, isDone) })
+	return h.Agent("owner").repeatUntilMail(ctx, &w, nil, func() (bool, error) { return h.db.ReadValue(ctx, isDone) })
 }
 
 // ExplainNoMail returns what a worker should know when Next finds nothing in a thread, or in
@@ -132,7 +138,7 @@ func isUnknownID(err error) bool {
 func (a Agent) WaitForReply(ctx context.Context, id string, w Wait) (reply Message, err error) {
 	a.host.addIndexes(ctx)
 	var replyID string
-	waitErr := a.repeatUntilMail(ctx, &w, func() (found bool, err error) {
+	waitErr := a.repeatUntilMail(ctx, &w, a.prepareClaim, func() (found bool, err error) {
 		if err := a.host.catchUpOnRemovals(ctx); err != nil {
 			return false, err
 		}
@@ -164,7 +170,7 @@ func (a Agent) WaitForReply(ctx context.Context, id string, w Wait) (reply Messa
 // sent to. It returns ErrNoMail after w.Timeout. If the message can no longer reach one of the hosts,
 // it still waits for the others, and the error then matches ErrUndelivered.
 func (a Agent) WaitUntilSent(ctx context.Context, id string, w Wait) error {
-	return a.repeatUntilMail(ctx, &w, func() (bool, error) {
+	return a.repeatUntilMail(ctx, &w, nil, func() (bool, error) {
 		return a.host.db.ReadValue(ctx, func(t *hostdb.Tx) (bool, error) { return a.host.hasLeft(t, id) })
 	})
 }

@@ -283,6 +283,15 @@ func (d *DB) Read(ctx context.Context, fn func(t *Tx) error) error {
 	}
 }
 
+// Prepare compiles the statements of fn for later transactions, but runs none of them: queries
+// return no rows, and nothing is changed. It takes no write lock.
+func (d *DB) Prepare(ctx context.Context, fn func(t *Tx) error) error {
+	return d.Read(ctx, func(t *Tx) error {
+		t.preparesOnly = true
+		return fn(t)
+	})
+}
+
 // DataVersion returns a number that changes when another process commits. The call takes
 // microseconds.
 func (d *DB) DataVersion() (n int64, err error) {

@@ -88,6 +88,8 @@ type Tx struct {
 	Now       int64 // the transaction's time, in Unix milliseconds
 	Delivered bool  // the transaction has put mail in a mailbox, or released it to other workers
 	failed    error
+
+	preparesOnly bool // see DB.Prepare
 }
 
 // prepare returns the prepared statement for query, or the error of an earlier failed statement.
@@ -124,7 +126,7 @@ func (t *Tx) execAll(queries []string, args ...any) error {
 // ExecCount runs a statement and returns the number of rows that it changed.
 func (t *Tx) ExecCount(query string, args ...any) (int64, error) {
 	st, err := t.prepare(query)
-	if err != nil {
+	if err != nil || t.preparesOnly {
 		return 0, err
 	}
 	r, err := st.Exec(args...)
@@ -137,7 +139,7 @@ func (t *Tx) ExecCount(query string, args ...any) (int64, error) {
 // Get scans the first row of a query into dest and reports whether there was a row.
 func (t *Tx) Get(query string, args []any, dest ...any) (bool, error) {
 	st, err := t.prepare(query)
-	if err != nil {
+	if err != nil || t.preparesOnly {
 		return false, err
 	}
 	err = st.QueryRow(args...).Scan(dest...)
@@ -150,7 +152,7 @@ func (t *Tx) Get(query string, args []any, dest ...any) (bool, error) {
 // Each calls fn for every row of a query.
 func (t *Tx) Each(query string, args []any, fn func(scan func(dest ...any) error) error) (err error) {
 	st, err := t.prepare(query)
-	if err != nil {
+	if err != nil || t.preparesOnly {
 		return err
 	}
 	rows, err := st.Query(args...)

@@ -80,6 +80,9 @@ agent. With --json, each line is a JSON object.`,
 		if claim && !f.Changed("limit") {
 			q.Limit = 1 // a worker that takes 50 leaves the others idle
 		}
+		if err := wait.prepareJSON(*asJSON); err != nil {
+			return err
+		}
 		page, err := a.Inbox(ctx, q)
 		if err != nil {
 			return wait.explain(err, "no mail arrived for "+a.Mailbox())

@@ -49,6 +49,9 @@ and the --thread of a message that you sent, it is 1 once nobody can answer that
 		if err != nil {
 			return err
 		}
+		if err := wait.prepareJSON(*format.json); err != nil {
+			return err
+		}
 		describe := func() (string, error) { return describeWait(ctx, a, *thread) }
 		m, err := a.Next(ctx, host.NextQuery{Thread: *thread, Lease: *lease, Wait: wait.start(e, describe)})
 		if errors.Is(err, host.ErrNoMail) && !wait.on {

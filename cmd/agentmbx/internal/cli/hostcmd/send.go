@@ -235,6 +235,9 @@ func (s *sender) deliver(ctx context.Context, h *host.Host, args []string) error
 	case lacksMembers:
 		return cmdutil.Lines(sent).FailWith(waiting.sendToKnownHosts(ctx, sent)).Write(s.Streams, asJSON)
 	case wait.on:
+		if err := wait.prepareJSON(asJSON); err != nil {
+			return err
+		}
 		reply, err := waiting.awaitReply(ctx)
 		if err != nil {
 			return err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"time"
 
@@ -97,6 +98,14 @@ func (w *waitFlags) start(e cmdutil.Streams, describe func() (string, error)) *h
 		shown = lines
 		return nil
 	}}
+}
+
+// prepareJSON builds the JSON encoders of a message, which would otherwise delay the output after the wait.
+func (w *waitFlags) prepareJSON(asJSON bool) error {
+	if !w.on || !asJSON {
+		return nil
+	}
+	return cmdutil.PrintJSON(io.Discard, inboxPage{Messages: make([]host.Message, 1)})
 }
 
 // explain replaces the error of an interrupted wait, or of one in which no mail arrived.
