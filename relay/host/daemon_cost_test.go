@@ -242,7 +242,7 @@ func TestIdleHostNoticesChanges(t *testing.T) {
 			withIdlePair(t, func(t *testing.T, p idlePair) {
 				p.settle()
 				p.beta.send(p.alpha, "ends alpha's poll")
-				synctest.Wait()
+				synctest.Sleep(ackDelay) // until the next poll has begun
 				p.within(c.within, "the host notices", c.change(p))
 			})
 		})

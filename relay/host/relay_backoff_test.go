@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
@@ -110,7 +111,9 @@ func TestRefusedPushDelaysNoPullOrAck(t *testing.T) {
 					msg := p.beta.send(p.alpha, "hello")
 					p.beta.lanFailedTwice()
 					p.beta.tick()
-					p.within(0, "mail arrives and is acked", func() bool { return p.alpha.copiesOf(msg) == 1 && p.relay.queued(p.alpha) == 0 })
+					p.within(0, "mail arrives", func() bool { return p.alpha.copiesOf(msg) == 1 })
+					synctest.Sleep(ackDelay)
+					p.within(0, "mail is acked", func() bool { return p.relay.queued(p.alpha) == 0 })
 					p.pass(7 * time.Second)
 				}
 			})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/client"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -19,6 +20,10 @@ const (
 	maxPages        = 20
 	maxPassDuration = 30 * time.Second
 )
+
+// ackDelay is how long the long poll leaves the processors to the commands that new mail has woken,
+// before it acks that mail and the dispatcher looks at its receipts.
+const ackDelay = 4 * time.Millisecond
 
 // errCursorMoved means that the stored position changed while a page was being pulled, so
 // the page is out of date.
@@ -142,6 +147,11 @@ func (s *session) readQueue(ctx context.Context, wait time.Duration, report *Rel
 		s.crashPoint("receive:checkpointed")
 		if polling && s.transport.unacked.postpone(page, s.published.maxUnacked) {
 			return false, nil
+		}
+		if polling && !page.More && report.Received > 0 {
+			if err := backoff.Sleep(ctx, ackDelay); err != nil {
+				return false, err
+			}
 		}
 		if restored, err := s.ackThrough(ctx, page.LastSeq); restored || err != nil {
 			return false, cmp.Or(err, errRestarted)
