@@ -6,6 +6,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/buildinfo"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
 // version is set in a release with -ldflags "-X main.version=1.2.3".
@@ -13,5 +14,5 @@ var version string
 
 func main() {
 	buildinfo.SetVersion(version)
-	os.Exit(cli.Main(os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
+	os.Exit(cli.Main(cmdutil.SignalContext(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }

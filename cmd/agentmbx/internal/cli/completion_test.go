@@ -51,7 +51,7 @@ func TestComplete(t *testing.T) {
 		t.Run(tt.line, func(t *testing.T) {
 			var out, errw bytes.Buffer
 			args := append([]string{cobra.ShellCompNoDescRequestCmd}, strings.Split(tt.line, " ")...)
-			if code := Main(args, strings.NewReader(""), &out, &errw); code != 0 {
+			if code := Main(t.Context(), args, strings.NewReader(""), &out, &errw); code != 0 {
 				t.Fatalf("got code %d, stderr %q; want 0", code, errw.String())
 			}
 			var words []string
@@ -83,7 +83,7 @@ func TestCompletionScripts(t *testing.T) {
 	for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
 		t.Run(shell, func(t *testing.T) {
 			var out, errw bytes.Buffer
-			if code := Main([]string{"completion", shell}, strings.NewReader(""), &out, &errw); code != 0 || errw.Len() > 0 || !strings.Contains(out.String(), "__complete") {
+			if code := Main(t.Context(), []string{"completion", shell}, strings.NewReader(""), &out, &errw); code != 0 || errw.Len() > 0 || !strings.Contains(out.String(), "__complete") {
 				t.Fatalf("got code %d, stderr %q, %d bytes; want a script", code, errw.String(), out.Len())
 			}
 			path, err := exec.LookPath(shell)

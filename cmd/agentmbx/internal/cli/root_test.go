@@ -38,7 +38,7 @@ func TestEveryCommandHasHelp(t *testing.T) {
 		for _, args := range [][]string{{"-h"}, {"--help"}} {
 			var out, errw bytes.Buffer
 			args = append(strings.Fields(cmd.CommandPath())[1:], args...)
-			code := Main(args, strings.NewReader(""), &out, &errw)
+			code := Main(t.Context(), args, strings.NewReader(""), &out, &errw)
 			if code != 0 || errw.Len() > 0 || !strings.Contains(out.String(), cmd.Example) {
 				t.Errorf("%v: got code %d, stderr %q, stdout %q; want 0 and the example on stdout", args, code, errw.String(), out.String())
 			}
@@ -67,7 +67,7 @@ func TestHelpIsTheSameInAPartialTree(t *testing.T) {
 
 func TestMailCommandsBuildLittleOfTheTree(t *testing.T) {
 	allocations := func(args ...string) float64 {
-		return testing.AllocsPerRun(1, func() { Main(args, strings.NewReader(""), io.Discard, io.Discard) })
+		return testing.AllocsPerRun(1, func() { Main(t.Context(), args, strings.NewReader(""), io.Discard, io.Discard) })
 	}
 	limit := allocations("-h") / 4
 	for _, name := range []string{"send", "inbox", "ack"} {
@@ -85,7 +85,7 @@ func TestUsageErrors(t *testing.T) {
 				continue // takes an argument
 			}
 			var out, errw bytes.Buffer
-			code := Main(append(strings.Fields(cmd.CommandPath())[1:], bad), strings.NewReader(""), &out, &errw)
+			code := Main(t.Context(), append(strings.Fields(cmd.CommandPath())[1:], bad), strings.NewReader(""), &out, &errw)
 			msg := errw.String()
 			if code != 2 || out.Len() > 0 || strings.Count(msg, "\n") != 1 || !strings.HasPrefix(msg, "agentmbx: ") || !strings.Contains(msg, bad) {
 				t.Errorf("%s: got code %d, stdout %q, stderr %q; want 2 and one line that names it", bad, code, out.String(), msg)

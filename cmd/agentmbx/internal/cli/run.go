@@ -27,11 +27,8 @@ import (
 // to exit codes and prints them, as one line on errw. Results go to out, and everything
 // else to errw.
 //
-// An interrupt or SIGTERM cancels the command's context. A second one ends the process at once.
-func Main(args []string, in io.Reader, out, errw io.Writer) int {
-	ctx, stop := cmdutil.SignalContext()
-	defer stop()
-
+// A program passes [cmdutil.SignalContext] as ctx.
+func Main(ctx context.Context, args []string, in io.Reader, out, errw io.Writer) int {
 	// net/http logs unsolicited responses to the standard logger. Keep that untrusted text
 	// out of the output.
 	log.SetOutput(io.Discard)

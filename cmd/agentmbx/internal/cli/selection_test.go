@@ -98,7 +98,7 @@ func (w *watchedRelays) expand(text string) []string {
 
 func (w *watchedRelays) mustRun(t *testing.T, line string) {
 	t.Helper()
-	testkit.Equal(t, "the exit code of "+line, Main(w.expand("relay "+line), nil, io.Discard, io.Discard), 0)
+	testkit.Equal(t, "the exit code of "+line, Main(t.Context(), w.expand("relay "+line), nil, io.Discard, io.Discard), 0)
 }
 
 // run returns what a command line did. It sets env each time, because a command unsets secrets.
@@ -108,7 +108,7 @@ func (w *watchedRelays) run(t *testing.T, env, line string) (code int, stderr st
 		t.Setenv(name, value)
 	}
 	var errw bytes.Buffer
-	code = Main(w.expand("relay "+line), strings.NewReader(""), io.Discard, &errw)
+	code = Main(t.Context(), w.expand("relay "+line), strings.NewReader(""), io.Discard, &errw)
 	for _, name := range w.folders {
 		if strings.Contains(errw.String(), filepath.Join(w.places[name], misnamedSettings)) {
 			w.markUsed(name)

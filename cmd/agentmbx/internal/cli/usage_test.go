@@ -58,7 +58,7 @@ func TestFirstGuessesGetTheFix(t *testing.T) {
 		"relay TUI":                               "did you mean agentmbx relay admin?",
 	} {
 		var errw strings.Builder
-		code := Main(strings.Fields(line), strings.NewReader(""), io.Discard, &errw)
+		code := Main(t.Context(), strings.Fields(line), strings.NewReader(""), io.Discard, &errw)
 		if code != cmdutil.CodeUsage || !strings.Contains(errw.String(), want) {
 			t.Errorf("%s: got code %d, %q; want 2, %q", line, code, &errw, want)
 		}

@@ -100,7 +100,7 @@ func TestEveryCommandReportsErrorsAsJSON(t *testing.T) {
 			for _, rest := range [][]string{{"--" + name, "--nonsense"}, {"--nonsense", "--" + name}} {
 				var errw bytes.Buffer
 				var got errorOutput
-				code := Main(slices.Concat(path, rest), nil, io.Discard, &errw)
+				code := Main(t.Context(), slices.Concat(path, rest), nil, io.Discard, &errw)
 				if err := json.Unmarshal(errw.Bytes(), &got); err != nil || got.Code != code || !strings.Contains(got.Error, "--nonsense") {
 					t.Errorf("%s %v: got code %d, %q; want the error as JSON", cmd.CommandPath(), rest, code, &errw)
 				}
@@ -117,7 +117,7 @@ func TestPermanentActionsAreNeverSuggested(t *testing.T) {
 		"keygen": "did you mean relay keygen?", "relay join": "did you mean agentmbx join?", "invite": "did you mean agentmbx relay admin invites?",
 	} {
 		var errw bytes.Buffer
-		if Main(strings.Fields(line), nil, io.Discard, &errw); !strings.Contains(errw.String(), `": `+want) {
+		if Main(t.Context(), strings.Fields(line), nil, io.Discard, &errw); !strings.Contains(errw.String(), `": `+want) {
 			t.Errorf("%s: got %q; want %q", line, &errw, want)
 		}
 	}
@@ -125,7 +125,7 @@ func TestPermanentActionsAreNeverSuggested(t *testing.T) {
 
 func TestUnlistedCommandsStayInTheReference(t *testing.T) {
 	var help, reference bytes.Buffer
-	Main([]string{"-h"}, nil, &help, io.Discard)
+	Main(t.Context(), []string{"-h"}, nil, &help, io.Discard)
 	for _, cmd := range clidoc.Commands(Tree()) {
 		fmt.Fprintln(&reference, cmd.CommandPath())
 	}

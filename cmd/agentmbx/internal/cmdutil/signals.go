@@ -16,36 +16,26 @@ type survivesKey struct{}
 // SignalContext returns a context that is cancelled by an interrupt or SIGTERM. A second signal,
 // however soon it follows, kills the process as if there were no handler, unless the command has
 // called [SurviveSignals].
-func SignalContext() (ctx context.Context, stop func()) {
+//
+// The handler lasts until the process exits. Removing it would make every command wait for another thread.
+func SignalContext() context.Context {
 	var survives atomic.Bool
 	ctx, cancel := context.WithCancel(context.WithValue(context.Background(), survivesKey{}, &survives))
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
-	stopped := make(chan struct{})
 	go func() {
-		select {
-		case <-signals:
-			cancel()
-		case <-stopped:
+		<-signals
+		cancel()
+		s := <-signals
+		if survives.Load() {
 			return
 		}
-		select {
-		case s := <-signals:
-			if survives.Load() {
-				return
-			}
-			signal.Reset(s)
-			if self, err := os.FindProcess(os.Getpid()); err != nil || self.Signal(s) != nil {
-				os.Exit(CodeFailed)
-			}
-		case <-stopped:
+		signal.Reset(s)
+		if self, err := os.FindProcess(os.Getpid()); err != nil || self.Signal(s) != nil {
+			os.Exit(CodeFailed)
 		}
 	}()
-	return ctx, func() {
-		signal.Stop(signals)
-		close(stopped)
-		cancel()
-	}
+	return ctx
 }
 
 // SurviveSignals is for a command that must clean up, and that limits the time for that itself.

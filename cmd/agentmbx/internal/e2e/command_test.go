@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
 )
 
@@ -63,7 +64,7 @@ func programIn(t testing.TB, netns string, args ...string) *exec.Cmd {
 // runMain is cli.Main without the notices of slow steps. A script that tests one sets
 // KEEP_NOTICE to a part of its text.
 func runMain(args []string, in io.Reader, out, errw io.Writer) int {
-	return cli.Main(args, in, out, noticeFilter{errw, os.Getenv("KEEP_NOTICE")})
+	return cli.Main(cmdutil.SignalContext(), args, in, out, noticeFilter{errw, os.Getenv("KEEP_NOTICE")})
 }
 
 // noticeFilter drops each write that is only a notice of a slow step, unless it contains keep.

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -37,7 +38,12 @@ func (s Signal) WatchWithSIGIO(home string, log *slog.Logger) *Watcher {
 	})
 }
 
+// keepSIGIO keeps the signal enabled after the last watcher has stopped. Disabling it would wait
+// for another thread, just when a command has its mail and is about to exit.
+var keepSIGIO = sync.OnceFunc(func() { signal.Notify(make(chan os.Signal, 1), unix.SIGIO) })
+
 func (w *Watcher) forwardSIGIO() error {
+	keepSIGIO()
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, unix.SIGIO)
 	defer signal.Stop(signals)
