@@ -21,7 +21,8 @@ func prepareListing(t *hostdb.Tx) error {
 func (a Agent) prepareClaim(t *hostdb.Tx) error {
 	_, _, errDelivery := hostdb.FindDelivery(t, "", "")
 	_, errPeer := hostdb.FindPeer(t, "")
-	return errors.Join(errDelivery, errPeer,
+	_, errSize := hostdb.Size(t)
+	return errors.Join(errDelivery, errPeer, errSize,
 		prepareListing(t),
 		hostdb.LeaseOn("", "").Save(t, hostdb.Lease{}),
 		hostdb.MarkMailboxServed(t, ""),

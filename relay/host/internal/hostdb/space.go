@@ -74,7 +74,7 @@ func (d *DB) adaptToSpace() error {
 	if err != nil || have >= maxReserve {
 		return err
 	}
-	size, err := d.writer.newTx(d.now()).Value[int64]("SELECT page_count * page_size FROM pragma_page_count, pragma_page_size")
+	size, err := Size(d.writer.newTx(d.now()))
 	if err != nil || size < minReservedDB {
 		return err
 	}
@@ -82,6 +82,11 @@ func (d *DB) adaptToSpace() error {
 		return writeReserve(d.home, want)
 	}
 	return nil
+}
+
+// Size returns the size of the database in bytes. A write loads it first, to maintain the reserve.
+func Size(t *Tx) (int64, error) {
+	return t.Value[int64]("SELECT page_count * page_size FROM pragma_page_count, pragma_page_size")
 }
 
 func (d *DB) setSmallWAL(small bool) error {
