@@ -12,8 +12,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/util/backoff"
 )
 
-func init() { hostRows = append(hostRows, row{"work", (*bench).measureWork}) }
-
 // A Tool is a command-line program. It runs without the user's settings.
 type Tool struct{ program, home string }
 

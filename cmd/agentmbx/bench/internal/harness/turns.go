@@ -57,6 +57,7 @@ var hostRows = []row{
 	{"lan", func(b *bench, ctx context.Context) error {
 		return b.measureTurns(ctx, turnPlan{load: "LAN", lan: true, rounds: b.rounds, turns: b.roundTurns, pause: b.pause})
 	}},
+	{"work", (*bench).measureWork},
 	{"idle", (*bench).measureWakeUps},
 }
 
