@@ -140,7 +140,12 @@ func (c *Conn) admitPrefix(prefix string, newRows int) (bool, error) {
 
 // listedAs is true if the row p of dedup_prefixes lists the dedup row d. The plus signs keep
 // SQLite from building a temporary index of the whole table for those columns.
-const listedAs = "d.item_id >= p.prefix AND d.item_id < p.prefix || char(127) AND +d.accepted_at = p.accepted_at AND +d.prefix_length = length(p.prefix)"
+const listedAs = "d.item_id >= " + fullPrefix + " AND d.item_id < " + fullPrefix + " || char(127) AND +d.accepted_at = p.accepted_at" +
+	" AND +d.prefix_length = length(" + fullPrefix + ")"
+
+// fullPrefix equals p.prefix, but saves computing that for a message. A prefix has 10 or 18
+// characters, and each abbreviation removes 7, so one of 10 has none.
+const fullPrefix = "iif(length(p.abbreviated) = 10, p.abbreviated, p.prefix)"
 
 // Conditions on the row p of dedup_prefixes, which save the lookup of its dedup rows.
 const (

@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/bench/internal/fleet"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/util/backoff"
 )
 
 // slowBucketRate is how many bytes a second the bucket sends during the recovery of a backup.
@@ -89,14 +90,19 @@ func (b *bench) backUpAndRecover(ctx context.Context, binary, seeded string, com
 	if _, err := r.runSweep(ctx); err != nil { // so that the sweep at the start is not measured
 		return c, err
 	}
-	if _, err := r.runCommand(ctx, r.server.dir, "backup"); err != nil { // it waits for the relay's own first backup
-		return c, err
-	}
-	taken, output, err := measureCommand(r.newCommand(ctx, r.server.dir, "backup", "--json"), r.server)
+	before, err := r.awaitQuiet(ctx)
 	if err != nil {
 		return c, err
 	}
-	c.backupCPU = taken.cpu
+	taken, output, err := measureCommand(r.newCommand(ctx, r.server.dir, "backup", "--json"), nil)
+	if err != nil {
+		return c, err
+	}
+	after, err := r.awaitQuiet(ctx) // the relay uploads its revocation record after the backup
+	if err != nil {
+		return c, err
+	}
+	c.backupCPU = taken.cpu + after - before
 	if err := json.Unmarshal([]byte(output), &c.manifest); err != nil || c.manifest.Offsite == "" {
 		return c, errors.Join(err, fmt.Errorf("the backup was not uploaded: %s", output))
 	}
@@ -112,6 +118,22 @@ func (b *bench) backUpAndRecover(ctx context.Context, binary, seeded string, com
 	}
 	c.recovery = time.Since(began)
 	return c, r.checkEnrolments(ctx, c.manifest.Enrolments)
+}
+
+// awaitQuiet waits for a second in which the relay does almost nothing, and returns its CPU time so far.
+func (r *fleetRun) awaitQuiet(ctx context.Context) (time.Duration, error) {
+	ctx, cancel := context.WithTimeout(ctx, r.fleet.timeout)
+	defer cancel()
+	for last := -time.Hour; ; {
+		used, err := cpuOf(r.server.pid())
+		if err != nil || used-last <= 2*clockTick {
+			return used, err
+		}
+		if err := backoff.Sleep(ctx, time.Second); err != nil {
+			return 0, fmt.Errorf("wait for the relay to be idle: %w", err)
+		}
+		last = used
+	}
 }
 
 func (r *fleetRun) checkEnrolments(ctx context.Context, want int64) error {
