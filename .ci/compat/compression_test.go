@@ -9,7 +9,7 @@ import (
 // This follows the manual's steps for turning compression on, and for a rollback.
 func TestRollbackAfterCompressedBackups(t *testing.T) {
 	t.Parallel()
-	old := newSandbox(t, release).with("MBX_BACKUP_AGE_IDENTITY="+testkit.AgeIdentity().String())
+	old := newSandbox(t, release).with("MBX_BACKUP_AGE_IDENTITY=" + testkit.AgeIdentity().String())
 	old.startRelay().stop()
 	before := textAt(old.json("relay backup"), "file")
 
