@@ -197,6 +197,9 @@ func TestVerifyingACompressedBackupLeavesSpaceForMail(t *testing.T) {
 			t.Errorf("with %d bytes free: got %v; want %v", c.left, err, c.want)
 		}
 	}
+	t.Setenv("TMPDIR", scratch) // as on a machine that only downloads backups
+	_, err = Verify(t.Context(), b.File, VerifyOptions{Identities: []age.Identity{b.id}})
+	testkit.Succeeds(t, "verify in the system's temporary folder", err)
 }
 
 // These backups take 4 MiB and expand to 12. A drill then needs 48 MiB, and prune aims for 80 MiB.

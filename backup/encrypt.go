@@ -183,8 +183,8 @@ func (v *verification) decryptToTemp(ctx context.Context, w io.Writer) (*os.File
 		return nil, err
 	}
 	size := max(plain.Size, st.Size())
-	if free, disk, err := safefile.Space(dir); err == nil && free < size+space.Reserved(disk) {
-		return nil, noSpaceError(dir, size+space.Reserved(disk), free, "to decrypt the backup")
+	if free, disk, err := safefile.Space(dir); err == nil && free < size+scratchReserve(dir, disk) {
+		return nil, noSpaceError(dir, size+scratchReserve(dir, disk), free, "to decrypt the backup")
 	}
 	f, err := safefile.CreateTemp(dir, decryptedPrefix(v.Key)+"*.partial") // mode 0600
 	if err != nil {
@@ -195,4 +195,13 @@ func (v *verification) decryptToTemp(ctx context.Context, w io.Writer) (*os.File
 		return nil, errors.Join(err, os.Remove(f.Name()), f.Close())
 	}
 	return f, nil
+}
+
+// scratchReserve returns the space that a decrypted copy must leave free in dir. A relay's folders
+// need all the reserve for mail. The system's temporary folder serves machines that have no store.
+func scratchReserve(dir string, disk int64) int64 {
+	if dir == os.TempDir() {
+		return space.Reserved(disk) / 2
+	}
+	return space.Reserved(disk)
 }
