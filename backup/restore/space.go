@@ -79,6 +79,9 @@ func (j *job) spaceForMail() (int64, error) {
 	if j.current.exists && !j.current.copied && !j.canLink() { // the rollback copy is written later
 		free -= j.currentSize()
 	}
+	if !j.current.exists && j.Database == nil { // the first start creates the reserve file, which takes up to this much
+		free -= reserved / 2
+	}
 	return max(free-mergeReserve(reserved), minSpaceForMail), nil
 }
 
