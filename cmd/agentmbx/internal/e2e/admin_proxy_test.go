@@ -75,7 +75,7 @@ func startUnreliableEdge(t *testing.T, address string) *unreliableEdge {
 }
 
 func TestCronAndRestoreThroughAProxy(t *testing.T) {
-	r := newFetchRelay(t, "MBX_ADMIN_TRUST_PROXY=real-ip")
+	r := newFetchRelay(t, "MBX_ADMIN_TRUST_PROXY=real-ip", "MBX_BACKUP_COMPRESS=false") // so that the edge interrupts the download
 	r.push()
 	edge := startUnreliableEdge(t, r.address)
 	as := func(token string, args ...string) commandResult {

@@ -11,9 +11,11 @@ import (
 	"testing"
 
 	"filippo.io/age"
+	"github.com/klauspost/compress/zstd"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+	"github.com/agentmbx/agentmbx/relay/util/testkit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -27,14 +29,16 @@ func (r *bucketRelay) useNewKey() (old string) {
 	return old
 }
 
-// install decrypts a backup from the bucket straight to relay.db, bypassing the restore.
+// install decrypts and decompresses a backup from the bucket straight to relay.db, bypassing the restore.
 func (r *bucketRelay) install(object string) {
 	r.t.Helper()
 	plain, err := age.Decrypt(bytes.NewReader(r.bucket.Get(object)), r.identity)
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	db, err := io.ReadAll(plain)
+	decompressor := testkit.Must(zstd.NewReader(plain))
+	defer decompressor.Close()
+	db, err := io.ReadAll(decompressor)
 	if err == nil {
 		err = os.MkdirAll(r.dir, 0o700)
 	}
