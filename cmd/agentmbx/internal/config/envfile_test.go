@@ -109,6 +109,7 @@ const awkwardValue = "a b\"c'd$e`f\\g\n#h\\"
 func FuzzEnvFile(f *testing.F) {
 	f.Add(awkwardValue)
 	f.Add("A='x\n")
+	f.Add("\x00")
 	f.Fuzz(func(t *testing.T, value string) {
 		parseEnvFile("f", []byte(value), asWritten)
 		if strings.Contains(value, "\r") || !utf8.ValidString(value) {
@@ -116,7 +117,9 @@ func FuzzEnvFile(f *testing.F) {
 		}
 		for _, dialect := range []envDialect{asSystemd, asWritten} {
 			vars, errs := parseEnvFile("f", []byte(formatEnvLine("A", value)), dialect)
-			if vars["A"].text != value || len(vars) != 1 || errs != nil {
+			if strings.ContainsAny(value, "\x00\ufffd") {
+				testkit.Equal(t, "errors for a value that is not text", len(errs), 1)
+			} else if vars["A"].text != value || len(vars) != 1 || errs != nil {
 				t.Errorf("got %q, %v; want %q", vars["A"].text, errs, value)
 			}
 		}

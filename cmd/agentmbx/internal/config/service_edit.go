@@ -107,6 +107,9 @@ func (f *EnvFile) Set(variable, value string) {
 			f.parts[i] = "# " + strings.ReplaceAll(strings.TrimSuffix(part, "\n"), "\n", "\n# ") + "\n"
 		}
 	}
+	if strings.HasSuffix(strings.Join(f.parts, ""), "\\\n") { // the last line would continue into the new one
+		f.parts = append(f.parts, "\n")
+	}
 	f.parts = append(f.parts, formatEnvLine(variable, value))
 }
 

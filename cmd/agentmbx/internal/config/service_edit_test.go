@@ -60,7 +60,7 @@ func TestEnvFileKeepsLinkAndMode(t *testing.T) {
 
 // An edit changes one variable, whatever the rest of the file is.
 func FuzzEnvFileEdit(f *testing.F) {
-	for _, seed := range []string{"KEY=old\nA=1", "A=\"x\\\ny\"\nKEY='a\nb'\n", "# c \\\nA=b\\\nc\n", "A=\"open\n", "A=b\\"} {
+	for _, seed := range []string{"KEY=old\nA=1", "A=\"x\\\ny\"\nKEY='a\nb'\n", "# c \\\nA=b\\\nc\n", "A=\"open\n", "A=b\\", "A=b\\\n"} {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, file []byte) {
