@@ -35,10 +35,10 @@ func TestRailwaySetupTakesAtMost13Commands(t *testing.T) {
 // A pasted block must not go on after a command has failed.
 func TestRailwayBlocksStopAtTheFirstFailure(t *testing.T) {
 	t.Parallel()
-	for _, name := range []string{"docs/deploy/railway.md", "docs/deploy/railway-recovery.md", "docs/reference/railway.md", "docs/deploy/older-versions.md"} {
+	for _, name := range []string{"docs/deploy/railway.md", "docs/deploy/railway-recovery.md", "docs/reference/railway.md", "docs/CHANGELOG.md"} {
 		for _, b := range read(t, name).blocks {
 			joined := strings.NewReplacer("\\\n", " ", "&&\n", " ").Replace(strings.TrimSpace(b.text))
-			forServers := b.section == "Roll back" // in older-versions.md
+			forServers := name == "docs/CHANGELOG.md" && !strings.Contains(b.text, "railway ")
 			if b.lang == "sh" && !forServers && strings.Contains(joined, "\n") {
 				t.Errorf("%s: join the commands under %q with &&", name, b.section)
 			}

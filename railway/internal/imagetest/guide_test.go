@@ -15,7 +15,10 @@ import (
 )
 
 // guidePages are the pages whose blocks the tests run. Earlier releases lack some of them.
-var guidePages = []string{"docs/deploy/railway.md", "docs/deploy/railway-recovery.md", "docs/reference/railway.md", "docs/deploy/older-versions.md"}
+var guidePages = []string{"docs/deploy/railway.md", "docs/deploy/railway-recovery.md", "docs/reference/railway.md"}
+
+// changelogPage has the section newVariablesSection. The tests use nothing else from it.
+const changelogPage = "docs/CHANGELOG.md"
 
 func readPages(t *testing.T, source string) (text string) {
 	for _, page := range guidePages {
@@ -34,9 +37,15 @@ var headingOrBlock = regexp.MustCompile("(?ms)^#+ ([^\n]+)$|^( *)```\\w*\n(.*?)^
 type guide map[string][]string
 
 func readGuide(t *testing.T, source string) guide {
+	g := parseGuide(readPages(t, source))
+	g[newVariablesSection] = parseGuide(readFile(t, source, changelogPage))[newVariablesSection]
+	return g
+}
+
+func parseGuide(markdown string) guide {
 	g := guide{}
 	var section string
-	for _, match := range headingOrBlock.FindAllStringSubmatch(readPages(t, source), -1) {
+	for _, match := range headingOrBlock.FindAllStringSubmatch(markdown, -1) {
 		heading, indent, text := match[1], match[2], match[3]
 		if heading != "" {
 			section = heading
