@@ -129,9 +129,7 @@ OLD_FINGERPRINT=$(sed -n 's/.*"relay_fingerprint": *"\([^"]*\)".*/\1/p' "$COPY.j
 `+k.newKey()),
 		{page: "docs/deploy/upgrade.md", scenes: []scene{
 			{"Upgrade", "the relay is running", "check_rekeyed"},
-		}},
-		{page: "docs/deploy/older-versions.md", sections: []string{"Roll back"}, scenes: []scene{
-			{"Roll back", "a newer release has served the store", `
+			{"Return to an older schema", "a newer release has served the store", `
 check_kind "$BEFORE"
 systemctl stop agentmbx-relay
 "$DOCS_SQL" "$store/relay.db" "UPDATE meta SET v = 99 WHERE k = 'schema_version'"`},
