@@ -163,24 +163,43 @@ func TestOneVersion(t *testing.T) {
 	}
 }
 
-// The changelog must use the headings of Keep a Changelog or "Upgrade steps", and only its first
-// version may be unreleased.
+// Each release in the changelog must begin with its upgrade steps, and have its other sections in
+// order. Only the newest may be unreleased. The oldest has nothing to upgrade from.
 func TestChangelogForm(t *testing.T) {
 	t.Parallel()
-	title := regexp.MustCompile(`^### (Upgrade steps|Added|Changed|Deprecated|Removed|Fixed|Security)( .*)?$`)
-	release := regexp.MustCompile(`^## \[[0-9]+\.[0-9]+\.[0-9]+\] - (Unreleased|[0-9]{4}-[0-9]{2}-[0-9]{2})$`)
-	releases := 0
-	for i, line := range strings.Split(read(t, "docs/CHANGELOG.md").text, "\n") {
-		switch {
-		case strings.HasPrefix(line, "### ") && !title.MatchString(line), strings.HasPrefix(line, "## ") && !release.MatchString(line):
-			t.Errorf("docs/CHANGELOG.md:%d: got %q; want a version and a date, \"Upgrade steps\", or one of the six kinds of change", i+1, line)
-		case strings.HasPrefix(line, "## "):
-			if releases++; releases > 1 && strings.HasSuffix(line, "Unreleased") {
-				t.Errorf("docs/CHANGELOG.md:%d: only the newest version may be unreleased", i+1)
+	title := regexp.MustCompile(`^\[([0-9]+\.[0-9]+\.[0-9]+)\] - (Unreleased|[0-9]{4}-[0-9]{2}-[0-9]{2})$`)
+	section := regexp.MustCompile(`(?m)^### (.*)$`)
+	releases := strings.Split(read(t, "docs/CHANGELOG.md").text, "\n## ")[1:]
+	if len(releases) == 0 {
+		t.Error("docs/CHANGELOG.md has no version")
+	}
+	for i, release := range releases {
+		heading, text, _ := strings.Cut(release, "\n")
+		m := title.FindStringSubmatch(heading)
+		if m == nil {
+			t.Errorf("docs/CHANGELOG.md: got the heading %q; want a version and a date", heading)
+			continue
+		}
+		version, date := m[1], m[2]
+		if i > 0 && date == "Unreleased" {
+			t.Errorf("docs/CHANGELOG.md: %s is unreleased, but is not the newest version", version)
+		}
+
+		var got []string
+		for _, m := range section.FindAllStringSubmatch(text, -1) {
+			got = append(got, m[1])
+		}
+		var want []string
+		if i < len(releases)-1 {
+			want = append(want, "Upgrade steps")
+		}
+		for _, optional := range []string{"What is new", "Security", "Roll back from " + version} {
+			if slices.Contains(got, optional) {
+				want = append(want, optional)
 			}
 		}
-	}
-	if releases == 0 {
-		t.Error("docs/CHANGELOG.md has no version")
+		if !slices.Equal(got, want) {
+			t.Errorf("docs/CHANGELOG.md: %s: got the sections %q; want %q", version, got, want)
+		}
 	}
 }

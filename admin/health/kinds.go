@@ -190,7 +190,7 @@ var (
 		Summary: "the authority is not set, so the stored one applies", Next: "set MBX_RELAY_AUTHORITY", Docs: "docs/operate/access.md#if-the-setting-is-lost"})
 	AuthorityUnconfirmed = declare(Kind{ID: "authority-unconfirmed", Severity: Warning, Private: true,
 		Summary: "the relay may have been private before its upgrade, so it restricts who may enrol", Next: "set MBX_RELAY_AUTHORITY to that authority, or to host-key for an open relay, and restart",
-		Docs: "docs/deploy/upgrade.md#confirm-who-may-enrol"})
+		Docs: "docs/CHANGELOG.md#confirm-who-may-enrol"})
 	SettingMisspelt = declare(Kind{ID: "setting-misspelt", Severity: Warning, Private: true,
 		Summary: "the variable of the authority, the relay key, an age key or the bucket is misspelt", Next: "correct the variable, and restart the relay",
 		Docs: "docs/operate/configuration.md#misspelt-variables"})
