@@ -10,6 +10,26 @@
 // A backup counts only once its manifest exists. The package requires no conditional
 // writes, versioning or lifecycle rules.
 //
+// # Waiting mail
+//
+// The mail that waits at the relay is stored in segments, beside that folder:
+//
+//	PREFIX/FINGERPRINT-mail/BEGAN-STORE-WRITER/N-PART-EXPIRES
+//
+// Times in these names are Unix milliseconds.
+//
+//   - BEGAN-STORE-WRITER names a generation of segments: when it began, when its store was
+//     created, and the ID of its writer's marker.
+//   - N is the segment's number, from 1. A gap in the numbers means that mail is missing.
+//   - PART is "base" for mail that was waiting when the generation began, and "new" for later
+//     mail. An "end" segment has no mail. It completes the base, and names the generations that
+//     this one replaces.
+//   - EXPIRES is when the last of the segment's mail expires. An end segment has the latest time
+//     of the earlier segments.
+//
+// mail_segment.go has the format of a segment's content, and docs/develop/adr/0014-offsite-backups.md
+// gives the reasons for this design.
+//
 // # Markers
 //
 // Two stores can have one relay key: production and a test copy, or a retired machine and its

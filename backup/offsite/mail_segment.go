@@ -19,7 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// This file has the stored format of a segment of waiting mail.
+// This file has the stored format of a segment of waiting mail. The package comment explains its name.
 
 const (
 	mailContext = "agentmbx off-site mail v1\n"
@@ -63,7 +63,8 @@ func parseSegmentName(name string) (s segment, ok bool) {
 }
 
 // segmentHeader is the signed start of a segment. A NUL byte and the payload follow it. The payload
-// has a line of JSON and the wire bytes for each item, compressed with gzip and then encrypted with age.
+// has a line of JSON and the wire bytes for each item, compressed with gzip. If backups are
+// encrypted, the payload is then encrypted with age.
 type segmentHeader struct {
 	V         int            `json:"v"`    // 1
 	Name      string         `json:"name"` // of the generation and the segment

@@ -9,6 +9,7 @@ import (
 
 // A wait has time to spare until its mail arrives. It passes one of these functions to
 // hostdb.DB.Prepare, to compile the statements and build the JSON decoders that only mail would reach.
+// Add any new statement of that path here.
 
 // prepareListing prepares what turns a delivery into a Message.
 func prepareListing(t *hostdb.Tx) error {

@@ -55,8 +55,12 @@
 //
 // The daemon holds an operating-system lock on the home. A commit in another process wakes it
 // (internal/wake), and it checks every two seconds in any case, or five when idle.
-// It receives through a long poll. While that is open, it checks the relay's info every ten
-// seconds instead of every two, and pushes new mail without doing so first.
+// It receives through a long poll, and pushes new mail without asking for the relay's info first.
+//
+// An idle daemon makes few other requests, because the poll also reports changes. It asks for the
+// info after a poll has failed or shown a change, and otherwise every ten minutes (relay_poll.go).
+// It looks up its peers' keys after a poll has shown a change, and otherwise every hour
+// (keys_peers_schedule.go). Both are more frequent with a relay whose polls report no changes.
 //
 // On a hosted relay, the host enrols with a new token before its session ends,
 // without interrupting the long poll. Tokens are fetched in a separate goroutine and

@@ -12,7 +12,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/util/display"
 )
 
-// The content of a compressed backup is one zstd frame, which declares the size of the SQLite file.
+// The content of a compressed backup is one zstd frame, inside any age encryption. Readers recognise
+// it by zstdMagic. The frame declares the size of the SQLite file, so a reader can check for disk
+// space before it writes anything. That size must equal the one in the SQLite header and the
+// manifest's plain_bytes, and any further byte is damage.
 const (
 	zstdMagic = "\x28\xb5\x2f\xfd"
 	// largestWindow bounds the memory of a reader. It is part of the stored format, so it must never shrink.

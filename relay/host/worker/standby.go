@@ -22,6 +22,7 @@ type standby struct {
 // descriptor 3. If the log fails, it discards the rest.
 // It ignores SIGTERM, which may be sent to all the worker's children.
 // A shell needs far less memory than a second agentmbx, and is not killed along with it by name.
+// The script requires /bin/sh, cat and the program in printProcessClock.
 const standbyScript = `trap '' TERM; read -r line; ` + printProcessClock + ` >&4; exec 4>&-; cat <&3 || exec cat <&3 >/dev/null`
 
 // startStandby starts a standby that copies pipe to log, or discards the output if it must not keep log open.

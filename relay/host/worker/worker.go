@@ -1,5 +1,14 @@
 // Package worker runs a command for each task in a mailbox, and replies with the command's output.
 // host.Agent selects and leases the messages, and ensures that each gets one reply.
+//
+// # After a worker's death
+//
+// A lease can end while the machine sleeps, so a worker also locks a file for each task that it has
+// taken (lock.go). That file has the session of the task's command, so that the next worker can stop
+// what a dead one has left (leftovers.go). The system reuses session IDs, so a commandRecord also says
+// when the command ran, and the worker's standby process records when the worker died. If the standby
+// was killed too, or the disk was full, only MBX_TASK_ID in their variables may identify the
+// command's processes.
 package worker
 
 import (

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// writePauses is the number of grace periods for which one write may block.
+// writePauses is the number of grace periods for which one write may block. Bytes that were
+// written earlier can still be waiting in a socket buffer or a proxy.
 const writePauses = 10
 
 // Pool limits the memory held by transfers whose deadlines are extended, so

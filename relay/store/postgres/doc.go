@@ -55,4 +55,9 @@
 // ones, and the number of commits with the highest that the process has seen. After a
 // difference, a replica refuses reads until [store.Member.Rewound] has committed. A part
 // of the server's identity that the server withholds is not compared.
+//
+// The timeline shows a promoted standby or a point-in-time recovery, but Aurora withholds it,
+// and on Neon it never changes. The system identifier shows a dump that was restored to another
+// server. The number of commits shows any rollback, unless no running replica saw the lost
+// commits, or new ones have made up for them before that replica reconnects.
 package postgres

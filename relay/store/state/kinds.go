@@ -165,7 +165,7 @@ const (
 // Rows about health and alerts.
 const (
 	// AlertLedger is a health.Ledger: the kinds and subjects of the open alerts, without their text.
-	// 0.9.0 added "episodes", and 0.10.0 "failing".
+	// 0.9.0 added "episodes", 0.10.0 "failing", and 0.13.0 "away".
 	AlertLedger = "alarm"
 	// AlertsNotified maps each channel to the end of the newest unresolved delivery that it was
 	// notified of.
@@ -210,5 +210,6 @@ const (
 	// TokenUsed is followed by an admin token's ID, and is when that was last used.
 	TokenUsed = "token-used "
 	// Uptime is a relay.uptime: the time that counts as a host's absence. A restore's new epoch voids it.
+	// 0.13.0 added "has_presence".
 	Uptime = "uptime"
 )

@@ -101,6 +101,7 @@ const (
 	// PolicyInvite is a store.Invite, whose subject is its ID. A merge closes an open one unless the replaced
 	// store is intact, or it is for several uses and a recovery that is not degraded finds it in the bucket.
 	// Only a use or revocation of an invite that is open here is a Restriction.
+	// 0.13.0 added "jobs".
 	PolicyInvite = "invite"
 	// PolicyWithheld is a list of store.WithheldCopy, whose subject names an item. If the item has many
 	// copies, the further ones have subjects that also name their target. A merge holds the queued copies again.

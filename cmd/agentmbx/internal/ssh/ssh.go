@@ -3,6 +3,8 @@
 //
 // The command first prints [Greeting], and reports its own errors in the stream. An exit before
 // the greeting therefore comes from ssh, the shell, sudo or an older agentmbx, and its code says which.
+//
+// The remote command line and the greeting must not change, because the two ends may be different versions.
 package ssh
 
 import (
