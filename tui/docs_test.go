@@ -40,6 +40,7 @@ agentmbx relay admin --once            print the seven tabs as text
 
 If the relay stops responding, the header says so, and the last data stays on screen. A narrow window omits columns, so open a row
 to see all its values. Without a terminal, or with 'TERM=dumb', the command exits with 2 unless you pass '--once'.
+If the terminal reports no size, the TUI uses 'COLUMNS' and 'LINES', or 80×24.
 
 ## Act on an alarm
 
