@@ -4,7 +4,7 @@ const (
 	mib = 1 << 20
 	gib = 1 << 30
 
-	// maxBody is the largest request body that an endpoint accepts (protocol.md §3).
+	// maxBody is the largest request body that an endpoint accepts (protocol.md §4).
 	maxBody = 8 * mib
 
 	// The largest quota, as a default or for one host or account.

@@ -50,7 +50,8 @@ func (s *telegramSettings) newChannel(name string, o ChannelOptions) (Channel, e
 	p := newHTTPChannel(name, u.JoinPath("bot"+token, "sendMessage"), telegramMaxLength-headingReserve-1, wire.UTF16Len[string], o)
 	p.to, p.mark, p.secrets = "chat "+chat, destinationMark(chat), secrets{token}
 	p.parseResponse = parseTelegramResponse
-	p.encodeRequest = func(m Message, part int, text string) (http.Header, []byte) { // without parse_mode, the text needs no escaping
+	// Without parse_mode, the text needs no escaping. Telegram still turns @names into links.
+	p.encodeRequest = func(m Message, part int, text string) (http.Header, []byte) {
 		b := wire.AppendString([]byte(`{"chat_id":`), chat)
 		b = wire.AppendString(append(b, `,"text":`...), partHeading(m, part, wire.UTF16Len[string])+"\n"+text)
 		return http.Header{"Content-Type": {"application/json"}}, append(b, `,"link_preview_options":{"is_disabled":true}}`...)

@@ -36,8 +36,8 @@
 // The first takes an [admin.UploadAction]: "actor", "name", "bytes" and "sha256", and optionally
 // "manifest", in base64, and "dry_run". Repeating it returns the same upload, so that a caller can resume.
 //
-// The body of the second is the part's bytes, of which there may be [admin.MaxUploadPart]. The
-// offset is at most "received". The relay keeps what has arrived of a part that is cut short.
+// The body of the second is a part of at most [admin.MaxUploadPart] bytes. Its offset is at most
+// "received". The relay keeps what has arrived of a part that is cut short.
 //
 // To restore a complete upload, pass its ID as "upload" to POST /v1/restore/dry-run. To drill it,
 // start the job "drill-file" with POST /v1/runs, and pass the ID as "upload" in "args". The relay

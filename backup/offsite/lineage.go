@@ -191,7 +191,7 @@ func (s folderScan) mayChange(id string) bool {
 		return false
 	}
 	w, known := s.findWriter(id)
-	if !known {
+	if !known { // for example a relay of 0.7.0, which wrote no marker and may still be in use
 		if !s.isAbandoned(s.self.LegacySince) {
 			return false
 		}

@@ -42,6 +42,8 @@ func (d divergence) countLacked() int {
 	return ours.Lacks(theirs, d.now) + d.countUnretiredKeys() + d.countStaleInvites()
 }
 
+// restricts reports whether p counts as a restriction. Approvals, quotas and sign-ins do not, so a
+// rehearsal that has changed nothing else leaves no lasting conflict.
 func restricts(p revocation.Policy) bool {
 	switch p.Kind {
 	case state.PolicyAccount:

@@ -21,11 +21,13 @@
 //   - swap keeps the current store in the rollback folder, and replaces it with one rename.
 //
 // A [Plan] first prepares and merges as a preview, and discards that copy. After the confirmation
-// it prepares again, while the relay still serves. The relay is down only for the merge and the
-// swap, and the bucket's revocation records are read then, because a relay uploads its last ones
-// as it stops. The checks in that period omit the dedup rows, which were checked just before. The
-// outage therefore depends mostly on the hosts and the queued mail. It is longer for a damaged
-// store, which is read in full, and for a backup from before a rekey.
+// it prepares again, while the relay still serves. Two steps of that stage wait until the relay is
+// down. The plan then reads the revocation records, because a relay uploads its last ones as it
+// stops, and checks the closed store again. The merge and the swap follow.
+//
+// The checks during that outage omit the dedup rows, which were checked just before. Its length
+// therefore depends mostly on the hosts and the queued mail. It is longer for a damaged store,
+// which is read in full, and for a backup from before a rekey.
 //
 // After a crash, [Sweep] completes or undoes the restore. docs/reference/recovery.md lists what is merged.
 package restore

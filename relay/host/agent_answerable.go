@@ -170,6 +170,7 @@ func (a Agent) hasAnswerableFollowUp(t *hostdb.Tx, id string) (bool, error) {
 }
 
 // explainSilence returns a likely reason why m has no reply although one can still arrive, or "".
+// A new mailbox does not end a wait, because a worker may start for it later.
 func (m SentMessage) explainSilence() string {
 	recipients := slices.Concat(m.Confirmations, m.Local)
 	if i := slices.IndexFunc(recipients, func(c Confirmation) bool { return c.NewMailbox }); i >= 0 {

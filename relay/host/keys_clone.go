@@ -30,7 +30,8 @@ func (s *session) detectClone(ctx context.Context, you *client.You) error {
 // responses cannot cause it.
 //
 // A restore leaves one gap, which the next process finds at its first check. Any other gap
-// means a clone.
+// means a clone. Positions from different epochs cannot be compared, so a clone goes unnoticed
+// if it takes mail only just before the epoch changes.
 func (s *session) checkAck(ctx context.Context, acked int64) error {
 	relayKey, hostKey := s.relayKey.String(), s.self.PublicKey().String()
 	var gap, cloned bool

@@ -158,7 +158,7 @@ type EncKey struct {
 }
 
 // MaxEncAdBytes is the size of the largest encryption key advertisement that the relay
-// accepts. Reader.EncAd may report a larger one as not found.
+// accepts. Version 0.7.0 stored larger ones, which Reader.EncAd may report as not found.
 const MaxEncAdBytes = 4 << 10
 
 // EncAd is a host's v2 encryption key advertisement.

@@ -35,7 +35,8 @@ func timeout(name string, d time.Duration) string { return setting(name, fmt.Spr
 func idleLimit(d time.Duration) string { return timeout("idle_in_transaction_session_timeout", d) }
 
 // settingsQuery returns a query without results that applies settings, to the transaction
-// if local is true and otherwise to the connection.
+// if local is true and otherwise to the connection. RDS Proxy pins a session that calls
+// set_config, so that proxy saves no connections.
 func settingsQuery(local bool, settings ...string) string {
 	return fmt.Sprintf("SELECT FROM (SELECT %t AS local) s WHERE length(concat(%s)) < 0", local, strings.Join(settings, ", "))
 }

@@ -19,7 +19,7 @@ func wantCancelled(job *process) {
 	testkit.Equal(job.t, "exit code after SIGTERM", job.Wait(), cmdutil.CodeFailed)
 }
 
-// wantCancelledInTime also checks the time that the manual promises.
+// wantCancelledInTime also checks the time that the help of "send" promises.
 func wantCancelledInTime(job *process) {
 	job.t.Helper()
 	began := time.Now()

@@ -50,6 +50,7 @@ func EachInLine(t *Tx, hostID, last string, more func() bool, take func(scan fun
 }
 
 // EachOverQuota is like EachInLine for the rows with FaultQuotaSize. It stops one row after a full batch.
+// Later mail waits only for the rows that it returns, so mail of any size may overtake the others.
 func EachOverQuota(t *Tx, hostID, last string, take func(scan func(...any) error) error) error {
 	return t.Each(outboxThrough(overQuota)+" LIMIT ?4", []any{hostID, t.Now, last, MaxDue + 1}, take)
 }

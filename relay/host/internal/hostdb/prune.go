@@ -152,6 +152,8 @@ func (d *DB) runScript(ctx context.Context, script string) error {
 	return d.translateError(d.File.Guard.Explain(err))
 }
 
+// pruneMessage deletes a message. It keeps the ID for ever, because a peer that is restored from a
+// backup of any age may send the message again.
 func pruneMessage(t *Tx, id, origin string) error {
 	wireID, _, _ := strings.Cut(id, "@") // see LocalMessageID
 	err := t.Exec("INSERT OR REPLACE INTO pruned_ids (id, origin, at, mailboxes) SELECT ?, ?, ?, group_concat(mailbox, ' ') FROM deliveries WHERE msg = ?",

@@ -9,6 +9,7 @@ import (
 )
 
 // Linux doubles both sizes. It may also exceed the send buffer by one segment of 64 KiB.
+// These buffers limit a transfer to about 64 KiB in each round trip.
 const (
 	sendBuffer    = netutil.SocketMemory / 4
 	receiveBuffer = netutil.SocketMemory / 2
