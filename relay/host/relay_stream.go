@@ -14,7 +14,7 @@ import (
 const (
 	probeWait   = 10 * time.Second
 	probeLength = 2 * probeWait
-	maxStream   = 4 * time.Minute
+	maxStream   = 4 * time.Minute // Railway ends a request after five
 
 	// streamLimitLife is how long a host keeps to a limit that a proxy has shown.
 	streamLimitLife = time.Hour

@@ -1,5 +1,5 @@
 // The two endpoints that Better Auth lacks. They register a host's cloud key as an
-// OAuth client of the signed-in user. docs/integrations/accounts.md describes the requests.
+// OAuth client of the signed-in user. docs/reference/protocol.md#issuer-endpoints describes the requests.
 import { createHash, createPublicKey, randomBytes, verify } from "node:crypto";
 import { APIError, createAuthEndpoint, sessionMiddleware } from "better-auth/api";
 

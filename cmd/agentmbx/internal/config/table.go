@@ -106,7 +106,7 @@ func (s *Settings) Table() []Setting {
 		{Key: "restore_from", Env: []string{"MBX_RELAY_RESTORE_FROM"}, value: backupSource(&s.RestoreFrom),
 			doc: "backup to restore at the next start, once per value; to repeat a value, append @2, then @3"},
 		{Env: []string{"MBX_RELAY_RESTORE_FORCE"}, value: forceNumber(&s.RestoreForce),
-			doc: "let one restore at start-up replace a damaged store, as --force does; the refusal gives the value"},
+			doc: "let a restore at start-up replace a damaged store, as --force does; on SQLite, each value works once, and the refusal gives the next"},
 		{Key: "restore_if_empty", Env: []string{"MBX_RELAY_RESTORE_IF_EMPTY"}, value: boolean(&s.RestoreIfEmpty), def: "false",
 			doc: "if there is no store, restore the newest good backup in the bucket"},
 

@@ -115,7 +115,7 @@ func describeDeparture(verb string, d host.Departure) []string {
 	}
 	if d.AtRelay > 0 {
 		lines = append(lines, "  only the relay has "+display.Plural(d.AtRelay, "sent message")+", as far as this host knows",
-			"  such mail is still delivered, but nobody resends it if the relay loses its volume before the next backup")
+			"  such mail is still delivered, but this host cannot resend it if the relay loses it")
 	}
 	if d.Members > 0 {
 		lines = append(lines, "  this host's group loses its introducer; the members stay paired with each other")
