@@ -29,7 +29,10 @@ const (
 
 // defaultRepeatOf returns the Repeat of a rule that sets none.
 func defaultRepeatOf(kind string) time.Duration {
-	if kind == KindHostAway { // each is about a further host, and the operator has chosen how long that may wait
+	switch kind {
+	case KindHostAway: // each is about a further host, and the operator has chosen how long that may wait
+		return minRepeat
+	case KindRestored: // each says what a further restore has lost, and the operator checks the recovery with it
 		return minRepeat
 	}
 	return defaultRepeat

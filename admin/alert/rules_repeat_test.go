@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestFurtherHostWaitsOnlyForAChosenRepeat(t *testing.T) {
+func TestFurtherHostOrRestoreWaitsOnlyForAChosenRepeat(t *testing.T) {
 	for _, c := range []struct {
 		name, kind string
 		rules      []Rule
@@ -14,6 +14,7 @@ func TestFurtherHostWaitsOnlyForAChosenRepeat(t *testing.T) {
 		{"no rules", KindHostAway, nil, time.Minute},
 		{"a rule without a repeat", KindHostAway, []Rule{{}}, time.Minute},
 		{"a rule with one", KindHostAway, []Rule{{Repeat: time.Hour}}, time.Hour},
+		{"a restore", KindRestored, nil, time.Minute},
 		{"another kind", KindDiskLow, []Rule{{}}, time.Hour},
 	} {
 		if got, _ := (Settings{Rules: c.rules}).ruleFor(c.kind, "ops"); got.Repeat != c.want {
