@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
@@ -65,7 +66,7 @@ func (h *Host) checkLinkKey(ctx context.Context, url, fingerprint string) error 
 		trusted = r.Key.Fingerprint()
 	}
 	if trusted != "" && trusted != fingerprint {
-		return fmt.Errorf("%w: it has the key %s, and this host trusts only %s at %s; if the relay's operator confirms the new key, run agentmbx relay set %[4]s --key %[2]s",
+		return fmt.Errorf("%w: it has the key %s, and this host trusts only %s at %s; if the link has a key that was replaced, ask for a new link; if the relay's operator confirms the link's key, run agentmbx relay set %[4]s --key %[2]s",
 			errOtherRelay, fingerprint, trusted, url)
 	}
 	return nil
@@ -79,6 +80,9 @@ func (h *Host) pinLinkRelay(ctx context.Context, url, fingerprint string) error 
 	}
 	if url != h.relayURL() || r.PinSource != "owner" {
 		_, err = h.SetRelay(ctx, url, fingerprint)
+		if mismatch, ok := errors.AsType[*KeyMismatchError](err); ok {
+			mismatch.wantedByLink = true
+		}
 		return err
 	}
 	return h.undoLeave(ctx)

@@ -298,9 +298,13 @@ func TestLinkReplacesNoTrustedRelay(t *testing.T) {
 	_, err := work.JoinLink(t.Context(), wrongKey)
 	_, mismatch := errors.AsType[*KeyMismatchError](err)
 	testkit.Equal(t, "key mismatch", mismatch, true)
+	if text := err.Error(); !strings.Contains(text, "ask for a new link") || strings.Contains(text, "relay set") {
+		t.Errorf("got %q; want advice to get a new link, because no other key makes this one work", text)
+	}
 	work.wantJoinError(elsewhere, ErrRelayUnusable, deadAddr) // a relay that was never reached may be replaced
 	work.useLink(link)
 	work.wantJoinError(wrongKey, errOtherRelay, "trusts only")
+	work.wantJoinError(wrongKey, errOtherRelay, "ask for a new link")
 	work.wantJoinError(elsewhere, errOtherRelay, "relay unset")
 	work.useLink(alias)
 	testkit.Equal(t, "relay", work.RelayURL(), w.relay.url)

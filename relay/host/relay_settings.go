@@ -29,9 +29,15 @@ var ErrBadRelayKey = errors.New("not a relay key: use its fingerprint (16 hex di
 type KeyMismatchError struct {
 	URL          string
 	Served, Want string // fingerprints
+
+	wantedByLink bool // confirming the served key would not make the link work
 }
 
 func (e *KeyMismatchError) Error() string {
+	if e.wantedByLink {
+		return fmt.Sprintf("the relay at %s presents the key %s, not the link's %s: nothing was changed; if the relay's key was replaced, ask for a new link",
+			e.URL, e.Served, e.Want)
+	}
 	return fmt.Sprintf("the relay at %s presents the key %s, not %s: nothing was changed; if its operator confirms the new key, run agentmbx relay set %s --key %s",
 		e.URL, e.Served, e.Want, e.URL, e.Served)
 }

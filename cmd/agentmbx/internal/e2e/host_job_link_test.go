@@ -111,7 +111,7 @@ func TestExitCodesOfTheCIRecipe(t *testing.T) {
 	answered := run("text")
 	answered.want(t, 0, " has left")
 	testkit.Equal(t, "standard output", answered.out, "text")
-	run("fail").want(t, cmdutil.CodeFailed, "the task failed at reviewer@studio")
+	run("fail").want(t, cmdutil.CodeFailed, "the task failed at reviewer@studio: see its reply on standard output")
 	run(strings.Repeat("x", 256<<10+1)).want(t, cmdutil.CodeUsage, "the body is over")
 	run("text", "@studio", "@laptop").want(t, cmdutil.CodeNotFound, "a job can mail only studio, which made its link, and not laptop")
 	run("hang", "30m", "20s").want(t, cmdutil.CodeTimeout, "no reply arrived within 20s")

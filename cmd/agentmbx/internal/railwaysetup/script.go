@@ -11,7 +11,7 @@ import (
 // scriptStart does the work of [List]. printf is built into the shell, so no value reaches the
 // process list. The parenthesis makes sh read the whole script before it runs any of it.
 const scriptStart = `(
-unlisted() { echo '` + cannotList + `' >&2; exit 1; }
+unlisted() { echo '` + nothingChanged + cannotList + `' >&2; exit 1; }
 listing=$(railway variable list --json < /dev/null) || unlisted
 listing=$(printf %s "$listing" | tr -d '[:space:]')
 printf '%s\n' "$listing" | grep -Eq '^(null|[{]("[^"]*":(null|"([^"\\]|\\.)*"),?)*[}])$' || unlisted

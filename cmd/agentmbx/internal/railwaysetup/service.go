@@ -27,7 +27,7 @@ type Service struct {
 	historyErr error // why its deployments could not be listed
 }
 
-const cannotList = nothingChanged + "the variables cannot be listed; install the Railway CLI, and run railway login and railway service link in this folder"
+const cannotList = "the variables cannot be listed; install the Railway CLI, and run railway login and railway service link in this folder"
 
 // List returns the service that the working directory is linked to.
 func List(ctx context.Context) (Service, error) {

@@ -133,7 +133,8 @@ func (r *Replacement) listNextSteps(result Result) [][]string {
 		steps = append(steps, append([]string{"Check in Railway's dashboard that these variables are still sealed:"}, sealed...))
 	}
 	if result.Confirm != "" {
-		steps = append(steps, []string{"Send this to each host's owner over a trusted channel. Their mail waits until they run it:", result.Confirm})
+		steps = append(steps, []string{"Send this to each host's owner over a trusted channel. Their mail waits until they run it:", result.Confirm},
+			[]string{"Replace the unused invite and pairing links, and each pipeline's job link. They name the old key."})
 	}
 	if len(result.OldBackups) > 0 || len(result.Notes) > 0 {
 		steps = append(steps, []string{"If an old key was stolen, delete the backups that it protects:",

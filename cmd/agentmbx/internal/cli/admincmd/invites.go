@@ -60,7 +60,7 @@ is revoked.
 
 A terminal shows a link for agentmbx join, if the relay has MBX_RELAY_PUBLIC_URL. A pipe
 or file gets the token for agentmbx relay set, unless you give --link or the relay has
-MBX_RELAY_INVITE_LINKS, which agentmbx relay init sets.
+MBX_RELAY_INVITE_LINKS, which agentmbx relay init sets except on Railway.
 
 With --jobs, the invite is for the link that agentmbx pair --jobs creates. It admits any
 number of CI jobs, each for at most a day, and no other host. It lasts a year by default.`,

@@ -133,6 +133,9 @@ func (w sentWait) printReply(ctx context.Context, reply host.Message, format mes
 	if w.flags.untilSent && !w.flags.isJob { // a job sends them as it leaves
 		w.sendReceipts(ctx)
 	}
+	if err == nil && reply.Failed && w.flags.isJob { // its home is about to be removed, so the ID would lead nowhere
+		return fmt.Errorf("the task failed at %s: see its reply on standard output", reply.From)
+	}
 	if err == nil && reply.Failed {
 		return fmt.Errorf("the task failed at %s: see the reply %s", reply.From, reply.ID)
 	}

@@ -87,7 +87,7 @@ type railwayResult struct {
 // initRailway sets up the linked Railway service. It changes nothing until every check has passed.
 func initRailway(ctx context.Context, q *questions, dryRun bool) (_ *cmdutil.Result, err error) {
 	if q.service, err = railwaysetup.List(ctx); err != nil {
-		return nil, err
+		return nil, fmt.Errorf("nothing was changed: %w", err)
 	}
 	if err := q.service.CheckState(); err != nil {
 		return nil, err
@@ -134,7 +134,7 @@ func initRailway(ctx context.Context, q *questions, dryRun bool) (_ *cmdutil.Res
 	}
 	// The questions and tests may have taken minutes.
 	if current, err := railwaysetup.List(ctx); err != nil {
-		return nil, err
+		return nil, fmt.Errorf("nothing was changed: %w", err)
 	} else if !current.HasSameSettings(q.service) {
 		return nil, errkind.Refused(errors.New("nothing was changed, because the service's variables changed meanwhile: run this command again"))
 	}
