@@ -122,7 +122,7 @@ var docsLegend = strings.ReplaceAll(`
 | Overview | 'in', 'out' | the items that the relay accepted, and those that hosts collected |
 | Overview | '!' | an alarm or a watched host |
 | Queues | 'QUOTA' | how much of its limit a queue uses |
-| Queues | 'gone' | the host is revoked |
+| Queues | 'gone' | the host is revoked, or is not enrolled |
 | Hosts | 'WATCH' | how long a host may be offline without an alert |
 | Backups | 'BAD COPY' | one copy has failed a check, and another is good |
 | Log | '!' | a crash or the start of a condition |
