@@ -3,6 +3,7 @@
 package imagetest
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"os/exec"
@@ -51,11 +52,11 @@ func (h *host) sync(t *testing.T) relayState {
 	return pass.Relay
 }
 
-func (h *host) send(t *testing.T, to *host) (id string) {
+func (h *host) send(t *testing.T, to *host, body string) (id string) {
 	subject := fmt.Sprintf("%02d %s", len(to.expected), t.Name())
 	to.expected = append(to.expected, subject)
 	var sent struct{ ID string }
-	h.query(t, &sent, "send", "agent@"+to.name, "--subject", subject, "--body", "text")
+	h.query(t, &sent, "send", "agent@"+to.name, "--subject", subject, "--body", body)
 	return sent.ID
 }
 
@@ -74,6 +75,7 @@ func (h *host) received(t *testing.T) (subjects []string) {
 // offline unless it syncs, so its mail waits at the relay.
 type hosts struct {
 	dir, program   string
+	waitingBody    string // of the laptop's mail, if not a short text
 	studio, laptop *host
 	enrolled       int
 	revoked        []*host
@@ -110,11 +112,11 @@ func (all *hosts) enrol(t *testing.T, kind string) *host {
 
 // queueMail leaves an accepted message in the laptop's queue, and an unsent one in its outbox.
 func (all *hosts) queueMail(t *testing.T) {
-	id := all.studio.send(t, all.laptop)
+	id := all.studio.send(t, all.laptop, cmp.Or(all.waitingBody, "text"))
 	testkit.WaitUntil(t, "the relay accepts the studio's mail", func() bool {
 		return strings.Contains(all.studio.run(t, "sent", id, "--json"), `"relay-accepted"`)
 	})
-	all.laptop.send(t, all.studio)
+	all.laptop.send(t, all.studio, "text")
 }
 
 // checkMail sends mail both ways, and checks that this and all earlier mail arrives exactly once.

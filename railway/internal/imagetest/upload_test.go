@@ -5,6 +5,7 @@ package imagetest
 import (
 	"io"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"testing/iotest"
 
@@ -40,6 +41,8 @@ func (l *bodyLimiter) wrap(next http.Handler) http.HandlerFunc {
 
 // restoreDownloadedCopy recovers from a lost volume through the admin domain.
 func (o *owner) restoreDownloadedCopy() {
+	// Sealed mail hardly compresses, so this makes the backup too large for one request.
+	o.hosts.waitingBody = strings.Repeat("x", maxRequestBody)
 	o.recoverWithoutBucket(o.guide.blocks(o.t, "Download a backup", 1)[0], func() {
 		blocks := o.guide.blocks(o.t, "Without a bucket", 3)
 		o.follow("Without a bucket", 3)
