@@ -53,7 +53,7 @@ func TestRailwayCommandsAreCurrent(t *testing.T) {
 }
 
 func mayQuoteCommands(name string) bool {
-	if name == ".ci/lint/railway_test.go" || name == "docs/CHANGELOG.md" { // both quote the old forms
+	if name == ".ci/lint/railway_test.go" { // it quotes the old forms
 		return false
 	}
 	return slices.Contains([]string{".go", ".md", ".sh", ".toml", ".ts", ".txtar", ".golden"}, path.Ext(name))

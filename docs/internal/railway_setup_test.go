@@ -38,8 +38,7 @@ func TestRailwayBlocksStopAtTheFirstFailure(t *testing.T) {
 	for _, name := range []string{"docs/deploy/railway.md", "docs/deploy/railway-recovery.md", "docs/reference/railway.md", "docs/CHANGELOG.md"} {
 		for _, b := range read(t, name).blocks {
 			joined := strings.NewReplacer("\\\n", " ", "&&\n", " ").Replace(strings.TrimSpace(b.text))
-			forServers := name == "docs/CHANGELOG.md" && !strings.Contains(b.text, "railway ")
-			if b.lang == "sh" && !forServers && strings.Contains(joined, "\n") {
+			if b.lang == "sh" && strings.Contains(joined, "\n") {
 				t.Errorf("%s: join the commands under %q with &&", name, b.section)
 			}
 		}

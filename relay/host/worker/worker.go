@@ -4,11 +4,12 @@
 // # After a worker's death
 //
 // A lease can end while the machine sleeps, so a worker also locks a file for each task that it has
-// taken (lock.go). That file has the session of the task's command, so that the next worker can stop
-// what a dead one has left (leftovers.go). The system reuses session IDs, so a commandRecord also says
-// when the command ran, and the worker's standby process records when the worker died. If the standby
-// was killed too, or the disk was full, only MBX_TASK_ID in their variables may identify the
-// command's processes.
+// taken (lock.go). That file stores the session ID of the task's command. If the worker dies, the next
+// worker uses that ID to stop the command's remaining processes (leftovers.go).
+//
+// The system reuses session IDs, so a commandRecord also stores when the command ran, and the worker's
+// standby process records when the worker died. If the standby was killed too, or the disk was full,
+// the next worker may be able to identify those processes only by their MBX_TASK_ID variable.
 package worker
 
 import (
