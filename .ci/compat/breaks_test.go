@@ -28,6 +28,7 @@ var intendedBreaks = []intendedBreak{
 		"TestEffectiveDefaults":  `: the default of metrics\.serve `,
 	}},
 	{what: "after a rekey, a relay that no host has returned to is unhealthy", phrase: "key-refused"},
+	{what: "a rekey is refused if the revocations in the bucket cannot be read", phrase: "rekey --force"},
 	{what: "relay init no longer asks about metrics", phrase: "question"},
 	{what: "a relay from relay init or the unit does not start without its store", phrase: "MBX_RELAY_INIT"},
 	{what: "relay init turns on compressed backups, which the release cannot read", phrase: "backup.compress"},

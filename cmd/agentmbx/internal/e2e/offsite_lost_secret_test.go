@@ -105,24 +105,40 @@ func TestLostKeyAndStoreAreRecoveredFromTheBucket(t *testing.T) {
 	})
 }
 
+// rollBackARevocation leaves a stopped relay whose store lacks the bucket's revocation of alpha.
+func rollBackARevocation(t *testing.T, r *bucketRelay, lose func()) {
+	t.Helper()
+	r.serveHosts()
+	r.push()
+	m, object := r.backup()
+	r.revoke("alpha")
+	r.awaitRecord()
+	lose()
+	if strings.HasSuffix(t.Name(), "sqlite") {
+		r.install(object)
+	} else { // restore with no bucket configured
+		file := filepath.Join(t.TempDir(), filepath.Base(m.File))
+		writeFile(t, file, string(r.bucket.Get(object)))
+		r.runWith([]string{"MBX_BACKUP_URL="}, "restore", file).want(t, 0, "")
+	}
+}
+
 func TestRekeyMergesMissingRevocations(t *testing.T) {
 	onBothBackends(t, func(t *testing.T, r *bucketRelay, lose func()) {
-		r.serveHosts()
-		r.push()
-		m, object := r.backup()
-		r.revoke("alpha")
-		r.awaitRecord()
-		lose()
-		if strings.HasSuffix(t.Name(), "sqlite") {
-			r.install(object)
-		} else { // restore with no bucket configured
-			file := filepath.Join(t.TempDir(), filepath.Base(m.File))
-			writeFile(t, file, string(r.bucket.Get(object)))
-			r.runWith([]string{"MBX_BACKUP_URL="}, "restore", file).want(t, 0, "")
+		rollBackARevocation(t, r, lose)
+		old := r.useNewKey()
+		for env, cause := range map[string]string{
+			"MBX_BACKUP_AGE_IDENTITY=":                           "MBX_BACKUP_AGE_IDENTITY",
+			"MBX_BACKUP_AGE_IDENTITY=" + newIdentity(t).String(): "another age identity",
+			"AWS_ACCESS_KEY_ID=mistyped":                         "InvalidAccessKeyId",
+			"AWS_SECRET_ACCESS_KEY=":                             "credentials",
+		} {
+			r.runWith([]string{env}, "rekey", "--confirm", old).want(t, 3, cause)
+			r.runWith([]string{env}, "rekey", "--dry-run").want(t, 3, "fix that, or add --force")
 		}
 
-		old := r.useNewKey()
 		folder := bucketURL + "/" + old
+		r.run("rekey", "--dry-run").want(t, 0, "would replace")
 		got := r.run("rekey", "--confirm", old)
 		got.want(t, 0, "that this store lacks")
 		wantSubstrings(t, got.out, "agentmbx relay restore "+folder)
@@ -136,32 +152,18 @@ func TestRekeyMergesMissingRevocations(t *testing.T) {
 	})
 }
 
-func TestRekeyWarnsOfAnUnreadableRecord(t *testing.T) {
-	r := newBucketRelay(t)
-	r.serveHosts()
-	_, object := r.backup()
-	r.revoke("alpha")
-	r.awaitRecord()
-	r.loseVolume()
-	old := r.useNewKey()
-	folder := bucketURL + "/" + old
-	for env, wantText := range map[string]string{
-		"MBX_BACKUP_AGE_IDENTITY=":                           "MBX_BACKUP_AGE_IDENTITY",
-		"MBX_BACKUP_AGE_IDENTITY=" + newIdentity(t).String(): "another age identity",
-		"AWS_ACCESS_KEY_ID=mistyped":                         "InvalidAccessKeyId",
-		"AWS_SECRET_ACCESS_KEY=":                             "credentials",
-	} {
-		if err := os.RemoveAll(r.dir); err != nil {
-			t.Fatal(err)
-		}
-		r.install(object)
-		got := r.runWith([]string{env}, "rekey", "--confirm", old)
-		got.want(t, 0, wantText)
+func TestForcedRekeyWarnsOfAnUnreadableRecord(t *testing.T) {
+	onBothBackends(t, func(t *testing.T, r *bucketRelay, lose func()) {
+		rollBackARevocation(t, r, lose)
+		old := r.useNewKey()
+		folder := bucketURL + "/" + old
+		got := r.runWith([]string{"AWS_ACCESS_KEY_ID=mistyped"}, "rekey", "--confirm", old, "--force")
+		got.want(t, 0, "InvalidAccessKeyId")
 		wantSubstrings(t, got.out, "cannot read the revocations in the bucket", "agentmbx relay restore "+folder)
-	}
-	r.run("restore", folder).want(t, 0, "1 revocation,")
-	r.serve()
-	r.wantKeptOut(r.alpha)
+		r.run("restore", folder).want(t, 0, "1 revocation,")
+		r.serve()
+		r.wantKeptOut(r.alpha)
+	})
 }
 
 func TestStartWithoutASecretNamesAWayOut(t *testing.T) {

@@ -23,6 +23,7 @@ type RekeyOptions struct {
 	Confirm func(fingerprint string) error // approves replacing the current key
 	Reason  string
 	DryRun  bool              // roll the change back, and write no key file
+	Force   bool              // go on if the revocations in the bucket cannot be read
 	Step    func(name string) // for tests: called after each step; may be nil
 }
 

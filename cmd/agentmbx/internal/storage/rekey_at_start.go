@@ -174,8 +174,8 @@ func (l folderLocation) rekeyAtStart(ctx context.Context, st *sqlite.Store, old 
 	return relay.DropKey(l.s.StoreDir)
 }
 
-// mergeBeforeRekey requires the bucket. Unlike after the rekey command, the operator cannot act
-// on a warning before hosts are served.
+// mergeBeforeRekey always requires the bucket, because the operator cannot act on a warning
+// before hosts are served.
 func (l folderLocation) mergeBeforeRekey(ctx context.Context, st *sqlite.Store, old, next wire.PublicKey, log *slog.Logger) error {
 	have, err := st.RevocationRecord(ctx)
 	if err != nil {
@@ -190,14 +190,17 @@ func (l folderLocation) mergeBeforeRekey(ctx context.Context, st *sqlite.Store, 
 	if len(successors) > 0 && !slices.Contains(successors, next.Fingerprint()) {
 		return fmt.Errorf("%w %s", alreadyReplacedError(l.s, successors[0]), withoutBucket)
 	}
-	lacked, warnings, err := mergeRefusals(ctx, l.s, folder, st, have)
+	record, err := readOldRecord(ctx, l.s, folder, st, have)
 	if err := cmp.Or(err, listErr); err != nil {
 		return fmt.Errorf("cannot merge the revocations in the bucket, so the key was not changed: %w; fix that %s", err, withoutBucket)
 	}
-	if lacked {
-		warnings = append(warnings, onlyRefusalsMerged+"; repeat the others, such as approvals and quotas")
+	if err := record.mergeInto(ctx, st); err != nil {
+		return err
 	}
-	for _, warning := range warnings {
+	if len(record.refusals) > 0 {
+		record.warnings = append(record.warnings, onlyRefusalsMerged+"; repeat the others, such as approvals and quotas")
+	}
+	for _, warning := range record.warnings {
 		log.Warn(warning)
 	}
 	return nil

@@ -54,13 +54,15 @@ func (l databaseLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyO
 			return err
 		}
 		if err := db.editCopy(ctx, func(st *sqlite.Store) (err error) {
-			have, err := st.RevocationRecord(ctx)
+			record, err := requireOldRecord(ctx, l.s, in.RelayKey, st, o.Force)
 			if err != nil {
-				return unreadableStore(err)
+				return err
 			}
-			if result.Rekey, err = st.Rekey(ctx, in.RelayKey, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(l.s)); err == nil {
-				result.Warnings = mergeOldRecord(ctx, l.s, in.RelayKey, st, have)
+			if err := record.mergeInto(ctx, st); err != nil {
+				return err
 			}
+			result.Warnings = record.warnings
+			result.Rekey, err = st.Rekey(ctx, in.RelayKey, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(l.s))
 			return err
 		}); err != nil || o.DryRun {
 			return err

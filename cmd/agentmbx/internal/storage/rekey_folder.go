@@ -48,9 +48,9 @@ func (l folderLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyOpt
 	if err := o.Confirm(current.Fingerprint()); err != nil {
 		return result, err
 	}
-	have, err := st.RevocationRecord(ctx)
+	record, err := requireOldRecord(ctx, l.s, current, st, o.Force)
 	if err != nil {
-		return result, unreadableStore(err)
+		return result, err
 	}
 	result.KeySource = source
 	if o.DryRun {
@@ -58,6 +58,9 @@ func (l folderLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyOpt
 		if l.s.Key == "" && o.KeyFile == "" { // the real run generates another key
 			result.To = ""
 		}
+		return result, err
+	}
+	if err := record.mergeInto(ctx, st); err != nil {
 		return result, err
 	}
 	inFile := source != "MBX_RELAY_KEY"
@@ -90,7 +93,7 @@ func (l folderLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyOpt
 			return result, err
 		}
 	}
-	result.Confirm, result.Warnings = admin.ConfirmKeyCommand(l.s.PublicURL, result.To), mergeOldRecord(ctx, l.s, current, st, have)
+	result.Confirm, result.Warnings = admin.ConfirmKeyCommand(l.s.PublicURL, result.To), record.warnings
 	return result, nil
 }
 

@@ -52,7 +52,8 @@ Without those flags, it only gives the store of a stopped relay a new relay key 
 epoch. The key comes from MBX_RELAY_KEY or --key. If neither is set, a new relay.key is
 generated. An existing relay.key is kept as relay.key.FINGERPRINT.old. Type the store's
 current fingerprint when asked, or give it with --confirm. With MBX_BACKUP_URL, the command
-merges any revocations in the bucket that the store lacks. The next start takes a backup.
+first merges any revocations in the bucket that the store lacks. If it cannot read them, it
+changes nothing, and the exit code is 3. The next start takes a backup.
 
 With MBX_RELAY_DATABASE_URL, stop every replica first and put the new key in
 MBX_RELAY_KEY: none is generated. The store's folder needs space for a copy of the store.
@@ -67,6 +68,7 @@ of the rekey. Otherwise it requires the old key, so keep that as long as its bac
 	}
 	cmdutil.File.FlagVar(cmd, &o.KeyFile, "key", "", "`file` with the new key")
 	confirm := cmdutil.Word.Flag(cmd, "confirm", "", "the store's current `fingerprint`; skips the confirmation prompt")
+	cmd.Flags().BoolVar(&o.Force, "force", false, "replace the key even if the revocations in the bucket cannot be read")
 	reason := cmdutil.BindReason(cmd, "`reason` to record in the relay log")
 	action := cmdutil.BindConfirmation(cmd)
 	cmd.Flags().BoolVar(&action.JSON, "json", false, "print JSON")

@@ -41,7 +41,7 @@ func bindReplaceFlags(cmd *cobra.Command, reader *config.Reader) *replaceFlags {
 		}{
 			{!f.isSelected(), []string{"railway", "yes"}, "requires --relay-key, --backup-key or both"},
 			{!f.BackupKey, []string{"identity"}, "requires --backup-key"},
-			{f.isSelected(), []string{"key", "reason"}, "applies only to a stopped relay's rekey: leave it out"},
+			{f.isSelected(), []string{"key", "reason", "force"}, "applies only to a stopped relay's rekey: leave it out"},
 			{f.isSelected(), []string{"confirm"}, "applies only to a stopped relay's rekey: use --yes"},
 			{f.onRailway, []string{"store-dir", "config", "context"}, "does not apply to Railway: leave it out"},
 		} {
