@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/internal/admintest"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 	"github.com/agentmbx/agentmbx/relay/util/errkind"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
@@ -37,9 +38,10 @@ func TestTraceOfAPrefix(t *testing.T) {
 //test:slow
 func TestTraceOfAPrefixOnPostgreSQL(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, pgtest.URL(t)).start("a").rig
-	r.Clock = admintest.NewClock() // pushItem advances it
-	checkPrefixes(t, newTraceRigOn(r))
+	key := admintest.NewKey()
+	st := pgtest.Open(t, postgres.Options{URL: pgtest.URL(t), Key: key.Public()})
+	r := admintest.New(t, admintest.Options{Clock: admintest.NewClock(), Key: key, Store: st})
+	checkPrefixes(t, newTraceRigOn(&rig{Rig: r}))
 }
 
 func checkPrefixes(t *testing.T, r *traceRig) {
