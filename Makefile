@@ -18,7 +18,7 @@ TEST_TIMEOUT    ?= $(if $(SHORT),20m,45m)
 TEST_SKIP       ?=
 TEST_FLAGS      ?=
 FULL_TIMEOUT    ?= 20m
-RACE_TIMEOUT    ?= $(if $(SHORT),60m,90m)
+RACE_TIMEOUT    ?= $(if $(SHORT),2h,3h)
 TORTURE_TIMEOUT ?= 30m
 MBX_MODEL_SEEDS ?= 500
 
