@@ -138,8 +138,10 @@ func TestRekeyMergesMissingRevocations(t *testing.T) {
 		}
 
 		folder := bucketURL + "/" + old
-		r.run("rekey", "--dry-run").want(t, 0, "would replace")
-		got := r.run("rekey", "--confirm", old)
+		r.run("rekey", "--dry-run").want(t, 0, "would warn: the bucket has decisions that this store lacks")
+		identity := filepath.Join(t.TempDir(), "backup.key")
+		writeFile(t, identity, r.identity.String())
+		got := r.runWith([]string{"MBX_BACKUP_AGE_IDENTITY="}, "rekey", "--confirm", old, "--identity", identity)
 		got.want(t, 0, "that this store lacks")
 		wantSubstrings(t, got.out, "agentmbx relay restore "+folder)
 		r.serve()
@@ -157,7 +159,9 @@ func TestForcedRekeyWarnsOfAnUnreadableRecord(t *testing.T) {
 		rollBackARevocation(t, r, lose)
 		old := r.useNewKey()
 		folder := bucketURL + "/" + old
-		got := r.runWith([]string{"AWS_ACCESS_KEY_ID=mistyped"}, "rekey", "--confirm", old, "--force")
+		mistyped := []string{"AWS_ACCESS_KEY_ID=mistyped"}
+		r.runWith(mistyped, "rekey", "--dry-run", "--force").want(t, 0, "would warn: cannot read the revocations in the bucket")
+		got := r.runWith(mistyped, "rekey", "--confirm", old, "--force")
 		got.want(t, 0, "InvalidAccessKeyId")
 		wantSubstrings(t, got.out, "cannot read the revocations in the bucket", "agentmbx relay restore "+folder)
 		r.run("restore", folder).want(t, 0, "1 revocation,")

@@ -52,7 +52,7 @@ func (l folderLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyOpt
 	if err != nil {
 		return result, err
 	}
-	result.KeySource = source
+	result.KeySource, result.Warnings = source, record.warnings
 	if o.DryRun {
 		result.Rekey, err = planRekey(ctx, st, current, next)
 		if l.s.Key == "" && o.KeyFile == "" { // the real run generates another key
@@ -93,7 +93,7 @@ func (l folderLocation) rekey(ctx context.Context, e cmdutil.Streams, o RekeyOpt
 			return result, err
 		}
 	}
-	result.Confirm, result.Warnings = admin.ConfirmKeyCommand(l.s.PublicURL, result.To), record.warnings
+	result.Confirm = admin.ConfirmKeyCommand(l.s.PublicURL, result.To)
 	return result, nil
 }
 

@@ -27,6 +27,8 @@ type rekeyPreview struct {
 	KeySource string `json:"key_source"`
 	Notices   int64  `json:"notices"`
 	To        string `json:"to"` // empty if the key would be generated
+
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 func NewRekey(e cmdutil.Streams) *cobra.Command {
@@ -53,7 +55,8 @@ epoch. The key comes from MBX_RELAY_KEY or --key. If neither is set, a new relay
 generated. An existing relay.key is kept as relay.key.FINGERPRINT.old. Type the store's
 current fingerprint when asked, or give it with --confirm. With MBX_BACKUP_URL, the command
 first merges any revocations in the bucket that the store lacks. If it cannot read them, it
-changes nothing, and the exit code is 3. The next start takes a backup.
+changes nothing, and the exit code is 3. If you keep the age identity off the relay, pass it
+with --identity. The next start takes a backup.
 
 With MBX_RELAY_DATABASE_URL, stop every replica first and put the new key in
 MBX_RELAY_KEY: none is generated. The store's folder needs space for a copy of the store.
@@ -81,6 +84,7 @@ of the rekey. Otherwise it requires the old key, so keep that as long as its bac
 		if err := connect.CheckFolder(cmd, reader, s); err != nil {
 			return err
 		}
+		s.AgeIdentityFile = cmp.Or(replace.IdentityFile, s.AgeIdentityFile)
 		o.Reason, o.DryRun = reason.Reason, action.DryRun
 		cmdutil.SetRelay(cmd, s.StoreName())
 		o.Confirm = func(current string) error {
@@ -100,9 +104,14 @@ of the rekey. Otherwise it requires the old key, so keep that as long as its bac
 func rekeyStore(ctx context.Context, e cmdutil.Streams, s config.Settings, o storage.RekeyOptions, relayName string) (*cmdutil.Result, error) {
 	r, err := storage.Rekey(ctx, e, s, o)
 	if o.DryRun {
-		return cmdutil.Lines(rekeyPreview{DryRun: true, From: r.From, KeySource: r.KeySource, Notices: r.Notices, To: r.To},
+		lines := []string{
 			fmt.Sprintf("would replace the relay key %s of %s with %s (in %s)", r.From, relayName, cmp.Or(r.To, "a generated key"), r.KeySource),
-			"would start a new epoch and sign "+display.Plural(r.Notices, "expiry notice")+" again; every host would have to confirm the new key"), err
+			"would start a new epoch and sign " + display.Plural(r.Notices, "expiry notice") + " again; every host would have to confirm the new key",
+		}
+		for _, warning := range e.SuggestAll(r.Warnings) {
+			lines = append(lines, "would warn: "+warning)
+		}
+		return cmdutil.Lines(rekeyPreview{DryRun: true, From: r.From, KeySource: r.KeySource, Notices: r.Notices, To: r.To, Warnings: r.Warnings}, lines...), err
 	}
 	if r.Confirm == "" {
 		return nil, err

@@ -29,7 +29,7 @@ func bindReplaceFlags(cmd *cobra.Command, reader *config.Reader) *replaceFlags {
 	cmd.Flags().BoolVar(&f.RelayKey, "relay-key", false, "replace the relay key, from start to finish")
 	cmd.Flags().BoolVar(&f.BackupKey, "backup-key", false, "replace the age key of the backups, from start to finish")
 	cmd.Flags().BoolVar(&f.onRailway, "railway", false, "replace the keys of the Railway service that this folder is linked to")
-	cmdutil.File.FlagVar(cmd, &f.IdentityFile, "identity", "", "with --backup-key: `file` with the old age identities, if their variable is sealed")
+	cmdutil.File.FlagVar(cmd, &f.IdentityFile, "identity", "", "`file` with the old age identities, if the relay has none or their variable is sealed")
 	cmdutil.Check(cmd, func([]string) error {
 		if f.onRailway {
 			reader.IgnoreFiles()
@@ -40,7 +40,7 @@ func bindReplaceFlags(cmd *cobra.Command, reader *config.Reader) *replaceFlags {
 			why     string
 		}{
 			{!f.isSelected(), []string{"railway", "yes"}, "requires --relay-key, --backup-key or both"},
-			{!f.BackupKey, []string{"identity"}, "requires --backup-key"},
+			{f.RelayKey && !f.BackupKey, []string{"identity"}, "requires --backup-key, or a stopped relay's rekey"},
 			{f.isSelected(), []string{"key", "reason", "force"}, "applies only to a stopped relay's rekey: leave it out"},
 			{f.isSelected(), []string{"confirm"}, "applies only to a stopped relay's rekey: use --yes"},
 			{f.onRailway, []string{"store-dir", "config", "context"}, "does not apply to Railway: leave it out"},
