@@ -3,8 +3,10 @@ package harness
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
+	"syscall"
 	"time"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/load"
@@ -31,6 +33,8 @@ func (o *overload) signRequest(ctx context.Context, call func(*client.Client) er
 	if len(rec) == 0 { // otherwise the error is the recorder's
 		return nil, err
 	}
+	// The header is not sent, but lets net/http retry on an idle connection that the relay has just closed.
+	rec[0].Header["Idempotency-Key"] = []string{}
 	return rec[0].WithContext(ctx), nil
 }
 
@@ -59,7 +63,7 @@ func (o *overload) pushLarge(ctx context.Context, to *load.Host, n int) (err err
 	return nil
 }
 
-// pushUntilStored repeats a push for as long as the relay is busy.
+// pushUntilStored repeats a push for as long as the relay is busy or closes the connection, as a host does.
 func (o *overload) pushUntilStored(r *http.Request, n int) (err error) {
 	for {
 		attempt := r.Clone(r.Context()) // the transport may still be sending one that was refused
@@ -68,6 +72,7 @@ func (o *overload) pushUntilStored(r *http.Request, n int) (err error) {
 		}
 		body, err := o.fetchBody(attempt)
 		switch {
+		case errors.Is(err, syscall.EPIPE), errors.Is(err, syscall.ECONNRESET): // closed before the upload ended
 		case err != nil:
 			return fmt.Errorf("large push: %w", err)
 		case bytes.Count(body, []byte(`"accept":`)) == n:

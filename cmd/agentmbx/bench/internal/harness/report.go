@@ -149,7 +149,7 @@ func (r *Report) write(out io.Writer, asJSON bool) error {
 			humanize.Comma(int64(i.Polls)), i.MiB, (i.MiB-i.WithoutMiB)<<10/int64(i.Polls), i.CPUPercent, i.Seconds)
 	}
 	for _, o := range r.Memory {
-		fmt.Fprintf(&b, "- With a budget of %d MiB, %s long polls and %g s of overload, the relay peaks at %d MiB. It delivered %d small items (push p99 %.0f ms) and %d large ones, and returned BUSY to %d large pushes.\n",
+		fmt.Fprintf(&b, "- With a budget of %d MiB, %s long polls and %g s of overload, the relay peaks at %d MiB. It delivered %d small items (push p99 %.0f ms) and %d large ones, and refused %d large pushes.\n",
 			o.BudgetMiB, humanize.Comma(int64(o.Polls)), o.Seconds, o.PeakMiB, o.SmallPushes, o.SmallP99, o.LargeItems, o.Refused)
 	}
 	for _, w := range r.WakeUps {
