@@ -322,10 +322,11 @@ func (s *scenario) rekeyFrom(old wire.PrivateKey) {
 	if fingerprint := old.Public().Fingerprint(); old.Public() != s.relay.key.Public() {
 		s.logf("rekey")
 		args := []string{"rekey", "--confirm", fingerprint, "--reason", "test"}
-		if d := s.relay; d.settings.bucket && d.bucketDown {
-			s.logf("the rekey is refused without the bucket, and then forced")
-			runProgram(s.t, d.env(), append([]string{"relay"}, args...)...).want(s.t, cmdutil.CodeRefused, "--force")
-			args = append(args, "--force")
+		if d := s.relay; d.settings.bucket {
+			s.reach(rekeyRefused)
+			d.setBucketDown(true)
+			runProgram(s.t, d.env(), append([]string{"relay"}, args...)...).want(s.t, cmdutil.CodeRefused, "cannot read the revocations in the bucket")
+			d.setBucketDown(false)
 		}
 		s.relay.offline(args...)
 		s.model.add(fact{kind: factRekeyed, text: fingerprint})

@@ -20,7 +20,7 @@ import (
 )
 
 // quickSeeds need no PostgreSQL.
-var quickSeeds = []int{35, 37, 45, 85}
+var quickSeeds = []int{35, 37, 45, 85, 102}
 
 // The quick seeds must reach these situations between them.
 const (
@@ -36,6 +36,7 @@ const (
 	shortTokenLimited    = "a short-lived token tries to create a longer one"
 	changedDuringPlan    = "access changes between the plan of a restore and the restart"
 	rekeyedAtStart       = "a start replaces the relay key"
+	rekeyRefused         = "a rekey is refused while the bucket fails"
 	nameFreedByLeaving   = "a new host takes the name of one that has left"
 	leaveReplayed        = "a request to leave is replayed after its host has returned"
 	lostHostReplaced     = "a new host replaces one that the issuer has denied"
@@ -86,7 +87,7 @@ func TestAccessModel(t *testing.T) {
 	}
 	wantReached(t, runSeeds(t, quickSeeds), revokedByFormerKey, authorityRemembered, revocationMerged, revocationPassedOver, rotatedSecond, hostInviteEnded,
 		changedDuringPlan, rekeyedAtStart, nameFreedByLeaving, leaveReplayed, lostHostReplaced, accountFlooded, grandchildEnded, tokenInviteEnded,
-		callerKept, shortTokenLimited, jobSwept, jobInviteEnded, jobReturned)
+		callerKept, shortTokenLimited, jobSwept, jobInviteEnded, jobReturned, rekeyRefused)
 }
 
 func wantReached(t *testing.T, reached []string, situations ...string) {
