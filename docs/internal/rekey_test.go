@@ -201,10 +201,11 @@ func TestRekeyOfOneKey(t *testing.T) {
 remember_keys
 agentmbx relay rekey --backup-key >report.txt
 [[ $(relay_key) == "$OLD_FINGERPRINT" && $(value_of MBX_BACKUP_AGE_IDENTITY | sed 1d) == "$old_identities" ]]
-if grep "relay set" report.txt; then exit 1; fi
+if grep -e "relay set" -e "pairing links" report.txt; then exit 1; fi
 grep -qF "${old_backup##*/}" report.txt
 identities=$(value_of MBX_BACKUP_AGE_IDENTITY)
-agentmbx relay rekey --relay-key
+agentmbx relay rekey --relay-key >report.txt
+grep -q "pairing links" report.txt
 check_rekeyed
 [ "$(value_of MBX_BACKUP_AGE_IDENTITY)" = "$identities" ]
 
