@@ -57,8 +57,18 @@ func (l *Local) hasBucket() bool { return l.o.Offsite != nil || l.o.ReadOnlyBuck
 // readBucketUse returns a digest that changes whenever the store uses a bucket. It returns "" if
 // the relay neither has used nor expects one, or if the operator has dismissed it since.
 func (l *Local) readBucketUse(r store.Reader) (string, error) {
+	return readBucketUse(r, l.o.RestoreIfEmpty)
+}
+
+// HasUsedBucket reports whether the store has used a bucket that the operator has not dismissed since.
+func HasUsedBucket(ctx context.Context, st Store) (bool, error) {
+	use, err := store.View(ctx, st, func(r store.Reader) (string, error) { return readBucketUse(r, false) })
+	return use != "", err
+}
+
+func readBucketUse(r store.Reader, restoreIfEmpty bool) (string, error) {
 	writer, err := store.State(r, state.OffsiteWriter)
-	expected := writer != nil || l.o.RestoreIfEmpty
+	expected := writer != nil || restoreIfEmpty
 	if err != nil || !expected {
 		return "", err
 	}

@@ -327,6 +327,8 @@ func (s *scenario) rekeyFrom(old wire.PrivateKey) {
 			d.setBucketDown(true)
 			runProgram(s.t, d.env(), append([]string{"relay"}, args...)...).want(s.t, cmdutil.CodeRefused, "cannot read the revocations in the bucket")
 			d.setBucketDown(false)
+		} else if d.bucket != nil { // the store may have used the bucket
+			args = append(args, "--force")
 		}
 		s.relay.offline(args...)
 		s.model.add(fact{kind: factRekeyed, text: fingerprint})

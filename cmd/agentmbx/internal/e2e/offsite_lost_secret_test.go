@@ -132,9 +132,10 @@ func TestRekeyMergesMissingRevocations(t *testing.T) {
 			"MBX_BACKUP_AGE_IDENTITY=" + newIdentity(t).String(): "another age identity",
 			"AWS_ACCESS_KEY_ID=mistyped":                         "InvalidAccessKeyId",
 			"AWS_SECRET_ACCESS_KEY=":                             "credentials",
+			"MBX_BACKUP_URL=":                                    "MBX_BACKUP_URL is not set",
 		} {
 			r.runWith([]string{env}, "rekey", "--confirm", old).want(t, 3, cause)
-			r.runWith([]string{env}, "rekey", "--dry-run").want(t, 3, "fix that, or add --force")
+			r.runWith([]string{env}, "rekey", "--dry-run").want(t, 3, ", or add --force")
 		}
 
 		folder := bucketURL + "/" + old
@@ -161,12 +162,29 @@ func TestForcedRekeyWarnsOfAnUnreadableRecord(t *testing.T) {
 		folder := bucketURL + "/" + old
 		mistyped := []string{"AWS_ACCESS_KEY_ID=mistyped"}
 		r.runWith(mistyped, "rekey", "--dry-run", "--force").want(t, 0, "would warn: cannot read the revocations in the bucket")
+		r.runWith([]string{"MBX_BACKUP_URL="}, "rekey", "--dry-run", "--force").want(t, 0, "would warn: this store has used a bucket")
 		got := r.runWith(mistyped, "rekey", "--confirm", old, "--force")
 		got.want(t, 0, "InvalidAccessKeyId")
 		wantSubstrings(t, got.out, "cannot read the revocations in the bucket", "agentmbx relay restore "+folder)
 		r.run("restore", folder).want(t, 0, "1 revocation,")
 		r.serve()
 		r.wantKeptOut(r.alpha)
+	})
+}
+
+func TestRekeyNeedsNoBucketThatWasDismissed(t *testing.T) {
+	onBothBackends(t, func(t *testing.T, r *bucketRelay, _ func()) {
+		r.serveHosts()
+		r.backup()
+		r.Stop()
+		r.env = append(r.env, "MBX_BACKUP_URL=", "MBX_RELAY_RESTORE_IF_EMPTY=")
+		r.serve()
+		r.run("admin", "conditions", "acknowledge", "bucket-unset", "--yes").want(t, 0, "")
+		r.Stop()
+		old := r.useNewKey()
+		if did := decode[storage.RekeyResult](t, r.run("rekey", "--confirm", old, "--json")); len(did.Warnings) > 0 {
+			t.Errorf("got the warnings %q; want none", did.Warnings)
+		}
 	})
 }
 

@@ -35,10 +35,13 @@ type oldRecord struct {
 	warnings []string
 }
 
-const onlyRefusalsMerged = "the bucket has decisions that this store lacks, and a rekey merges only those that refuse hosts or hold mail"
+const (
+	onlyRefusalsMerged = "the bucket has decisions that this store lacks, and a rekey merges only those that refuse hosts or hold mail"
+	unmergedRisk       = "if this store is a copy or a snapshot, hosts revoked since then are admitted again"
+)
 
 // requireOldRecord reads the record for the rekey command. Unless force is set, it refuses the
-// rekey if the bucket cannot be read.
+// rekey if the bucket cannot be read, or if the settings lack a bucket that the store has used.
 func requireOldRecord(ctx context.Context, s config.Settings, old wire.PublicKey, st service.Store, force bool) (oldRecord, error) {
 	have, err := st.RevocationRecord(ctx)
 	if err != nil {
@@ -46,25 +49,39 @@ func requireOldRecord(ctx context.Context, s config.Settings, old wire.PublicKey
 	}
 	folder := s.Catalog().Offsite(old)
 	if folder == nil {
-		return oldRecord{}, nil
+		return checkUnsetBucket(ctx, st, force)
 	}
 	readCtx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
 	record, err := readOldRecord(readCtx, s, folder, st, have)
-	const risk = "if this store is a copy or a snapshot, hosts revoked since then are admitted again"
 	switch {
 	case ctx.Err() != nil:
 		return oldRecord{}, ctx.Err()
 	case err != nil && !force:
-		return oldRecord{}, errkind.Refused(fmt.Errorf("cannot read the revocations in the bucket, so the key was not changed: %w; fix that, or add --force; without them, %s", err, risk))
+		return oldRecord{}, errkind.Refused(fmt.Errorf("cannot read the revocations in the bucket, so the key was not changed: %w; fix that, or add --force; without them, %s", err, unmergedRisk))
 	case err != nil:
 		record.warnings = []string{fmt.Sprintf("cannot read the revocations in the bucket: %s; %s: "+
-			"revoke them again, or fix that error and run agentmbx relay restore %s before you start the relay", display.OneLine(err), risk, folder.URL())}
+			"revoke them again, or fix that error and run agentmbx relay restore %s before you start the relay", display.OneLine(err), unmergedRisk, folder.URL())}
 	case len(record.refusals) > 0:
 		record.warnings = append(record.warnings, onlyRefusalsMerged+
 			"; unless a thief of the old key could have written the others, merge them before you start the relay: agentmbx relay restore "+folder.URL())
 	}
 	return record, nil
+}
+
+// checkUnsetBucket is requireOldRecord for settings without a bucket.
+func checkUnsetBucket(ctx context.Context, st service.Store, force bool) (oldRecord, error) {
+	used, err := service.HasUsedBucket(ctx, st)
+	const unset = "this store has used a bucket, but MBX_BACKUP_URL is not set"
+	switch {
+	case err != nil:
+		return oldRecord{}, unreadableStore(err)
+	case !used:
+		return oldRecord{}, nil
+	case !force:
+		return oldRecord{}, errkind.Refused(fmt.Errorf("%s, so the key was not changed; set it and the bucket's credentials, or add --force; without the revocations in the bucket, %s", unset, unmergedRisk))
+	}
+	return oldRecord{warnings: []string{unset + "; " + unmergedRisk + ": revoke them again"}}, nil
 }
 
 // readOldRecord compares the records in folder with have, which is the record of st.

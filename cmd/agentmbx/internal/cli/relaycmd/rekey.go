@@ -53,10 +53,10 @@ the store's relay.key, the command changes nothing, and the exit code is 3.
 Without those flags, it only gives the store of a stopped relay a new relay key and a new
 epoch. The key comes from MBX_RELAY_KEY or --key. If neither is set, a new relay.key is
 generated. An existing relay.key is kept as relay.key.FINGERPRINT.old. Type the store's
-current fingerprint when asked, or give it with --confirm. With MBX_BACKUP_URL, the command
-first merges any revocations in the bucket that the store lacks. If it cannot read them, it
-changes nothing, and the exit code is 3. If you keep the age identity off the relay, pass it
-with --identity. The next start takes a backup.
+current fingerprint when asked, or give it with --confirm. If the relay has a bucket, the
+command needs its settings, and first merges any revocations in it that the store lacks. If
+it cannot read them, it changes nothing, and the exit code is 3. If you keep the age identity
+off the relay, pass it with --identity. The next start takes a backup.
 
 With MBX_RELAY_DATABASE_URL, stop every replica first and put the new key in
 MBX_RELAY_KEY: none is generated. The store's folder needs space for a copy of the store.
