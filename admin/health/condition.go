@@ -205,11 +205,12 @@ func (c Condition) Text() string {
 	return c.Cause
 }
 
-// folders matches the folders of an absolute path.
-var folders = lazyregexp.New(`(^|[\s"'(=])/([^\s/]+/)*`)
+// folders matches the folders of an absolute path. One public key in 64 starts with a slash too,
+// so the second group matches such a key whole, to keep it.
+var folders = lazyregexp.New(`(^|[\s"'(=])(?:(/[A-Za-z0-9+/]{42}=\B)|/(?:[^\s/]+/)*)`)
 
 // ShortText is like Text, but names files without their folders.
-func (c Condition) ShortText() string { return folders().ReplaceAllString(c.Text(), "$1") }
+func (c Condition) ShortText() string { return folders().ReplaceAllString(c.Text(), "$1$2") }
 
 // Message returns the text of the condition's alert. Alerts leave the machine, so they have no paths.
 func (c Condition) Message() string { return cmp.Or(c.AlertText, c.ShortText()) }
