@@ -34,7 +34,7 @@ func (k *Keeper) Use(ctx context.Context, fn func(*Host) error) error {
 	}
 	err = fn(h)
 	k.uses.RUnlock()
-	if err == nil || errkind.Of(Classify(err)) != errkind.ErrFailed {
+	if err == nil || ctx.Err() != nil || errkind.Of(Classify(err)) != errkind.ErrFailed {
 		return err
 	}
 	// Closing checkpoints and removes the WAL, which may be all the space that a full disk can spare.
@@ -45,7 +45,8 @@ func (k *Keeper) Use(ctx context.Context, fn func(*Host) error) error {
 func (k *Keeper) acquire(ctx context.Context) (*Host, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.host == nil || k.host.reloadFiles(ctx) != nil { // opening reports a lasting problem, and explains it
+	// A cancelled check would look like a fault of the home, and interrupt its other uses.
+	if k.host == nil || k.host.reloadFiles(context.WithoutCancel(ctx)) != nil { // opening reports a lasting problem, and explains it
 		if err := k.reopen(ctx); err != nil {
 			return nil, err
 		}

@@ -270,3 +270,18 @@ func TestKeeperBlocksNoOtherCommand(t *testing.T) {
 	testkit.NoError(t, k.send("after"))
 	testkit.Equal(t, "opens", k.opens.Load(), 1)
 }
+
+func TestCancelledUseKeepsTheHomeOpen(t *testing.T) {
+	k := newKeptHome(t)
+	testkit.NoError(t, k.send("first"))
+	ctx, cancel := context.WithCancel(t.Context())
+	for _, when := range []string{"during the use", "before the use"} {
+		err := k.keeper.Use(ctx, func(*Host) error {
+			cancel()
+			return ctx.Err()
+		})
+		testkit.ErrorIs(t, "cancelled "+when, err, context.Canceled)
+		testkit.NoError(t, k.send("next"))
+		testkit.Equal(t, "opens, cancelled "+when, k.opens.Load(), 1)
+	}
+}

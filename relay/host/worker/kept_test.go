@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/util/testkit"
@@ -29,6 +30,7 @@ func TestTasksShareOneOpenHost(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "cat")
 	r.Jobs = 3
+	r.Lease = 4 * time.Millisecond // so that tasks often end during a check of their lease
 	opens := r.keepOpen()
 	r.start()
 	for range 3 {
