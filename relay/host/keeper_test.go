@@ -275,6 +275,7 @@ func TestCancelledUseKeepsTheHomeOpen(t *testing.T) {
 	k := newKeptHome(t)
 	testkit.NoError(t, k.send("first"))
 	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
 	for _, when := range []string{"during the use", "before the use"} {
 		err := k.keeper.Use(ctx, func(*Host) error {
 			cancel()
